@@ -9,7 +9,9 @@ import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { MusterError } from '../lib/errors.ts';
-import { archiveChunks } from '../storage/confined/file-content.ts';
+import { openOutput } from '../storage/confined/file-content.ts';
+import type { ProducedFile } from '../storage/ports/work-files.ts';
+import { streamOf } from '../storage/read-descriptors.ts';
 import { connect } from './connect.ts';
 import { describeFile, saveOutput, saveOutputs, uploadFile } from './files.ts';
 import { HttpFailure } from './http-connections.ts';
@@ -127,7 +129,8 @@ test('only the selected files are extracted from an output archive', async (t) =
     produced.push({ path, source, sizeBytes, mode: 0o640 });
   }
   const archive = join(from, 'outputs.tar');
-  await writeFile(archive, archiveChunks(from, produced));
+  const open = async (batch: readonly ProducedFile[]) => batch.map((one) => openOutput(from, one));
+  await writeFile(archive, streamOf({ open }, produced, true).body);
   const file = await describeFile(archive, 'outputs.tar');
   assert.equal(file.size_bytes, (await stat(archive)).size);
   const read = async () => createReadStream(archive, { highWaterMark: 1000 });

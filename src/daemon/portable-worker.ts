@@ -10,7 +10,9 @@ import { PortableProbe } from '../nodes/inventory/probes/portable-probe.ts';
 import { portableSensors } from '../nodes/inventory/probes/portable-sensors.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
-import { pathStorage } from '../storage/path-directory.ts';
+import { withWorkDirectories } from '../storage/attempt-driver.ts';
+import { pathStorage, startInDaemon } from '../storage/path-directory.ts';
+import { ProcessWorkFiles } from '../storage/work-files.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
 
 export function portableAdapters(
@@ -23,10 +25,16 @@ export function portableAdapters(
   const sensors = portableSensors(system);
   const probe = new PortableProbe({ system, sensors, directory: root, path: taskPath });
   const unavailable = (what: string) => () => Promise.reject(needsLinux(what));
+  const directories = new FileAttemptDirectories({ root, clock, storage: pathStorage });
+  const { accounts } = directories;
+  const startProcess = async (account: string) =>
+    startInDaemon(`${root}/${await accounts.create(account)}`, await accounts.facts());
+  const driver = new PortableDriver({ attemptsDirectory: root, clock, env });
   return {
     isPortable: true,
-    driver: new PortableDriver({ attemptsDirectory: root, clock, env }),
-    directories: new FileAttemptDirectories({ root, clock, storage: pathStorage }),
+    driver: withWorkDirectories(driver, directories),
+    directories,
+    workFiles: new ProcessWorkFiles({ directories, clock, startProcess }),
     probe,
     gpus: new MachineGpus({
       files: new KernelFiles(),

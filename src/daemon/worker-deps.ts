@@ -1,5 +1,6 @@
 /** Creates the real adapters that a worker needs. */
 
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { workerArchives } from '../controllers/backups/archive-directory.ts';
 import { defaultTiming } from '../domain/tasks/timing.ts';
@@ -13,6 +14,7 @@ import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { portableSystem } from '../lib/operating-system.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
+import { removeTree } from '../lib/system/remove-tree.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
 import { isTermux } from '../nodes/inventory/model/platform-detection.ts';
 import { HostProbe } from '../nodes/inventory/probes/host-probe.ts';
@@ -28,7 +30,7 @@ import { localProviders } from '../pools/local-providers.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
 import { FileBlobs } from '../storage/blob-store.ts';
-import { FileEnvironments } from '../storage/environment-store.ts';
+import { ProcessWorkFiles } from '../storage/work-files.ts';
 import type { Host } from './host.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
 import type { WorkerAdapters } from './node/worker-modules.ts';
@@ -42,6 +44,9 @@ export async function createWorkerDeps(
   const { env } = process;
   const { taskPath } = host.facts;
   const cache = new FileBlobs(join(home, 'cache'), clock);
+  // Earlier releases stored environments here, without a record of the files that they depend on.
+  const archives = join(home, 'cache', 'environments');
+  if (existsSync(archives)) removeTree(archives).catch(() => {});
   const controllerBlobs = new FileBlobs(join(home, 'blobs'), clock);
   const system =
     portableSystem === null
@@ -60,7 +65,6 @@ export async function createWorkerDeps(
     providers: localProviders(home, identity.nodeId, env, clock),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),
     cache,
-    environments: new FileEnvironments(join(home, 'cache', 'environments'), clock),
     sleep: { suspend: host.suspend, wakeInterfaces, wake },
     lendingFile: new JsonLendingFile(home),
     approvedLendingRules: host.approvedLendingRules,
@@ -107,6 +111,7 @@ async function linuxAdapters(context: NodeContext, host: Host): Promise<SystemAd
   const { terminalNames, ...workloads } = await host.workloads(log);
   return {
     ...workloads,
+    workFiles: new ProcessWorkFiles({ directories: workloads.directories, clock }),
     probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
     gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
     presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),

@@ -117,6 +117,11 @@ export interface Launch {
    * reused for another account.
    */
   readonly account?: string;
+  /**
+   * Cached trees of the account, topmost first, to mount below the files in `work/`. Requires a runtime
+   * with `mountsTrees`, and `FileProcessFacts.canMountTrees`.
+   */
+  readonly trees?: readonly string[];
   /** May be empty if there is an image, in which case the image's default command runs. */
   readonly command: readonly string[];
   /** Overrides the image's entrypoint. */

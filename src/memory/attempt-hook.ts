@@ -4,29 +4,31 @@ import type { Assignment } from '../domain/tasks/assignment.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
+import type { WorkFiles } from '../storage/ports/work-files.ts';
 import type { AttemptHook, ExitedAttempt } from '../worker/node/attempt-hook.ts';
 import { withUnstoredFiles } from '../worker/node/attempt-report.ts';
 import { throwIfAborted, unlessAborted } from '../worker/node/waiting.ts';
 import type { RegionAccess, RegionFiles } from './ports.ts';
 
 interface Deps {
-  readonly directories: AttemptDirectories;
+  readonly directories: Pick<AttemptDirectories, 'headroomBytes'>;
+  readonly workFiles: WorkFiles;
   readonly link: Pick<LinkClient, 'request'>;
   regionFiles(): Promise<RegionFiles>;
   nodeName(): string;
 }
 
 export function regionInputsHook(deps: Deps): AttemptHook {
-  const { directories } = deps;
+  const { directories, workFiles } = deps;
   return {
     name: 'region inputs',
-    async prepare({ assignment, directory, abort }) {
+    async prepare({ assignment, abort }) {
       for (const [path, handle] of Object.entries(assignment.spec.memory_inputs ?? {})) {
         throwIfAborted(abort);
         const access = await requestAccess(deps, assignment, { handle, size_bytes: 0 });
         const place = async (content: Readable) => {
           throwIfAborted(abort);
-          await directories.placeInput(directory, path, content, 0o644);
+          await workFiles.placeStream(assignment, path, content, 0o644);
         };
         const where = { signal: abort, headroomBytes: () => directories.headroomBytes() };
         await unlessAborted(abort, (await deps.regionFiles()).fetch(access, handle, where, place));
@@ -59,13 +61,13 @@ function requestAccess(
 /** Copies the `memory_outputs` to memory regions. Resolves with an error message, or undefined. */
 async function storeInMemory(
   deps: Deps,
-  { assignment, directory, abort }: ExitedAttempt,
+  { assignment, abort }: ExitedAttempt,
 ): Promise<string | undefined> {
   const { taskId, spec } = assignment;
   const paths = spec.memory_outputs ?? [];
   if (paths.length === 0) return undefined;
   try {
-    const found = await deps.directories.collect(directory, paths);
+    const found = await deps.workFiles.collect(assignment, paths);
     const skipped: string[] = [];
     for (const file of found) {
       const { path, sizeBytes, problem } = file;
@@ -75,7 +77,7 @@ async function storeInMemory(
       }
       const access = await requestAccess(deps, assignment, { size_bytes: sizeBytes });
       const regionFiles = await deps.regionFiles();
-      const content = await deps.directories.stream(directory, [file], false);
+      const content = deps.workFiles.stream(assignment, [file], false);
       await regionFiles
         .store(access, content, `${taskId} ${path}`, abort)
         .finally(() => content.body.destroy());
@@ -83,7 +85,7 @@ async function storeInMemory(
     if (skipped.length > 0)
       return `some outputs could not be stored in memory: ${skipped.join(', ')}`;
     const places = found.map(({ path }) => path);
-    return (await deps.directories.missing(directory, paths, places)).join('; ') || undefined;
+    return (await deps.workFiles.missing(assignment, paths, places)).join('; ') || undefined;
   } catch (error) {
     const { message, details = '' } = toMusterError(error);
     return `the outputs could not be stored in memory: ${message} (${details})`;

@@ -16,3 +16,8 @@ export function runDirectory(home: string): string {
 export function privilegedSocketPath(home: string): string {
   return join(runDirectory(home), 'daemon');
 }
+
+/** The socket through which the daemon passes other sockets; see socket-handover.ts. */
+export function handoverSocketPath(home: string): string {
+  return join(runDirectory(home), 'files');
+}

@@ -32,11 +32,10 @@ import type { SharedPath } from '../nodes/inventory/ports.ts';
 import type { ConfigSources } from '../platform/config/model/config.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
+import { evictionPressures } from '../storage/model/trees.ts';
 import type {
-  Extracted,
-  PackedEnvironment,
-  ProducedFile,
-  Snapshot,
+  FileProcessFacts,
+  RetainedAttempt,
   UnfinishedAttempt,
 } from '../storage/ports/attempt-directories.ts';
 
@@ -59,15 +58,8 @@ const key = fields({ taskId: TaskId, attempt: Count });
 const directory = AbsolutePath;
 const isolationLevel = Type.Enum([...isolationNames]);
 const stream = Type.Enum(['stdout', 'stderr']);
-const files = Type.Array(
-  fields({
-    path: Text,
-    source: Text,
-    sizeBytes: Count,
-    mode: Count,
-    ...optional({ problem: Text }),
-  }),
-);
+/** The tag of a socket that the daemon has offered; see socket-handover.ts. */
+const socket = Count;
 
 const launch = fields({
   key,
@@ -82,6 +74,7 @@ const launch = fields({
   leased: Flag,
   ...optional({
     account: Text,
+    trees: Type.Array(Name, { minItems: 1, maxItems: 64 }),
     entrypoint: Texts,
     container: ContainerOptions,
     privileged: Flag,
@@ -254,59 +247,19 @@ export const privilegedOperations = {
   'files.imageIdOf': operation(fields({ directory })).returns<string | undefined>(),
   'files.progressOf': operation(fields({ directory })).returns<string | null>(),
   'files.locate': operation(fields({ key })).returns<string | undefined>(),
-  'files.placeInput': operationWithBody(
-    fields({ directory, path: Text, mode: Type.Integer({ minimum: 0, maximum: 0o777 }) }),
-  ).returns<void>(),
-  'files.extract': operationWithBody(
-    fields({
-      directory,
-      kind: Type.Enum(['sync', 'environment']),
-      entriesMax: Type.Integer({ minimum: 0 }),
-      setup: Type.Optional(Text),
-    }),
-  ).returns<Extracted>(),
   'files.beginSetup': operation(fields({ directory })).returns<void>(),
-  'files.packSetup': operation(fields({ directory })).returns<PackedEnvironment>(),
-  'files.placeLayout': operation(
+  'files.startProcess': operation(fields({ account: Text, socket })).returns<FileProcessFacts>(),
+  'files.lendWork': operation(fields({ key })).returns<void>(),
+  'files.startSnapshot': operation(
     fields({
       directory,
-      layout: fields({
-        path: Text,
-        isReplaced: Flag,
-        directories: Texts,
-        links: Type.Array(fields({ path: Text, target: Text })),
-        mode: Type.Integer({ minimum: 0, maximum: 0o777 }),
-      }),
-    }),
-  ).returns<void>(),
-  'files.openSnapshot': operation(
-    fields({
-      directory,
+      socket,
       query: fields({ pattern: Type.String({ maxLength: 4096 }), isCheckpoint: Flag }),
     }),
-  ).returns<Snapshot>(),
-  'files.readSnapshot': operation(fields({ id: Count, index: nullable(Count) })).returns<
-    WithBody & { readonly sizeBytes: number }
-  >(),
-  'files.closeSnapshot': operation(fields({ id: Count })).returns<void>(),
-  'files.collect': operation(fields({ directory, globs: Texts })).returns<
-    readonly ProducedFile[]
-  >(),
-  'files.pack': operation(fields({ directory, files })).returns<ProducedFile>(),
-  'files.missing': operation(fields({ directory, globs: Texts, paths: Texts })).returns<
-    readonly string[]
-  >(),
-  'files.explainStartFailure': operation(
-    fields({
-      directory,
-      failed: fields({
-        command: Texts,
-        files: Texts,
-        exitCode: nullable(Type.Integer()),
-        neverRan: Flag,
-      }),
-    }),
-  ).returns<string | undefined>(),
+  ).returns<void>(),
+  'files.evictTrees': operation(
+    fields({ pressure: Type.Enum([...evictionPressures]), keep: Texts }),
+  ).returns<void>(),
   'files.tail': operation(fields({ directory, stream })).returns<OutputTail>(),
   /** With `follow`, the log stays open until the daemon calls `files.endLog` with that number. */
   'files.readLog': operation(
@@ -322,13 +275,7 @@ export const privilegedOperations = {
   'files.retire': operation(
     fields({ key, keep: fields({ output: Flag, work: Flag }) }),
   ).returns<void>(),
-  'files.retainedFiles': operation(fields({ key, path: Text, isPattern: Flag })).returns<{
-    readonly directory: string;
-    readonly files: readonly ProducedFile[];
-  }>(),
-  'files.stream': operation(fields({ directory, files, isPacked: Flag })).returns<
-    WithBody & { readonly sizeBytes: number }
-  >(),
+  'files.findRetained': operation(fields({ key })).returns<RetainedAttempt>(),
   'files.delete': operation(fields({ key })).returns<void>(),
 
   // `Terminals`. The body of the input is the keyboard, and the body of the output is the screen.

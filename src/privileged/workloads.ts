@@ -24,6 +24,7 @@ import type { SharedDirectories } from '../nodes/inventory/ports.ts';
 import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
+import { withWorkDirectories } from '../storage/attempt-driver.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
 import { highestLevel } from '../worker/model/isolation-settings.ts';
 
@@ -72,9 +73,10 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
   });
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
   const isShellAllowed = textOf(config, 'worker.shell') === 'on';
+  const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock });
   return {
-    driver,
-    directories: new FileAttemptDirectories({ root: attemptsDirectory, clock }),
+    driver: withWorkDirectories(driver, directories),
+    directories,
     terminals: new HostTerminals({
       ptys,
       driver,

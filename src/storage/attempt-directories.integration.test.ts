@@ -15,7 +15,6 @@ import {
   rm,
   stat,
   symlink,
-  truncate,
   writeFile,
 } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -29,28 +28,22 @@ import { FileAttemptDirectories } from './attempt-directories.ts';
 import { collectFiles } from './confined/collect-files.ts';
 import { assignment, keepsOutput, useAttemptDirectories } from './testing/attempt-directories.ts';
 
-const { root, clock, started } = useAttemptDirectories();
+const { root, clock, started, filesOf } = useAttemptDirectories();
+const a = assignment('a');
 
-test('an archive of sparse files stays sparse, and an oversized archive is rejected before writing', async () => {
+test('an archive of outputs has its announced size, whatever the number of files', async () => {
   const directories = await started();
-  const directory = await directories.create(assignment('a'));
-  const produced = async (path: string, sizeBytes: number) => {
-    const source = `work/${path}`;
-    await writeFile(join(directory, source), 'x');
-    await truncate(join(directory, source), sizeBytes);
-    return { path, source, sizeBytes, mode: 0o644 };
-  };
-  const files = [await produced('a', 40 << 20), await produced('b', 40 << 20)];
-  const packed = await directories.pack(directory, files);
-  const archive = join(directory, 'outputs.tar');
-  const { size, blocks } = await stat(archive);
-  assert.equal(size, packed.sizeBytes);
-  assert.ok(blocks * 512 < 1 << 20, `${blocks}`);
-  const listed = spawnSync('tar', ['--list', '--verbose', '--file', archive], { encoding: 'utf8' });
-  assert.match(listed.stdout, / 41943040 .* a\n.* 41943040 .* b\n/);
-  const huge = [...files, await produced('c', taskLimits.blobBytesMax)];
-  await assert.rejects(directories.pack(directory, huge), { code: 'PAYLOAD_TOO_LARGE' });
-  assert.equal((await stat(archive)).size, size);
+  const directory = await directories.create(a);
+  const names = Array.from({ length: 300 }, (_, at) => `f${1000 + at}`);
+  for (const name of names) await writeFile(join(directory, 'work', name), name);
+  const files = filesOf(directories);
+  const { sizeBytes, body } = files.stream(a, await files.collect(a, ['*']), true);
+  const input = Buffer.concat(await body.toArray());
+  assert.equal(input.length, sizeBytes);
+  assert.equal(
+    String(spawnSync('tar', ['--extract', '--to-stdout'], { input }).stdout),
+    names.join(''),
+  );
 });
 
 test('the next daemon finds attempts that were not retired', async () => {
@@ -178,6 +171,7 @@ test('the tail of a log has its last bytes and its total size', async () => {
 
 test('only regular files inside the working directory are collected', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
   await mkdir(join(work, 'out', 'deep'), { recursive: true });
@@ -186,7 +180,7 @@ test('only regular files inside the working directory are collected', async () =
   await symlink('/etc/hostname', join(work, 'out', 'file-link'));
   await symlink('/etc', join(work, 'out', 'dir-link'));
   const paths = async (...globs: string[]) =>
-    (await directories.collect(directory, globs)).map(({ path }) => path);
+    (await workFiles.collect(a, globs)).map(({ path }) => path);
   assert.deepEqual(await paths('out/o*'), ['out/one']);
   assert.deepEqual(await paths('out/**'), ['out/deep/two', 'out/one']);
   assert.deepEqual(await paths('out/dir-link/*', 'out/dir-link/passwd'), []);
@@ -196,6 +190,7 @@ test('only regular files inside the working directory are collected', async () =
 
 test('non-UTF-8 output names are escaped, and an overlong path is reported', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
   const long = Array.from({ length: 6 }, () => 'x'.repeat(200)).join('/');
@@ -206,7 +201,7 @@ test('non-UTF-8 output names are escaped, and an overlong path is reported', asy
   await writeFile(Buffer.from(`${work}/caf\xe9`, 'latin1'), '1');
   await mkdir(Buffer.from(`${work}/d\xe9`, 'latin1'));
   await writeFile(Buffer.from(`${work}/d\xe9/\xff`, 'latin1'), '22');
-  const collected = await directories.collect(directory, ['*']);
+  const collected = await workFiles.collect(a, ['*']);
   assert.deepEqual(
     collected.map(({ path, sizeBytes, problem }) => [path.slice(0, 10), problem ?? sizeBytes]),
     [
@@ -221,6 +216,7 @@ test('non-UTF-8 output names are escaped, and an overlong path is reported', asy
 
 test('symlinks to files and directories inside the working directory are followed', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
   for (const name of ['blobs', 'model', 'x86']) await mkdir(join(work, name));
@@ -229,7 +225,7 @@ test('symlinks to files and directories inside the working directory are followe
   await symlink('blobs/ab12', join(work, 'best'));
   await symlink('../blobs/ab12', join(work, 'model', 'w.bin'));
   await symlink('x86', join(work, 'release'));
-  const collected = await directories.collect(directory, ['best', 'model', 'release/*']);
+  const collected = await workFiles.collect(a, ['best', 'model', 'release/*']);
   assert.deepEqual(
     collected.map(({ path, sizeBytes }) => [path, sizeBytes]),
     [
@@ -242,6 +238,7 @@ test('symlinks to files and directories inside the working directory are followe
 
 test('absolute symlinks under /work resolve as in the sandbox and cannot escape', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
   await mkdir(join(work, 'runs', '100'), { recursive: true });
@@ -256,28 +253,19 @@ test('absolute symlinks under /work resolve as in the sandbox and cannot escape'
     gone: '/work/gone/w.pt',
   };
   for (const [name, target] of Object.entries(links)) await symlink(target, join(work, name));
-  const collected = await directories.collect(directory, [
-    'best',
-    'latest',
-    'other',
-    'out',
-    'else',
-    'round',
-  ]);
+  const collected = await workFiles.collect(a, ['best', 'latest', 'other', 'out', 'else', 'round']);
   assert.deepEqual(
     collected.map(({ path, sizeBytes }) => [path, sizeBytes]),
     ['best', 'latest/w.pt', 'other'].map((path) => [path, 7]),
   );
-  const [missing = ''] = await directories.missing(directory, ['latest/*.txt'], []);
+  const [missing = ''] = await workFiles.missing(a, ['latest/*.txt'], []);
   assert.match(missing, /; found latest\/w\.pt/);
-  assert.match(
-    (await directories.missing(directory, ['gone'], []))[0] ?? '',
-    /symlink is dangling/,
-  );
+  assert.match((await workFiles.missing(a, ['gone'], []))[0] ?? '', /symlink is dangling/);
 });
 
 test('a command that fails to start is diagnosed with a suggested fix', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const elf = (machine: number) => {
     const head = Buffer.alloc(64);
@@ -295,19 +283,25 @@ test('a command that fails to start is diagnosed with a suggested fix', async ()
   for (const [name, content] of Object.entries(files))
     await writeFile(join(directory, 'work', name), content);
   const diagnose = (program: string, exitCode: number, neverRan = true) =>
-    directories.explainStartFailure(directory, {
-      command: [program],
-      files: ['windows'],
-      exitCode,
-      neverRan,
-    });
+    workFiles.explainStartFailure(
+      { ...a, spec: { ...a.spec, setup: 'x' } },
+      {
+        command: [program],
+        files: ['windows'],
+        exitCode,
+        neverRan,
+      },
+    );
   const diagnoseAlone = (program: string, exitCode = 127) =>
-    directories.explainStartFailure(directory, {
-      command: [program],
-      files: [],
-      exitCode,
-      neverRan: true,
-    });
+    workFiles.explainStartFailure(
+      { ...a, spec: { ...a.spec, setup: 'x' } },
+      {
+        command: [program],
+        files: [],
+        exitCode,
+        neverRan: true,
+      },
+    );
   assert.match(
     (await diagnose('make', 127, false)) ?? '',
     /^windows has Windows \(CRLF\) line endings/,
@@ -334,15 +328,16 @@ test('a command that fails to start is diagnosed with a suggested fix', async ()
 
 test('a missing output reports similar names and reveals nothing outside the directory', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
   await mkdir(join(work, 'results', 'deep'), { recursive: true });
   await writeFile(join(work, 'results', 'one.csv'), '1');
   await symlink('/etc', join(work, 'etc'));
   const missing = async (...globs: string[]) => {
-    const found = await directories.collect(directory, globs);
-    return directories.missing(
-      directory,
+    const found = await workFiles.collect(a, globs);
+    return workFiles.missing(
+      a,
       globs,
       found.map(({ path }) => path),
     );
@@ -402,6 +397,7 @@ test('files that could not be stored are retained for a day, across restarts', a
 
 test('a directory matches all files under it, including hidden ones, despite symlink cycles', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const work = join(directory, 'work');
   await mkdir(join(work, 'out', 'deep'), { recursive: true });
@@ -410,24 +406,25 @@ test('a directory matches all files under it, including hidden ones, despite sym
   for (let i = 0; i < 5; i++) await symlink('.', join(work, 'out', `circle-${i}`));
   const all = ['out/.one', 'out/deep/two'];
   for (const glob of ['out', 'out/', './out', 'o*']) {
-    const collected = await directories.collect(directory, [glob]);
+    const collected = await workFiles.collect(a, [glob]);
     assert.deepEqual(
       collected.map(({ path }) => path),
       all,
       glob,
     );
   }
-  const [two] = await directories.collect(directory, ['**/two']);
+  const [two] = await workFiles.collect(a, ['**/two']);
   assert.equal(two?.path, 'out/deep/two');
 });
 
 test('pathological globs match quickly, and braces are literal', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   for (const name of ['a'.repeat(200), 'x{1,2}'])
     await writeFile(join(directory, 'work', name), '');
   const hostile = ['*a'.repeat(30) + 'b', '{a,b}'.repeat(28), '**/*a'.repeat(30)];
-  const collected = await directories.collect(directory, [...hostile, 'x{1,2}']);
+  const collected = await workFiles.collect(a, [...hostile, 'x{1,2}']);
   assert.deepEqual(
     collected.map(({ path }) => path),
     ['x{1,2}'],
@@ -457,18 +454,22 @@ test('an unreadable file does not stop a non-root daemon from collecting the oth
 
 test('retained files can be listed until they are deleted, and globs skip inputs', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const key = { taskId: 'a', attempt: 1 };
   const inputs = ['in/data', '[x]*'].map((path) => ({ path, sha256: '', size_bytes: 1 }));
   const directory = await directories.create({
     ...assignment('a'),
     spec: { command: ['x'], inputs },
   });
+  await directories.recallWork(directory);
+  // A launch gives the directory to the user that writes the files.
+  await chown(join(directory, 'work'), process.getuid?.() ?? 0, process.getgid?.() ?? 0);
   for (const name of ['in/data', 'in/result', '[x]*', 'x', '.hidden']) {
     await mkdir(join(directory, 'work', 'in'), { recursive: true });
     await writeFile(join(directory, 'work', name), name);
   }
   const found = async (path: string, isPattern: boolean) =>
-    (await directories.retainedFiles(key, path, isPattern)).files.map((file) => file.path);
+    (await workFiles.retainedFiles(key, path, isPattern)).files.map((file) => file.path);
   const notRetained = { code: 'NOT_FOUND', message: /has no retained files/ };
   await assert.rejects(
     found('*', true),
@@ -502,16 +503,18 @@ test('an oversized directory is not listed, but exact names in it are found', as
 
 test('inputs are copied with their mode and never overwrite existing files', async () => {
   const directories = await started();
+  const workFiles = filesOf(directories);
   const directory = await directories.create(assignment('a'));
   const content = () => Readable.from([Buffer.from('data')]);
-  await directories.placeInput(directory, 'in/data', content(), 0o600);
+  await workFiles.placeStream(a, 'in/data', content(), 0o600);
+  await directories.recallWork(directory);
   assert.equal(await readFile(join(directory, 'work', 'in', 'data'), 'utf8'), 'data');
-  await assert.rejects(directories.placeInput(directory, 'in/data', content(), 0o600), {
+  await assert.rejects(workFiles.placeStream(a, 'in/data', content(), 0o600), {
     message: /exists/,
   });
   for (const path of ['../data', 'in/../../data'])
     await assert.rejects(
-      directories.placeInput(directory, path, content(), 0o600),
+      workFiles.placeStream(a, path, content(), 0o600),
       /inside the working directory/,
     );
 });

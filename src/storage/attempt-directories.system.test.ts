@@ -9,7 +9,7 @@ import { nextTurn } from '../lib/system/clock.ts';
 import { readDiskSpace } from '../nodes/inventory/probes/live-metrics.ts';
 import { assignment, keepsOutput, useAttemptDirectories } from './testing/attempt-directories.ts';
 
-const { root, started } = useAttemptDirectories();
+const { root, started, filesOf } = useAttemptDirectories();
 
 test('retained logs use at most a tenth of the disk, and are evicted when space is low', {
   skip: smallDiskSkipReason,
@@ -88,7 +88,7 @@ test("a hard link to another user's file is not collected", async (t) => {
   await writeFile(join(root, 'secret'), '');
   await link(join(root, 'secret'), join(directory, 'work', 'mine'));
   await chown(join(directory, 'work'), 12_345, 12_345);
-  const [file] = await directories.collect(directory, ['mine']);
+  const [file] = await filesOf(directories).collect(assignment('a'), ['mine']);
   assert.equal(file?.problem, 'the file belongs to another user');
 });
 

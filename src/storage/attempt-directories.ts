@@ -1,6 +1,6 @@
 /**
  * The on-disk directories of attempts on a node: inputs, working files, logs and their cleanup. This code
- * is privileged. It leaves the content of `work/` to confined processes, apart from the progress file.
+ * is privileged. It leaves the content of `work/` to file processes, apart from the progress file.
  */
 import { basename, join, relative } from 'node:path/posix';
 import { Readable } from 'node:stream';
@@ -9,6 +9,7 @@ import { taskLimits } from '../domain/tasks/limits.ts';
 import type { OutputTail } from '../domain/tasks/outcome.ts';
 import { progressFile } from '../domain/tasks/spec.ts';
 import { writableCopiesDirectory } from '../drivers/images/model/image-paths.ts';
+import { hasOverlay, readTrees } from '../drivers/mounts/work-overlay.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import {
   firstRetainedOffset,
@@ -16,56 +17,50 @@ import {
   logBytes,
   type OutputStream,
 } from '../drivers/process/oldest-output.ts';
-import { bytesOfPath } from '../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { exactPattern } from '../lib/glob.ts';
+import { Directory } from '../lib/linux/directory.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { printable } from '../lib/printable.ts';
-import type { Static, TSchema } from '../lib/schema.ts';
-import { paddedBytes, tarEnd, tarHeader } from '../lib/tar.ts';
-import { matches } from '../lib/validate.ts';
+import { Slots } from '../lib/slots.ts';
+import { startConfinedHelper } from '../lib/system/confined-process.ts';
+import { serviceUids } from '../lib/system/service-users.ts';
 import type { Ending } from '../scheduler/attempt-result.ts';
+import { AccountDirectories } from './account-directories.ts';
 import { type AttemptStorage, confinedStorage, type DirectoryHandle } from './attempt-storage.ts';
-import { explainStartFailure, isStartFailure } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
+import type { HoldQuery } from './hold-files.ts';
+import { endsWithFiles, startsWithFiles } from './model/work-use.ts';
 import type {
   AttemptDirectories,
-  Extracted,
-  ExtractOptions,
-  FailedStart,
-  FileStream,
+  FileProcessFacts,
   LogRange,
   LogStream,
-  PackedEnvironment,
   Pauses,
-  ProducedFile,
-  RetainedFiles,
+  RetainedAttempt,
   RetainedParts,
-  Snapshot,
   SnapshotQuery,
-  TreeLayout,
+  TreeEviction,
   UnfinishedAttempt,
 } from './ports/attempt-directories.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
-import { Snapshots } from './snapshots.ts';
-import { writeWithHoles } from './sparse-files.ts';
-import { WorkProcesses } from './work-processes.ts';
-import { workOutputs } from './work-protocol.ts';
 
 /** Delay before the trash is emptied, so that one process deletes many directories. */
 const trashMs = 1000;
 
-/** The archive that `pack` writes next to `work/`. */
-const archiveName = 'outputs.tar';
-/** The paths that `work/` had before the setup command. The file exists only until the directory is reset. */
-const baselineName = 'before-setup';
-const baselineBytesMax = 256 << 20;
+/** Marks an attempt whose process is the setup command. The file exists only until the directory is reset. */
+const setupMarkName = 'before-setup';
 const imageIdName = 'image-id';
 const imageIdBytesMax = 1024;
 /** Limit on the JSON files in an attempt's directory. */
 const recordBytesMax = 64 << 20;
-/** No file system reports a larger size for a directory that has never had entries. */
-const emptyDirectoryBytesMax = 32 << 10;
+/** How long the report of an exit waits for the working directory to change its owner. */
+const lendOutputsMsMax = 1000;
+const snapshotLimits = {
+  name: "the process that reads the task's files",
+  memoryBytesMax: 512 << 20,
+  /** Long enough for a large checkpoint on a slow link. */
+  timeoutMs: 24 * 3_600_000,
+};
 
 export interface FileAttemptDirectoriesDeps {
   readonly root: string;
@@ -81,7 +76,7 @@ export interface FileAttemptDirectoriesDeps {
  * is acknowledged, `ended` while logs or working files are retained, and `trash` until deletion.
  * Every move is a rename, so after a crash a directory is in exactly one state.
  *
- * The caller may be compromised, so every `directory`, `path` and `source` is untrusted.
+ * The caller may be compromised, so every `directory` is untrusted.
  */
 export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
@@ -89,12 +84,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly #storage: AttemptStorage;
   readonly #ended: RetainedLogs;
   readonly #retainedWork: RetainedWork;
-  /**
-   * One pool of confined processes per phase, so that stalled transfers in one phase cannot block
-   * the others.
-   */
-  readonly #processes: Readonly<Record<'inputs' | 'outputs' | 'retained', WorkProcesses>>;
-  readonly #snapshots: Snapshots;
+  readonly accounts: AccountDirectories;
+  /** The accounts of the attempts whose outputs are read after the exit, by directory. */
+  readonly #withOutputs = new Map<string, string>();
+  readonly #snapshotSlots = new Slots(taskLimits.snapshotsMax);
   #isWritable = true;
   #moveCount = 0;
   /** Cancels the timer that empties the trash. Null if no emptying is scheduled. */
@@ -106,12 +99,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     this.#storage = storage;
     this.#root = deps.root;
     this.#clock = deps.clock;
-    this.#processes = {
-      inputs: new WorkProcesses(deps.clock, storage.startInWork),
-      outputs: new WorkProcesses(deps.clock, storage.startInWork),
-      retained: new WorkProcesses(deps.clock, storage.startInWork),
-    };
-    this.#snapshots = new Snapshots(deps.clock);
+    const discard = (path: string) => this.#discard(path);
+    this.accounts = new AccountDirectories({ root: deps.root, storage, discard });
     this.#retainedWork = new RetainedWork({
       storage,
       directory: join(deps.root, 'ended'),
@@ -129,7 +118,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
           attempt ? logBytes(attempt, stream) - firstRetainedOffset(attempt, stream) : 0;
         return kept('stdout') + kept('stderr');
       },
-      discard: (directory) => this.#discard(directory),
+      discard: (directory) => this.#discardAttempt(directory),
     });
   }
 
@@ -140,6 +129,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // Make the trash private. A discarded working directory is still owned by its uid, which a
     // later attempt may reuse.
     await root.chmod('trash', 0o700);
+    await this.accounts.start();
     await this.#ended.start();
     await this.#retainedWork.start();
     if ((await root.list('trash')).length > 0) void this.#emptyTrash();
@@ -148,8 +138,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   stop(): void {
     this.#retainedWork.stop();
-    this.#snapshots.closeAll();
-    for (const processes of Object.values(this.#processes)) processes.stop();
+    this.accounts.stop();
     if (this.#cancelEmptying) void this.#emptyTrash();
   }
 
@@ -201,6 +190,9 @@ export class FileAttemptDirectories implements AttemptDirectories {
       if (root.stat(name)) await this.#reset(directory);
       await root.makeDirectory(`${name}/work`, 0o700);
       await root.writeFile(`${name}/assignment.json`, JSON.stringify(assignment), 0o600);
+      const { spec, account = '' } = assignment;
+      if (startsWithFiles(spec)) await this.accounts.lend(directory, account);
+      if (endsWithFiles(spec)) this.#withOutputs.set(directory, account);
       return directory;
     } catch (error) {
       this.#isWritable = false;
@@ -211,7 +203,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   /** Returns the directory of an ended attempt to its state before the launch, apart from the logs. */
   async #reset(directory: string): Promise<void> {
     using attempt = this.#open(directory);
-    this.#endProcesses(directory);
+    await this.#releaseWork(directory);
     await attempt.chmod('', 0o700);
     for (const name of await attempt.list())
       if (!isLogFile(name)) await this.#discard(join(directory, name));
@@ -225,7 +217,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
       const assignment = await readAssignment(root, `active/${name}`);
       if (assignment) {
         const pauses = await readPauses(root, `active/${name}`);
-        const isInSetup = root.stat(`active/${name}/${baselineName}`) !== undefined;
+        const isInSetup = root.stat(`active/${name}/${setupMarkName}`) !== undefined;
         const ending = await readEnding(root, `active/${name}`);
         found.push({ assignment, directory, pauses, isInSetup, ...(ending && { ending }) });
       } else await this.#retireDamaged(name);
@@ -247,7 +239,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
       const key = { taskId, attempt: Number(attempt) };
       await this.#retire(key, { output: true, work: false }).catch(() => {});
     }
-    await this.#discard(directory);
+    await this.#discardAttempt(directory);
   }
 
   async savePauses(directory: string, pauses: Pauses): Promise<void> {
@@ -274,10 +266,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
     using attempt = this.#find(directory);
     const end = await attempt?.read(`work/${progressFile}`, taskLimits.progressBytesMax, 'end');
     if (!end) return null;
-    // Reject a hard link to another user's file. Skip the check if root owns `work`, which happens
-    // only for containers: any user may write there, and no host file can be linked.
+    // Reject a hard link to another user's file. Skip the check where no host file can be linked: in an
+    // overlay, and if root owns `work`, which happens only for containers.
     const owner = attempt?.stat('work')?.uid;
-    if (owner !== 0 && end.stats.uid !== owner) return null;
+    if (owner !== 0 && end.stats.uid !== owner && !hasOverlay(directory)) return null;
     const lines = end.bytes.toString().split(/[\r\n]+/);
     // Skip the last line, which may be incomplete.
     const line = lines.slice(0, -1).findLast((one) => one.trim() !== '');
@@ -288,92 +280,76 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return [this.#active(key), this.#endedDirectory(key)].find((directory) => this.#has(directory));
   }
 
-  async placeInput(
-    directory: string,
-    path: string,
-    content: Readable,
-    mode: number,
-  ): Promise<void> {
-    const input = { path, mode, body: content };
-    await this.#processes.inputs.write(this.#checked(directory), 'place', input);
+  async beginSetup(directory: string): Promise<void> {
+    using attempt = this.#open(directory);
+    await attempt.writeFile(setupMarkName, '', 0o600);
   }
 
-  async extract(
-    directory: string,
-    archive: Readable,
-    { kind, ...options }: ExtractOptions,
-  ): Promise<Extracted> {
-    const times = kind === 'sync' && { modifiedAt: this.#syncTimeOf(directory) };
-    const input = { ...options, ...times, body: archive };
-    const output = await this.#processes.inputs.write(this.#checked(directory), 'extract', input);
-    return checkOutput(workOutputs.extracted, output);
+  startFileProcess(account: string, socket: number): Promise<FileProcessFacts> {
+    return this.accounts.startProcess(account, socket);
+  }
+
+  async lendWork(key: AttemptKey): Promise<void> {
+    const directory = await this.locate(key);
+    if (directory === undefined) throw notRetained();
+    await this.#lend(directory);
+  }
+
+  async #lend(directory: string): Promise<void> {
+    using root = this.#storage.open(this.#root);
+    const assignment = await readAssignment(root, this.#nameOf(directory));
+    if (assignment === undefined) throw notRetained();
+    await this.accounts.lend(directory, assignment.account ?? '');
   }
 
   /**
-   * The modification time of an attempt's synced files, in seconds since 1970. It precedes the launch, so
-   * it identifies the files that the task has not changed.
+   * Call this when an attempt has exited. Returns undefined unless it has outputs. Never rejects, and may
+   * resolve early, because the daemon calls `lendWork` if the directory is not lent.
    */
-  #syncTimeOf(directory: string): number {
-    using attempt = this.#open(directory);
-    return Math.floor((attempt.stat('assignment.json')?.mtimeMs ?? 0) / 1000);
+  lendOutputs(key: AttemptKey): Promise<void> | undefined {
+    const directory = this.#withOutputs.size > 0 ? this.#active(key) : '';
+    const account = this.#withOutputs.get(directory);
+    if (account === undefined) return undefined;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const cancel = this.#clock.after(lendOutputsMsMax, resolve);
+    this.accounts.lend(directory, account).then(resolve, () => resolve());
+    return promise.finally(cancel);
   }
 
-  async beginSetup(directory: string): Promise<void> {
-    using attempt = this.#open(directory);
-    await using baseline = await attempt.createFile(baselineName, 0o600);
-    const { body } = await this.#processes.inputs.open(directory, 'list', {});
-    await writeWithHoles(baseline, limited(body, baselineBytesMax));
+  /** Call this before a launch. */
+  async recallWork(directory: string): Promise<void> {
+    if (this.accounts.isLent(directory)) await this.accounts.recall(directory);
   }
 
-  async packSetup(directory: string): Promise<PackedEnvironment> {
-    using attempt = this.#open(directory);
-    await using baseline = await attempt.openFile(baselineName);
-    const input = { body: baseline.createReadStream({ autoClose: false }) };
-    const { body: source, ...output } = await this.#readersOf(directory).open(
-      directory,
-      'packSetup',
-      input,
-    );
-    const { sizeBytes, isEmpty, hasCopyOfCode } = checkOutput(workOutputs.environment, output);
-    const body = Readable.from(limited(source, sizeBytes), { objectMode: false });
-    body.once('close', () => source.destroy());
-    return { sizeBytes, isEmpty, hasCopyOfCode, body };
+  async #releaseWork(directory: string): Promise<void> {
+    this.#withOutputs.delete(directory);
+    await this.accounts.recall(directory);
   }
 
-  async placeLayout(directory: string, layout: TreeLayout): Promise<void> {
-    await this.#processes.inputs.query(this.#checked(directory), 'placeLayout', layout);
+  async startSnapshot(directory: string, query: SnapshotQuery, socket: number): Promise<void> {
+    using attempt = Directory.open(this.#checked(directory));
+    const hasTrees = (await readTrees(attempt)).length > 0;
+    // After the exit, only the lent directory shows the trees. A loan may also be in progress.
+    if (hasTrees ? !hasOverlay(directory) : this.accounts.isLent(directory))
+      await this.#lend(directory);
+    using root = Directory.open(this.#root);
+    const loan = this.accounts.loanOf(directory);
+    using work = loan === undefined ? attempt.openDirectory('work') : root.openDirectory(loan);
+    if (hasTrees && work.stat()?.dev === attempt.stat()?.dev)
+      throw new MusterError('CONFLICT', 'the working directory is being unmounted');
+    await startConfinedHelper('__snapshot', {
+      ...snapshotLimits,
+      ...{ uid: serviceUids.files, clock: this.#clock, slots: this.#snapshotSlots },
+      ...{ directory: work, socket },
+      argument: JSON.stringify({ ...query, isOverlay: hasTrees } satisfies HoldQuery),
+    });
   }
 
-  async openSnapshot(directory: string, query: SnapshotQuery): Promise<Snapshot> {
-    using work = this.#storage.openWork(this.#checked(directory));
-    return await this.#snapshots.open(work, query);
-  }
-
-  async readSnapshot(id: number, index: number | null): Promise<FileStream> {
-    const files = this.#snapshots.filesOf(id);
-    const sizeBytes = index === null ? archiveBytes(files) : (files[index]?.sizeBytes ?? 0);
-    const chunks = limited(this.#snapshots.read(id, index), sizeBytes);
-    return { sizeBytes, body: Readable.from(chunks, { objectMode: false }) };
-  }
-
-  async closeSnapshot(id: number): Promise<void> {
-    this.#snapshots.close(id);
-  }
-
-  async collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]> {
-    return await this.#collect(directory, { globs });
-  }
-
-  async #collect(
-    directory: string,
-    selection: { readonly globs: readonly string[]; readonly exceptModifiedAt?: number },
-  ): Promise<readonly ProducedFile[]> {
-    const query = { aliases: this.#aliasesOf(directory), ...selection };
-    const found = await this.#readersOf(directory).query(directory, 'collect', query);
-    return checkOutput(workOutputs.files, found).map((file) => ({
-      ...file,
-      source: `work/${file.source}`,
-    }));
+  async evictTrees(eviction: TreeEviction): Promise<void> {
+    using root = this.#storage.open(this.#root);
+    const active = (await root.list('active')).map((name) => join(this.#root, 'active', name));
+    const attempts = [...active, ...this.#retainedWork.directories];
+    await this.accounts.evictTrees(eviction, attempts, this.#clock.wallNow());
   }
 
   async tail(directory: string, stream: OutputStream): Promise<OutputTail> {
@@ -392,7 +368,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async clearWork(directory: string): Promise<void> {
-    this.#endProcesses(this.#checked(directory));
+    await this.#releaseWork(this.#checked(directory));
     await Promise.all(
       ['work', 'tmp', writableCopiesDirectory].map((name) => this.#discard(join(directory, name))),
     );
@@ -406,10 +382,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async #retire(key: AttemptKey, keep: RetainedParts): Promise<void> {
     const directory = this.#active(key);
-    this.#endProcesses(directory);
+    await this.#releaseWork(directory);
     if (!keep.output && !keep.work) return this.#discard(directory);
     // Delete temporary files early, because they may be large.
-    const temporary = ['tmp', writableCopiesDirectory, archiveName];
+    const temporary = ['tmp', writableCopiesDirectory];
     const unneeded = keep.work ? temporary : [...temporary, 'work'];
     await Promise.all(unneeded.map((name) => this.#discard(join(directory, name))));
     const ended = this.#endedDirectory(key);
@@ -419,92 +395,21 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await this.#ended.add(ended);
   }
 
-  async pack(directory: string, files: readonly ProducedFile[]): Promise<ProducedFile> {
-    const { sizeBytes, body } = await this.stream(directory, files, true);
-    if (sizeBytes > taskLimits.blobBytesMax) throw archiveTooLarge(sizeBytes);
-    using attempt = this.#open(directory);
-    await attempt.remove(archiveName);
-    await using archive = await attempt.createFile(archiveName, 0o600);
-    await writeWithHoles(archive, body);
-    return { path: archiveName, source: archiveName, sizeBytes, mode: 0o644 };
-  }
-
-  async explainStartFailure(directory: string, failed: FailedStart): Promise<string | undefined> {
-    const { exitCode } = failed;
-    if (!isStartFailure(exitCode)) return undefined;
-    if (await this.#hasNoFiles(directory))
-      return await explainStartFailure(failed, async () => undefined);
-    const found = await this.#readersOf(directory).query(directory, 'explain', {
-      ...failed,
-      exitCode,
-    });
-    return checkOutput(workOutputs.texts, found)[0];
-  }
-
-  async #hasNoFiles(directory: string): Promise<boolean> {
-    using attempt = this.#open(directory);
-    // Check the size first, because listing a huge directory could exhaust this process's memory.
-    if ((attempt.stat('work')?.size ?? 0) > emptyDirectoryBytesMax) return false;
-    return (await attempt.list('work').catch(() => [])).length === 0;
-  }
-
-  async missing(directory: string, globs: readonly string[], paths: readonly string[]) {
-    const query = { aliases: this.#aliasesOf(directory), globs, paths };
-    return checkOutput(
-      workOutputs.texts,
-      await this.#readersOf(directory).query(directory, 'missing', query),
-    );
-  }
-
-  async retainedFiles(key: AttemptKey, path: string, isPattern: boolean): Promise<RetainedFiles> {
+  async findRetained(key: AttemptKey): Promise<RetainedAttempt> {
     const directory = this.#endedDirectory(key);
-    if (!this.#retainedWork.has(directory) || !this.#has(join(directory, 'work')))
-      throw notRetained();
     using root = this.#storage.open(this.#root);
-    const assignment = await readAssignment(root, this.#nameOf(directory));
-    const found = await this.#collect(directory, {
-      globs: [isPattern ? path : exactPattern(path)],
-      // Skip synced files that the task did not change, because downloading them would overwrite the
-      // user's later edits.
-      ...(isPattern && assignment?.spec.sync && { exceptModifiedAt: this.#syncTimeOf(directory) }),
-    });
-    const inputPaths = new Set(assignment?.spec.inputs?.map((input) => input.path));
-    const isSelected = (file: ProducedFile) =>
-      file.path === path || (isPattern && !inputPaths.has(file.path));
-    const files = found.filter((file) => file.problem === undefined && isSelected(file));
-    if (files.length > 0) return { directory, files };
-    const problem = found.find((file) => file.path === path)?.problem;
-    const [hint] = await this.missing(directory, [path], []);
-    throw new MusterError('NOT_FOUND', 'the task did not produce this file', {
-      details: problem === undefined ? (hint ?? path) : `${path} (${problem})`,
-    });
-  }
-
-  async stream(
-    directory: string,
-    files: readonly ProducedFile[],
-    isPacked: boolean,
-  ): Promise<FileStream> {
-    const [file] = files;
-    if (!isPacked && file?.source === archiveName) {
-      using attempt = this.#open(directory);
-      return {
-        sizeBytes: file.sizeBytes,
-        body: (await attempt.openFile(archiveName)).createReadStream(),
-      };
-    }
-    const plain = isPacked ? undefined : file;
-    const sizeBytes = plain?.sizeBytes ?? archiveBytes(files);
-    const request = { files: (plain ? [plain] : files).map(relativeToWork), isPacked: !plain };
-    const chunks = this.#readersOf(directory).read(directory, request);
-    return { sizeBytes, body: Readable.from(limited(chunks, sizeBytes), { objectMode: false }) };
+    const name = this.#nameOf(directory);
+    const assignment = this.#retainedWork.has(directory) && (await readAssignment(root, name));
+    if (!assignment) throw notRetained();
+    const createdAt = Math.floor((root.stat(`${name}/assignment.json`)?.mtimeMs ?? 0) / 1000);
+    return { assignment, createdAt };
   }
 
   async delete(key: AttemptKey): Promise<void> {
     const directory = this.#endedDirectory(key);
     this.#retainedWork.forget(directory);
     this.#ended.forget(directory);
-    if (this.#has(directory)) await this.#discard(directory);
+    if (this.#has(directory)) await this.#discardAttempt(directory);
   }
 
   async readLog(directory: string, stream: OutputStream, range: LogRange): Promise<LogStream> {
@@ -554,27 +459,6 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return root?.stat(relative(this.#root, path)) !== undefined;
   }
 
-  /** The paths of the working directory in a sandbox, and on the host while the task was running. */
-  #aliasesOf(directory: string): readonly string[] {
-    using root = this.#storage.open(this.#root);
-    const work = join('active', basename(directory), 'work');
-    return [join(this.#root, work), join(root.realPath(), work), '/work'];
-  }
-
-  /**
-   * Returns the pool of confined processes that read this attempt's files. Also ends the process
-   * that placed its inputs, which is no longer needed.
-   */
-  #readersOf(directory: string): WorkProcesses {
-    const { inputs, outputs, retained } = this.#processes;
-    inputs.end(directory);
-    return this.#nameOf(directory).startsWith('ended/') ? retained : outputs;
-  }
-
-  #endProcesses(directory: string): void {
-    for (const processes of Object.values(this.#processes)) processes.end(directory);
-  }
-
   #endedDirectory(key: AttemptKey): string {
     return join(this.#root, 'ended', nameOf(key));
   }
@@ -583,9 +467,13 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return join(this.#root, 'active', nameOf(key));
   }
 
+  async #discardAttempt(directory: string): Promise<void> {
+    await this.#releaseWork(directory);
+    await this.#discard(directory);
+  }
+
   async #discard(directory: string): Promise<void> {
     this.#moveCount += 1;
-    this.#endProcesses(directory);
     using root = this.#storage.find(this.#root);
     const [name, target] = [
       relative(this.#root, directory),
@@ -610,54 +498,6 @@ export class FileAttemptDirectories implements AttemptDirectories {
     using root = this.#storage.find(this.#root);
     await root?.empty('trash');
   }
-}
-
-/** Makes the source relative to `work/`. The confined process cannot reach anything else. */
-function relativeToWork(file: ProducedFile): ProducedFile {
-  if (file.source.startsWith('work/'))
-    return { ...file, source: file.source.slice('work/'.length) };
-  throw new MusterError('INVALID_ARGUMENT', 'an output file must be inside the working directory', {
-    details: JSON.stringify(file.source.slice(0, 200)),
-  });
-}
-
-function checkOutput<Schema extends TSchema>(schema: Schema, output: unknown): Static<Schema> {
-  if (matches(schema, output)) return output;
-  throw invalidOutput();
-}
-
-/** Throws if the confined process sends more than the announced size. */
-async function* limited(
-  chunks: AsyncIterable<Uint8Array>,
-  sizeBytes: number,
-): AsyncGenerator<Uint8Array> {
-  let left = sizeBytes;
-  for await (const chunk of chunks) {
-    left -= chunk.length;
-    if (left < 0) throw invalidOutput();
-    yield chunk;
-  }
-}
-
-function invalidOutput(): MusterError {
-  return new MusterError(
-    'INTERNAL',
-    "the process that handles the task's files sent an invalid response",
-  );
-}
-
-/** The size of the tar archive of the files. */
-function archiveBytes(files: readonly Omit<ProducedFile, 'source'>[]): number {
-  const sizes = files.map(({ path, sizeBytes, mode }) => {
-    return tarHeader({ name: bytesOfPath(path), sizeBytes, mode }).length + paddedBytes(sizeBytes);
-  });
-  return sizes.reduce((sum, size) => sum + size, tarEnd.length);
-}
-
-function archiveTooLarge(packedBytes: number): MusterError {
-  return new MusterError('PAYLOAD_TOO_LARGE', 'the combined output files are too large', {
-    details: `the archive would have ${packedBytes} bytes; the limit is ${taskLimits.blobBytesMax}`,
-  });
 }
 
 function nameOf({ taskId, attempt }: AttemptKey): string {

@@ -1,7 +1,7 @@
 /** Diagnoses why a task's command could not be executed. */
 import { posix } from 'node:path';
 import { isWindows } from '../lib/operating-system.ts';
-import type { FailedStart } from './ports/attempt-directories.ts';
+import type { FailedStart } from './ports/work-files.ts';
 
 /** The maximum length of a shebang line that the kernel reads. */
 export const headBytes = 256;
@@ -9,7 +9,7 @@ const namesMax = 100;
 
 /** A shell's exit codes for "not executable" and "command not found". */
 const notExecutable = 126;
-const notFound = 127;
+export const notFound = 127;
 /** A shell's exit code when it interprets a binary for another architecture as a script. */
 const syntaxError = 2;
 

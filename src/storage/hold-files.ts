@@ -16,7 +16,13 @@ import {
 } from '../lib/glob.ts';
 import type { Directory } from '../lib/linux/directory.ts';
 import { prepareWriterTest } from '../lib/linux/open-for-writing.ts';
-import type { SnapshotFile, SnapshotQuery } from './ports/attempt-directories.ts';
+import type { SnapshotQuery } from './ports/attempt-directories.ts';
+import type { SnapshotFile } from './ports/work-files.ts';
+
+export interface HoldQuery extends SnapshotQuery {
+  /** Whether the directory is an overlay, into which no host file can be linked. */
+  readonly isOverlay: boolean;
+}
 
 export interface HeldFiles {
   readonly files: readonly (SnapshotFile & { readonly fd: number })[];
@@ -38,7 +44,7 @@ export function versionOf({ ino, size, birthtimeMs, mtimeMs }: Stats): string {
 }
 
 /** Throws PAYLOAD_TOO_LARGE, or PERMISSION_DENIED for a file that the task could not read itself. */
-export function holdFiles(work: Directory, query: SnapshotQuery): HeldFiles {
+export function holdFiles(work: Directory, query: HoldQuery): HeldFiles {
   const entries = findEntries(work, query);
   const owner = work.stat()?.uid;
   const files: HeldFiles['files'][number][] = [];
@@ -58,7 +64,8 @@ export function holdFiles(work: Directory, query: SnapshotQuery): HeldFiles {
     const stats = fstatSync(fd);
     // Some kernels let a task create a hard link to a file that it cannot read. Root owns `work` only for
     // a container, which has several users and cannot link to host files.
-    if ((owner !== 0 && stats.uid !== owner) || (stats.mode & 0o400) === 0) {
+    const isForeign = owner !== 0 && stats.uid !== owner && !query.isOverlay;
+    if (isForeign || (stats.mode & 0o400) === 0) {
       closeSync(fd);
       throw unreadable(path);
     }

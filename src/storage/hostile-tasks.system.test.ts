@@ -4,17 +4,19 @@ import { execFile, execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PassThrough, Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { until } from '../../tests/support/until.ts';
+import { accountPathOf } from '../drivers/mounts/work-overlay.ts';
 import type { Clock } from '../lib/ports/clock.ts';
-import { createSystemClock } from '../lib/system/clock.ts';
+import { createSystemClock, nextTurn } from '../lib/system/clock.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
 import { FileAttemptDirectories } from './attempt-directories.ts';
+import { checkIntervalMs } from './file-processes.ts';
 import { attackFiles } from './testing/hostile-tasks.ts';
-import { workProcessesMax, workStepTimeoutMs } from './work-processes.ts';
+import { ProcessWorkFiles } from './work-files.ts';
 
 const skip = process.getuid?.() !== 0 && 'only root can change users';
 const nobody = 65_534;
@@ -54,9 +56,16 @@ async function setUp(t: TestContext, clock: Clock = createSystemClock()) {
   const root = makeRoot(t);
   const directories = new FileAttemptDirectories({ root, clock });
   await directories.start();
-  t.after(() => directories.stop());
-  const create = (taskId: string) =>
-    directories.create({ taskId, attempt: 1, spec: { command: ['x'] }, leaseMs: 1 });
+  const files = new ProcessWorkFiles({ directories, clock });
+  t.after(() => {
+    files.stop();
+    directories.stop();
+  });
+  const create = async (taskId: string, account: string) => {
+    const assignment = { taskId, attempt: 1, account, spec: { command: ['x'] }, leaseMs: 1 };
+    await directories.create(assignment);
+    return assignment;
+  };
   const rootOf = (pid: string) => {
     try {
       return fs.readlinkSync(`/proc/${pid}/root`);
@@ -64,36 +73,39 @@ async function setUp(t: TestContext, clock: Clock = createSystemClock()) {
       return '';
     }
   };
-  const confined = (within = root) =>
+  const confined = (account: string) =>
     fs
       .readdirSync('/proc')
-      .filter((pid) => rootOf(pid).startsWith(within))
+      .filter((pid) => rootOf(pid) === join(root, accountPathOf(account)))
       .map(Number);
-  return { directories, create, confined };
+  return { directories, files, create, confined };
 }
 
 const content = (value: string) => Readable.from([Buffer.from(value)]);
 
-test('one unprivileged process per phase handles all files, and sees only work/', {
+test("one unprivileged process handles all of an account's attempts, and no others", {
   skip,
 }, async (t) => {
-  const { directories, create, confined } = await setUp(t);
-  const directory = await create('a');
+  const { directories, files, create, confined } = await setUp(t);
   const failed = { command: ['cargo'], files: [], exitCode: 127, neverRan: true };
-  assert.match((await directories.explainStartFailure(directory, failed)) ?? '', /not found/);
-  assert.deepEqual(confined(), [], 'an attempt without files needs no process');
+  const first = await create('first', 'ann');
+  assert.match((await files.explainStartFailure(first, failed)) ?? '', /not found/);
+  assert.deepEqual(confined('ann'), [], 'an attempt without files needs no process');
   const pids = new Set<number>();
-  for (const name of ['x', 'y']) {
-    await directories.placeInput(directory, name, content(name), 0o600);
-    for (const pid of confined()) pids.add(pid);
+  for (const name of ['x', 'y', 'z']) {
+    const work = await create(name, 'ann');
+    await files.placeStream(work, name, content(name), 0o600);
+    assert.equal(
+      await text(files.stream(work, await files.collect(work, ['*']), false).body),
+      name,
+    );
+    for (const pid of confined('ann')) pids.add(pid);
   }
-  for (const file of await directories.collect(directory, ['*'])) {
-    assert.equal(await text((await directories.stream(directory, [file], false)).body), file.path);
-    for (const pid of confined()) pids.add(pid);
-  }
-  assert.equal(pids.size, 2);
+  assert.equal(pids.size, 1);
+  await assert.rejects(files.collect({ taskId: 'x', attempt: 1, account: 'bob' }, ['*']), {
+    code: 'NOT_FOUND',
+  });
   const proc = `/proc/${[...pids].at(-1)}`;
-  assert.equal(fs.readlinkSync(`${proc}/root`), join(directory, 'work'));
   assert.notEqual(fs.readlinkSync(`${proc}/ns/net`), fs.readlinkSync('/proc/self/ns/net'));
   const status = fs.readFileSync(`${proc}/status`, 'utf8');
   assert.match(status, new RegExp(`^Uid:(\\t${serviceUids.files}){4}$`, 'm'));
@@ -101,48 +113,39 @@ test('one unprivileged process per phase handles all files, and sees only work/'
   const isDirectory = (fd: string) =>
     fs.statSync(`${proc}/fd/${fd}`, { throwIfNoEntry: false })?.isDirectory();
   assert.deepEqual(fs.readdirSync(`${proc}/fd`).filter(isDirectory), [], 'a way out of the chroot');
-  await directories.retire({ taskId: 'a', attempt: 1 }, { output: false, work: false });
-  await until('the process has ended', () => confined().length === 0);
+  await directories.retire({ taskId: 'x', attempt: 1 }, { output: false, work: false });
+  assert.deepEqual(fs.readdirSync(`${proc}/root/work`).sort(), ['y.1', 'z.1']);
+  files.stop();
+  await until('the process has ended', () => confined('ann').length === 0);
 });
 
-test('a crash or a hang of a confined process fails only its own attempt', { skip }, async (t) => {
+test('a crash or a hang of a file process affects only its own account', { skip }, async (t) => {
   const real = createSystemClock();
-  const timeouts = new Set<() => void>();
+  const checks = new Set<() => void>();
   const after: Clock['after'] = (ms, act) => {
-    if (ms !== workStepTimeoutMs) return real.after(ms, act);
-    timeouts.add(act);
-    return () => void timeouts.delete(act);
+    if (ms !== checkIntervalMs) return real.after(ms, act);
+    checks.add(act);
+    return () => void checks.delete(act);
   };
-  const { directories, create, confined } = await setUp(t, { ...real, after });
-  const [victim, neighbour] = [await create('a'), await create('b')];
+  const runChecks = () => {
+    for (const check of Array.from(checks)) if (checks.delete(check)) check();
+  };
+  const { files, create, confined } = await setUp(t, { ...real, after });
+  const [victim, neighbour] = [await create('a', 'ann'), await create('b', 'bob')];
   for (const failure of ['exited unexpectedly', 'stopped responding']) {
-    await directories.collect(victim, ['*']);
-    const [pid] = confined(victim);
+    await files.collect(victim, ['*']);
+    const [pid] = confined('ann');
     assert.ok(pid);
     process.kill(pid, 'SIGSTOP');
-    const failed = directories.collect(victim, ['*']).catch((error: unknown) => String(error));
-    assert.deepEqual(await directories.collect(neighbour, ['*']), []);
-    if (failure === 'exited unexpectedly') process.kill(pid, 'SIGKILL');
-    else for (const expire of timeouts) expire();
+    const failed = files.collect(victim, ['*']).catch((error: unknown) => String(error));
+    for (let round = 0; round < 2; round++) {
+      assert.deepEqual(await files.collect(neighbour, ['*']), []);
+      if (failure === 'stopped responding') runChecks();
+      else if (round === 0) process.kill(pid, 'SIGKILL');
+      await nextTurn();
+    }
     assert.match(JSON.stringify(await failed), new RegExp(failure));
-    await until('the process has ended', () => confined(victim).length === 0);
+    assert.deepEqual(await files.collect(victim, ['*']), []);
+    await until('the process has been replaced', () => !confined('ann').includes(pid));
   }
-});
-
-test('the number of confined processes is limited, and waiting attempts continue', {
-  skip,
-}, async (t) => {
-  const { directories, create, confined } = await setUp(t);
-  const bodies = Array.from({ length: workProcessesMax }, () => new PassThrough());
-  const place = async (id: string, body: Readable) =>
-    directories.placeInput(await create(id), 'x', body, 0o600);
-  const stalled = bodies.map((body, index) => place(`stalled${index}`, body));
-  await until('all slots are in use', () => confined().length === workProcessesMax);
-  const last = await create('last');
-  const waiting = directories.placeInput(last, 'x', content('last'), 0o600);
-  assert.deepEqual(await directories.collect(await create('other'), ['*']), [], 'another phase');
-  assert.deepEqual(confined(last), []);
-  for (const body of bodies) body.end();
-  await Promise.all([...stalled, waiting]);
-  assert.equal(fs.readFileSync(join(last, 'work/x'), 'utf8'), 'last');
 });

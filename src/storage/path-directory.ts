@@ -9,12 +9,14 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { RelativePath } from '../lib/linux/directory.ts';
-import { needsLinux } from '../lib/operating-system.ts';
 import { RpcChannel } from '../lib/rpc/channel.ts';
+import { HeldDescriptors } from '../lib/rpc/descriptor-channel.ts';
 import { emptyDirectory, removeTree } from '../lib/system/remove-tree.ts';
 import { loadTarParser } from '../lib/tar-reader.ts';
 import type { AttemptStorage, DirectoryHandle } from './attempt-storage.ts';
 import { workOperations } from './confined/operations.ts';
+import type { FileProcess } from './file-processes.ts';
+import type { FileProcessFacts } from './ports/attempt-directories.ts';
 
 /** Windows cannot rename a directory while a log reader or a virus scanner has one of its files open. */
 const busyRetries = 50;
@@ -27,28 +29,28 @@ export const pathStorage: AttemptStorage = {
     await promises.mkdir(path, { recursive: true, mode });
     return new PathDirectory(path);
   },
-  async startInWork(directory) {
-    await loadTarParser();
-    const [requests, responses] = [new PassThrough(), new PassThrough()];
-    const dispatch = workOperations(`${directory}/work/`);
-    const server = new RpcChannel({
-      input: requests,
-      output: responses,
-      peer: 'the worker',
-      dispatch,
-    });
-    const client: Awaited<ReturnType<AttemptStorage['startInWork']>> = new RpcChannel({
-      input: responses,
-      output: requests,
-      peer: 'the file handler',
-    });
-    void client.closed.then(() => server.close());
-    return client;
-  },
-  openWork() {
-    throw needsLinux('reading the files of a running task');
-  },
 };
+
+/** Runs the operations of an account's file process in the daemon. */
+export async function startInDaemon(root: string, started: FileProcessFacts): Promise<FileProcess> {
+  await loadTarParser();
+  const [requests, responses] = [new PassThrough(), new PassThrough()];
+  const descriptors = new HeldDescriptors();
+  const dispatch = workOperations(`${root}/`, descriptors);
+  const server = new RpcChannel({
+    input: requests,
+    output: responses,
+    peer: 'the worker',
+    dispatch,
+  });
+  const channel: FileProcess['channel'] = new RpcChannel({
+    input: responses,
+    output: requests,
+    peer: 'the file handler',
+  });
+  void channel.closed.then(() => server.close());
+  return { channel, descriptors, started };
+}
 
 class PathDirectory implements DirectoryHandle {
   readonly #path: string;

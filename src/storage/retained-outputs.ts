@@ -202,9 +202,13 @@ export class RetainedWork {
 
   /** Deletes all retained working directories, and resolves with whether there were any. */
   async discardAll(): Promise<boolean> {
-    const directories = [...this.#retained.keys()];
+    const { directories } = this;
     for (const directory of directories) await this.#discard(directory);
     return directories.length > 0;
+  }
+
+  get directories(): readonly string[] {
+    return [...this.#retained.keys()];
   }
 
   has(directory: string): boolean {

@@ -1,83 +1,76 @@
-/** Starts and ends the processes that hold snapshots of working directories. */
-
-import { taskLimits } from '../domain/tasks/limits.ts';
-import { MusterError, toMusterError } from '../lib/errors.ts';
-import type { Directory } from '../lib/linux/directory.ts';
+/** The daemon's connections to the processes that hold snapshots of working directories. */
+import { fstatSync } from 'node:fs';
+import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Clock } from '../lib/ports/clock.ts';
-import { Slots } from '../lib/slots.ts';
-import { type HelperProcess, startConfinedHelper } from '../lib/system/confined-process.ts';
-import { serviceUids } from '../lib/system/service-users.ts';
-import { matches } from '../lib/validate.ts';
-import type { Snapshot, SnapshotFile, SnapshotQuery } from './ports/attempt-directories.ts';
-import { workStepTimeoutMs } from './work-processes.ts';
+import { connectWithDescriptors, type DescriptorChannel } from '../lib/rpc/descriptor-channel.ts';
+import { checkIntervalMs, ended } from './file-processes.ts';
+import { versionOf } from './hold-files.ts';
+import type { AttemptDirectories, SnapshotQuery } from './ports/attempt-directories.ts';
+import type { FileStream, Snapshot, SnapshotFile } from './ports/work-files.ts';
+import { checked, receiveDescriptors, streamOf } from './read-descriptors.ts';
 import { type snapshotProtocol, workOutputs } from './work-protocol.ts';
 
-type Helper = HelperProcess<typeof snapshotProtocol>;
+type Connection = DescriptorChannel<typeof snapshotProtocol>;
 
-const name = "the process that reads the task's files";
-const memoryBytesMax = 512 << 20;
-/** Long enough for a large checkpoint on a slow link. */
-const timeoutMs = 24 * 3_600_000;
+interface OpenSnapshot extends Connection {
+  readonly isCheckpoint: boolean;
+  files: readonly SnapshotFile[];
+}
 
 /** Each snapshot has its own process, which holds a descriptor for each file. */
 export class Snapshots {
   readonly #clock: Clock;
-  readonly #slots = new Slots(taskLimits.snapshotsMax);
-  readonly #open = new Map<number, { readonly helper: Helper; files: readonly SnapshotFile[] }>();
-  #lastId: number;
+  readonly #directories: Pick<AttemptDirectories, 'startSnapshot'>;
+  readonly #open = new Map<number, OpenSnapshot>();
+  #lastId = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, directories: Pick<AttemptDirectories, 'startSnapshot'>) {
     this.#clock = clock;
-    // The daemon may still hold an id from a privileged process that has since been replaced.
-    this.#lastId = Math.floor(clock.wallNow()) * 1000;
+    this.#directories = directories;
   }
 
-  async open(work: Directory, query: SnapshotQuery): Promise<Snapshot> {
-    const helper: Helper = await startConfinedHelper('__snapshot', {
-      name,
-      memoryBytesMax,
-      timeoutMs,
-      uid: serviceUids.files,
-      clock: this.#clock,
-      slots: this.#slots,
-      directory: work,
-      argument: JSON.stringify(query),
-    });
+  async open(directory: string, query: SnapshotQuery): Promise<Snapshot> {
+    if (portableSystem !== null) throw needsLinux('reading the files of a running task');
+    const connection: Connection = await connectWithDescriptors(
+      "the process that reads the task's files",
+      (socket) => this.#directories.startSnapshot(directory, query, socket),
+    );
     const id = ++this.#lastId;
-    this.#open.set(id, { helper, files: [] });
-    void helper.exited.then(() => this.#open.delete(id));
-    const cancelTimeout = this.#clock.after(workStepTimeoutMs, () => helper.kill());
+    const snapshot: OpenSnapshot = { ...connection, isCheckpoint: query.isCheckpoint, files: [] };
+    this.#open.set(id, snapshot);
     try {
-      const found = await helper.call('list', {});
-      if (!matches(workOutputs.snapshot, found))
-        throw new MusterError('INTERNAL', `${name} sent an invalid response`);
-      this.#open.set(id, { helper, files: found.files });
+      const listed = await this.#waitFor(snapshot, snapshot.channel.call('list', {}));
+      const found = checked(workOutputs.snapshot, listed);
+      snapshot.files = found.files;
       return { ...found, id };
     } catch (error) {
       this.close(id);
-      throw asFinal(error);
-    } finally {
-      cancelTimeout();
+      throw error;
     }
   }
 
-  /** The files of an open snapshot. */
-  filesOf(id: number): readonly SnapshotFile[] {
-    return this.#find(id).files;
-  }
-
-  async *read(id: number, index: number | null): AsyncGenerator<Uint8Array> {
-    try {
-      const { body } = await this.#find(id).helper.call('read', { index });
-      // A stream without an encoding yields buffers.
-      yield* body as AsyncIterable<Uint8Array>;
-    } catch (error) {
-      throw asFinal(error);
-    }
+  read(id: number, position: number | null): FileStream {
+    const snapshot = this.#open.get(id);
+    if (!snapshot) throw ended(false, undefined);
+    const { channel, descriptors, files, isCheckpoint } = snapshot;
+    const selected = position === null ? files : files.slice(position, position + 1);
+    const indexed = selected.map((file, at) => ({ ...file, index: position ?? at }));
+    const open = (batch: typeof indexed) => {
+      const indexes = batch.map(({ index }) => index);
+      return this.#waitFor(snapshot, channel.call('open', { indexes }));
+    };
+    return streamOf(
+      {
+        open: (batch) => receiveDescriptors(descriptors, () => open([...batch])),
+        isUnchanged: ({ version }, fd) => !isCheckpoint || versionOf(fstatSync(fd)) === version,
+      },
+      indexed,
+      position === null,
+    );
   }
 
   close(id: number): void {
-    this.#open.get(id)?.helper.kill();
+    this.#open.get(id)?.channel.close();
     this.#open.delete(id);
   }
 
@@ -85,16 +78,19 @@ export class Snapshots {
     for (const id of this.#open.keys()) this.close(id);
   }
 
-  #find(id: number) {
-    const found = this.#open.get(id);
-    if (found) return found;
-    throw new MusterError('INTERNAL', `${name} has ended`);
+  /** Reports a crash or a timeout as INTERNAL, because the worker retries the other codes without limit. */
+  async #waitFor({ channel }: Connection, call: Promise<unknown>): Promise<unknown> {
+    let hasTimedOut = false;
+    const cancelTimeout = this.#clock.after(checkIntervalMs, () => {
+      hasTimedOut = true;
+      channel.close();
+    });
+    try {
+      return await call;
+    } catch (error) {
+      throw channel.isClosed ? ended(hasTimedOut, error) : error;
+    } finally {
+      cancelTimeout();
+    }
   }
-}
-
-/** Reports a crash or a timeout as INTERNAL, because the worker retries the other codes without limit. */
-function asFinal(error: unknown): MusterError {
-  const problem = toMusterError(error);
-  if (problem.code !== 'UNAVAILABLE' && problem.code !== 'TIMEOUT') return problem;
-  return new MusterError('INTERNAL', problem.message, { cause: error });
 }

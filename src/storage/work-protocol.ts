@@ -1,16 +1,27 @@
 /**
- * The operations of the confined process that handles one attempt's `work/`. All paths, including the
- * `source` of a file, are relative to that directory.
+ * The operations of an account's file process and of a snapshot's process. Only the daemon calls them.
+ *
+ * `work` is the name of a lent working directory, and a `path` or `source` is relative to it. A `descriptor`
+ * is the number of an open file on the same connection; see descriptor-channel.ts.
  */
-import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
-import { nullable, optional, Type } from '../lib/schema.ts';
+import { operation, operationWithBody } from '../lib/rpc/operations.ts';
+import { optional, Type } from '../lib/schema.ts';
 
 const Text = Type.String();
 const Texts = Type.Array(Text);
 const Links = Type.Array(Type.Object({ path: Text, target: Text }));
 const Count = Type.Integer({ minimum: 0 });
+const Name = Type.String({ pattern: '^[\\w-][\\w.-]{0,127}$' });
+const NewFile = Type.Object({ path: Text, mode: Count, descriptor: Count });
+const nowMs = Type.Number();
 
-/** The parent checks outputs against these schemas, because a task may have compromised the process. */
+/** The most descriptors that one call or result carries. */
+export const descriptorsPerCallMax = 32;
+
+/** The message of the error with which the file process rejects a working directory that it does not have. */
+export const notLentMessage = 'the working directory is not available to the file process';
+
+/** The daemon checks results against these schemas, because a task may have compromised the process. */
 export const workOutputs = {
   files: Type.Array(
     Type.Object({
@@ -22,16 +33,9 @@ export const workOutputs = {
     }),
   ),
   texts: Texts,
-  extracted: Type.Object({
-    entries: Count,
-    dependencyDigest: Type.String({ pattern: '^[0-9a-f]{1,64}$' }),
-    dependsOnAll: Type.Boolean(),
-  }),
-  environment: Type.Object({
-    sizeBytes: Count,
-    isEmpty: Type.Boolean(),
-    hasCopyOfCode: Type.Boolean(),
-  }),
+  count: Count,
+  trees: Type.Array(Name, { maxItems: 1 }),
+  descriptors: Type.Array(Count, { maxItems: descriptorsPerCallMax }),
   snapshot: Type.Object({
     files: Type.Array(
       Type.Object({
@@ -48,16 +52,45 @@ export const workOutputs = {
   }),
 };
 
-/**
- * The absolute paths at which the task saw its working directory. The task's symbolic links may use
- * them.
- */
-const aliases = Texts;
+/** `aliases` are the absolute paths at which the task saw the directory. Its symbolic links may use them. */
+const search = { work: Name, aliases: Texts, globs: Texts };
 
 export const workProtocol = {
-  place: operationWithBody(Type.Object({ path: Text, mode: Count })).returns<void>(),
+  ping: operation(Type.Object({})).returns<void>(),
+
+  /** Marks a tree as used. Returns `workOutputs.trees`, which is empty if it does not exist. */
+  useTree: operation(Type.Object({ name: Name, nowMs })).returns<unknown>(),
+  /** Adds an archive to a draft. Returns the number of its entries. */
+  extract: operation(
+    Type.Object({ draft: Name, descriptor: Count, entriesMax: Count, nowMs }),
+  ).returns<unknown>(),
+  placeInDraft: operation(Type.Object({ draft: Name, file: NewFile })).returns<void>(),
+  commitDraft: operation(Type.Object({ draft: Name, name: Name })).returns<void>(),
+  /** Returns `workOutputs.texts`. */
+  takenPaths: operation(Type.Object({ trees: Type.Array(Name), paths: Texts })).returns<unknown>(),
+
+  /** Returns `workOutputs.trees`. */
+  findEnvironment: operation(
+    Type.Object({ identity: Name, nowMs, ...optional({ syncTree: Name }) }),
+  ).returns<unknown>(),
+  /** Starts to record which synced files are opened, until `unwatchSetup`. */
+  watchSetup: operation(
+    Type.Object({ work: Name, ...optional({ syncTree: Name }) }),
+  ).returns<void>(),
+  unwatchSetup: operation(Type.Object({ work: Name })).returns<void>(),
+  /** Moves the files that were added since `watchSetup` to a durable draft. */
+  saveEnvironment: operation(Type.Object({ work: Name, draft: Name })).returns<void>(),
+
+  place: operation(Type.Object({ work: Name, files: Type.Array(NewFile) })).returns<void>(),
+  placeStream: operationWithBody(
+    Type.Object({ work: Name, path: Text, mode: Count }),
+  ).returns<void>(),
+  copyTrees: operation(
+    Type.Object({ work: Name, trees: Type.Array(Name), except: Texts, nowMs }),
+  ).returns<void>(),
   placeLayout: operation(
     Type.Object({
+      work: Name,
       path: Text,
       isReplaced: Type.Boolean(),
       directories: Texts,
@@ -65,36 +98,35 @@ export const workProtocol = {
       mode: Count,
     }),
   ).returns<void>(),
-  /** Returns `workOutputs.extracted`. */
-  extract: operationWithBody(
-    Type.Object({ entriesMax: Count, ...optional({ setup: Text, modifiedAt: Count }) }),
-  ).returns<unknown>(),
-  /** Streams all paths, in the format that `packSetup` reads. */
-  list: operation(Type.Object({})).returns<WithBody>(),
-  /** Takes the earlier output of `list`, and returns `workOutputs.environment` with the archive. */
-  packSetup: operationWithBody(Type.Object({})).returns<WithBody>(),
-  /** Returns `workOutputs.files`, except those whose modification time is `exceptModifiedAt`. */
+
+  /**
+   * Returns `workOutputs.files`. With `createdAt`, the time of the attempt's creation in seconds, it omits
+   * the synced files that are unchanged.
+   */
   collect: operation(
-    Type.Object({ aliases, globs: Texts, ...optional({ exceptModifiedAt: Count }) }),
+    Type.Object({ ...search, ...optional({ createdAt: Count }) }),
   ).returns<unknown>(),
   /** Returns `workOutputs.texts`. */
-  missing: operation(Type.Object({ aliases, globs: Texts, paths: Texts })).returns<unknown>(),
+  missing: operation(Type.Object({ ...search, paths: Texts })).returns<unknown>(),
   /** Returns `workOutputs.texts`, with at most one explanation. */
   explain: operation(
-    Type.Object({ command: Texts, files: Texts, exitCode: Count, neverRan: Type.Boolean() }),
+    Type.Object({
+      work: Name,
+      command: Texts,
+      files: Texts,
+      exitCode: Count,
+      neverRan: Type.Boolean(),
+    }),
   ).returns<unknown>(),
-  /** Streams the files as a tar archive, or their plain content. */
-  read: operation(
-    Type.Object({ files: workOutputs.files, isPacked: Type.Boolean() }),
-  ).returns<WithBody>(),
+  /** Returns `workOutputs.descriptors`. */
+  open: operation(Type.Object({ work: Name, files: workOutputs.files })).returns<unknown>(),
 };
 
 export type WorkProtocol = typeof workProtocol;
 
-/** The operations of the process that holds one snapshot. */
 export const snapshotProtocol = {
   /** Returns `workOutputs.snapshot`. */
   list: operation(Type.Object({})).returns<unknown>(),
-  /** Streams one file, or an archive of all files if `index` is null. */
-  read: operation(Type.Object({ index: nullable(Count) })).returns<WithBody>(),
+  /** Returns `workOutputs.descriptors`, for the files at these positions of the list. */
+  open: operation(Type.Object({ indexes: Type.Array(Count) })).returns<unknown>(),
 };

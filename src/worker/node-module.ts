@@ -13,9 +13,10 @@ import type { LinkClient } from '../platform/link/node.ts';
 import type { ControllerClient } from '../platform/link/ports.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
+import { lowDiskIdleMs } from '../storage/model/trees.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
 import type { Blobs } from '../storage/ports/blobs.ts';
-import type { Environments } from '../storage/ports/environments.ts';
+import type { WorkFiles } from '../storage/ports/work-files.ts';
 import type { CurrentLending } from './model/executor.ts';
 import { allowedLevels } from './model/isolation-settings.ts';
 import type { AttemptHook } from './node/attempt-hook.ts';
@@ -33,17 +34,13 @@ export interface WorkerModuleAdapters {
   readonly directories: AttemptDirectories;
   /** Downloaded input files. */
   readonly cache: Blobs;
-  readonly environments: Environments;
+  readonly workFiles: WorkFiles;
   readonly replicaStore: ReplicaStore;
   readonly sharedDirectories: SharedDirectories;
   /** Default environment variables of every attempt: PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
 }
 
-/** Cached inputs are deleted after they have been unused for this long. */
-const cacheMs = 24 * 3600 * 1000;
-/** Replaces `cacheMs` while disk space is low. */
-const lowDiskCacheMs = 60_000;
 const cacheSweepMs = 3600 * 1000;
 const ephemeralFailureDelayMs = 250;
 
@@ -62,12 +59,13 @@ export function tasksModule(
   adapters: WorkerModuleAdapters,
   { hooks, link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
-  const { driver, gpus, directories, cache, environments } = adapters;
+  const { driver, gpus, directories, cache, workFiles } = adapters;
   const worker = new Worker({
     hooks,
     driver,
     gpus,
     directories,
+    workFiles,
     failureDelayMs: isEphemeral(config) ? ephemeralFailureDelayMs : 0,
     replicaStore: adapters.replicaStore,
     onServingChanged,
@@ -89,16 +87,15 @@ export function tasksModule(
     register: () => link.renew(),
     send: (message) => link.send(message),
   });
-  const live = new LiveFiles({ directories, clock }, (key) => worker.directoryOf(key));
-  const retained = new RetainedFileSender({ directories, files: client, log }, live);
+  const live = new LiveFiles({ workFiles, clock }, (key) => worker.directoryOf(key));
+  const retained = new RetainedFileSender({ workFiles, files: client, log }, live);
   const applyLending = () => worker.updateLending(lentNow(lending.state));
   const isNeeded = (sha256: string) => needsInput(worker.savedReplicas.all, sha256);
   let cancelSweep: (() => void) | undefined;
 
   function scheduleSweep(): void {
     cancelSweep = clock.after(cacheSweepMs, () => {
-      void cache.sweep(clock.wallNow() - cacheMs, isNeeded).catch(() => {});
-      void environments.sweep(clock.wallNow() - taskLimits.environmentRetentionMs).catch(() => {});
+      void cache.sweep(clock.wallNow() - taskLimits.inputRetentionMs, isNeeded).catch(() => {});
       scheduleSweep();
     });
   }
@@ -109,11 +106,13 @@ export function tasksModule(
    */
   async function freeDiskSpace(): Promise<void> {
     try {
+      await workFiles.evictTrees('none');
       if (await directories.reclaimSpace()) return;
-      await cache.sweep(clock.wallNow() - lowDiskCacheMs, isNeeded);
+      await workFiles.evictTrees('inputs');
+      await cache.sweep(clock.wallNow() - lowDiskIdleMs, isNeeded);
       // Environments go last, because they take the longest to replace.
       if (await directories.reclaimSpace()) return;
-      await environments.sweep(clock.wallNow() - lowDiskCacheMs);
+      await workFiles.evictTrees('all');
     } catch (error) {
       log.debug('disk cleanup failed', { problem: toMusterError(error).message });
     }
@@ -122,7 +121,6 @@ export function tasksModule(
   const module: NodeModule = {
     async start() {
       await cache.start();
-      await environments.start();
       await worker.start();
       applyLending();
       scheduleSweep();

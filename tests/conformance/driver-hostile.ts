@@ -17,6 +17,7 @@ import { driverLimits } from '../../src/domain/runtimes/limits.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
+import { ProcessWorkFiles } from '../../src/storage/work-files.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
@@ -200,7 +201,10 @@ export function symlinkAttackTests(subject: DriverSubject, level: IsolationLevel
     await exited;
     for (const follower of followers) await (await follower).body.toArray();
     await directories.tail(directory, 'stdout');
-    const collected = await directories.collect(directory, ['*', 'victim', 'dir/victim']);
+    await directories.accounts.lend(directory, '');
+    const files = new ProcessWorkFiles({ directories, clock: createSystemClock() });
+    t.after(() => files.stop());
+    const collected = await files.collect(key, ['*', 'victim', 'dir/victim']);
     const stored = collected.filter(({ problem }) => problem === undefined);
     assert.deepEqual(
       stored.map(({ path }) => path),

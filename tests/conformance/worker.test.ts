@@ -17,7 +17,8 @@ import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/mess
 import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
 import { replicaFilesIn } from '../../src/services/replica-files.ts';
 import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
-import { FileEnvironments } from '../../src/storage/environment-store.ts';
+import { withWorkDirectories } from '../../src/storage/attempt-driver.ts';
+import { ProcessWorkFiles } from '../../src/storage/work-files.ts';
 import { Worker } from '../../src/worker/node/worker.ts';
 import type { WorkerDeps } from '../../src/worker/node/worker-deps.ts';
 import { makeImage, needsBusybox } from '../support/images.ts';
@@ -51,9 +52,11 @@ class Rig {
     const signal = driver.signal.bind(driver);
     driver.signal = async (...signalArgs) =>
       this.isUnkillable ? undefined : signal(...signalArgs);
+    const directories = new FileAttemptDirectories({ root, clock });
     const shared = {
-      driver,
-      directories: new FileAttemptDirectories({ root, clock }),
+      driver: withWorkDirectories(driver, directories),
+      directories,
+      workFiles: new ProcessWorkFiles({ directories, clock }),
       // No task in these tests transfers files to or from a controller.
       files: {} as WorkerDeps['files'],
       clock,
@@ -73,7 +76,6 @@ class Rig {
     };
     const hooks = attemptHooks({
       ...shared,
-      environments: new FileEnvironments(`${root}/environments`, clock),
       ports: new LoopbackPorts(createSystemRandom(), new AttemptNetworks(root)),
       identity: { nodeId: 'test', sign: () => new Uint8Array(64) },
       forwardOutput: null,

@@ -1,7 +1,10 @@
 /** End-to-end tests of running container images from archives, registries and other nodes. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { request } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { WebSocket } from 'ws';
@@ -54,6 +57,30 @@ describe('container images', () => {
       await home.muster('services', 'list', '--format', 'json'),
     );
     assert.deepEqual([state, ready], ['running', 1]);
+  });
+
+  test("a container's users can change a cached input and environment, and return outputs", async (t) => {
+    if (!needsBusybox(t)) return;
+    const directory = await mkdtemp(join(tmpdir(), 'muster-image-files-'));
+    t.after(() => rm(directory, { recursive: true }));
+    await writeFile(join(directory, 'large'), 'x'.repeat(2 << 20));
+    const run = ['run', '--image', await makeImage(t), '--no-network'];
+    const files = [
+      '--input',
+      `${directory}/large:large`,
+      '--output',
+      'out',
+      '--output-dir',
+      directory,
+    ];
+    const setup = ['--setup', 'mkdir env; echo built >env/state'];
+    const script =
+      'stat -c %u large; mv env out; echo changed >>out/state; chown 33 out/state; rm large';
+    for (let round = 0; round < 2; round++) {
+      const stdout = await home.muster(...run, ...files, ...setup, '--', 'sh', '-ec', script);
+      assert.equal(stdout, '0\n');
+      assert.equal(await readFile(join(directory, 'out/state'), 'utf8'), 'built\nchanged\n');
+    }
   });
 
   test('container flags apply to a task, and invalid ones are rejected', async (t) => {

@@ -315,7 +315,6 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     const key = { taskId: 'hostile', attempt: 1 };
     const directory = join(victim.home, 'attempts/active/hostile.1');
     await mkdir(join(directory, 'work'), { recursive: true });
-    await victim.machine.expect('ln', '-s', '/etc', join(directory, 'work/link'));
     const launch = {
       key,
       directory,
@@ -326,11 +325,6 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       network: 'none' as const,
       outputBytes: 100,
       leased: false,
-    };
-    const readFile = async (source: string) => {
-      const files = [{ path: 'x', source, sizeBytes: 100, mode: 0o600 }];
-      const { body } = await channel.call('files.stream', { directory, files, isPacked: false });
-      assert.fail(`${source} was readable: ${String(await body.toArray())}`);
     };
     const attacks: Record<string, () => Promise<unknown>> = {
       'another directory': () => channel.call('driver.launch', { ...launch, directory: '/etc' }),
@@ -345,8 +339,12 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       'a password guess': () =>
         channel.call('accounts.verify', { account: 'root', password: 'x', remoteHost: '' }),
       'a parent directory': () => channel.call('files.clearWork', { directory: `${directory}/..` }),
-      'a relative source': () => readFile('../../../../../../../../etc/passwd'),
-      'a linked source': () => readFile('work/link/passwd'),
+      'a tree outside the cache': () =>
+        channel.call('driver.launch', { ...launch, trees: ['../../../../../../etc'] }),
+      'a snapshot of a host directory': () => {
+        const query = { pattern: '*', isCheckpoint: false };
+        return channel.call('files.startSnapshot', { directory: '/etc', query, socket: 0 });
+      },
     };
     for (const [name, attack] of Object.entries(attacks))
       await assert.rejects(attack(), { name: 'MusterError' }, name);

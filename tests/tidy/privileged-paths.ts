@@ -11,7 +11,7 @@ const confined = /\/confined\//;
 /** Files that may use paths, each with the reason. The rule reports entries that are not needed. */
 export const pathExemptions: Readonly<Record<string, string>> = {
   'src/storage/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
-  'src/storage/environment-store.ts': 'only the daemon writes to the store, and names are hashes',
+  'src/storage/work-files.ts': 'runs in the daemon, and opens only files of its blob cache',
   'src/storage/path-directory.ts': 'runs only on Windows and macOS, with the same rights as a task',
   'src/drivers/portable/job-object.ts':
     'runs only on Windows and macOS, with the same rights as a task',

@@ -24,10 +24,7 @@ import type { NodeWorkerDeps } from './worker-adapters.ts';
 /** Everything that the hooks need. Each hook declares the part that it uses. */
 export interface HookDeps
   extends Pick<NodeContext, 'clock'>,
-    Pick<
-      NodeWorkerDeps,
-      'driver' | 'directories' | 'environments' | 'transferCap' | 'regionFiles'
-    > {
+    Pick<NodeWorkerDeps, 'driver' | 'directories' | 'workFiles' | 'transferCap' | 'regionFiles'> {
   readonly log: Log;
   readonly identity: Pick<NodeContext['identity'], 'nodeId' | 'sign'>;
   readonly forwardOutput: NodeContext['telemetry']['forwardOutput'];
@@ -38,15 +35,16 @@ export interface HookDeps
 }
 
 export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
-  // Synced files come last, because placing an input could follow their symbolic links.
-  const fileHooks = [inputsHook(deps), regionInputsHook(deps), syncHook(deps)];
+  // Regions come first, because placing a file could follow the symbolic links of a copied tree.
+  const fileHooks = [regionInputsHook(deps), inputsHook(deps)];
   return [
     portsHook(deps),
     logForwardingHook(deps),
-    ...fileHooks,
+    syncHook(deps),
     imageHook(deps),
     secretsHook(deps),
     setupHook(deps, fileHooks),
+    ...fileHooks,
     stdinHook(deps),
     healthHook(deps),
     progressHook(deps),

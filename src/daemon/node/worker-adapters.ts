@@ -46,6 +46,7 @@ export type SystemAdapters = Pick<
   | 'isPortable'
   | 'driver'
   | 'directories'
+  | 'workFiles'
   | 'probe'
   | 'gpus'
   | 'presence'

@@ -83,6 +83,20 @@ export const taskLimits = {
   syncEntriesMax: 1_000_000,
   /** Time after its last use at which a node deletes the environment that a setup command has built. */
   environmentRetentionMs: 7 * 24 * 3_600_000,
+  /** Time after its last use at which a node deletes a cached input or synced directory. */
+  inputRetentionMs: 24 * 3_600_000,
+  /** Unused environments that a node keeps for each account. The least recently used are deleted. */
+  unusedEnvironmentsMax: 16,
+  /** Unused versions of synced directories that a node keeps extracted for each account. */
+  unusedSyncTreesMax: 4,
+  /** Unused large inputs that a node keeps ready to mount for each account. */
+  unusedInputTreesMax: 64,
+  /** Size from which an input is mounted instead of copied, where the node supports that. */
+  mountedInputBytesMin: 1 << 20,
+  /** Inputs that are mounted for one attempt. The largest are chosen, and the others are copied. */
+  mountedInputsMax: 48,
+  /** Accounts whose files a node handles at the same time. The tasks of further accounts wait. */
+  fileProcessesMax: 32,
   /**
    * Output files listed individually in a task's result. If there are more, they are sent as one
    * archive.

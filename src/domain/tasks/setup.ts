@@ -1,16 +1,12 @@
 /** The rules for a task's setup command: how it runs, and which tasks share its environment. */
 
 import { canonicalJson } from '../../lib/canonical-json.ts';
-import { type IsolationLevel, levelNumber } from '../runtimes/isolation.ts';
+import type { IsolationLevel } from '../runtimes/isolation.ts';
 import type { TaskSpec } from './spec.ts';
 
-/** The files that define the dependencies of a project, at any depth. */
+/** The inputs that installers read by default, at any depth. */
 const lockFile =
   /(^|\/)([^/]*(requirements|constraints)[^/]*\.(txt|in)|requirements\/[^/]+\.(txt|in)|[^/]+\.(lock|whl|conda)|(environment|conda-lock|pnpm-lock)[^/]*\.ya?ml|(pyproject|uv|pixi|pylock[^/]*|Cargo|Project|Manifest)\.toml|setup\.(py|cfg)|Pipfile|Gemfile|\.(python-version|condarc|npmrc)|(package|package-lock|npm-shrinkwrap)\.json|go\.(mod|sum))$/;
-
-/** The environment variables that configure installers and compilers. */
-const installerVariable =
-  /^((PIP|UV|CONDA|MAMBA|PIXI|POETRY|NPM|npm|YARN|CARGO|CMAKE|CUDA|TORCH)_|(PATH|HOME|CC|CXX|C(XX|PP)?FLAGS|LDFLAGS|NODE_ENV)$)/;
 
 /** The download caches of installers. An installed environment does not need them. */
 const downloadCache =
@@ -20,10 +16,32 @@ function wordsOf(command: string): readonly string[] {
   return command.split(/[\s;&|<>()'"`=${}#]+/).filter((word) => word !== '');
 }
 
-/** Returns a test for whether a change to the file at a path requires a new environment. */
-export function setupDependencyTest(command: string): (path: string) => boolean {
-  const names = wordsOf(command).map((word) => `/${word.replace(/^(\.{1,2}\/|\/work\/)+/, '')}`);
-  return (path) => lockFile.test(path) || names.some((name) => `/${path}`.endsWith(name));
+/**
+ * Returns the spec with only the inputs and variables that the setup command sees. All of them are part of
+ * the environment's identity, so those that usually differ between the items of a sweep are removed.
+ * @param replacing The inputs that replace synced files.
+ */
+export function setupViewOf(spec: TaskSpec, replacing: readonly string[]): TaskSpec {
+  const words = new Set(wordsOf(spec.setup ?? ''));
+  const names = [...words].map((word) => word.replace(/^(\.{1,2}\/|\/work\/)+|\/+$/g, ''));
+  const replaced = new Set(replacing);
+  // Without `sync`, a command such as `pip install .` can only mean the inputs.
+  const namesAll = spec.sync === undefined && words.has('.');
+  const isVisible = (path: string) =>
+    namesAll ||
+    replaced.has(path) ||
+    lockFile.test(path) ||
+    names.some((name) => `/${path}/`.includes(`/${name}/`));
+  const { inputs = [], memory_inputs: regions = {}, env = {} } = spec;
+  const variables = Object.entries(env).filter(
+    ([name]) => !name.startsWith('MUSTER_') || words.has(name),
+  );
+  return {
+    ...spec,
+    inputs: inputs.filter(({ path }) => isVisible(path)),
+    memory_inputs: Object.fromEntries(Object.entries(regions).filter(([path]) => isVisible(path))),
+    env: Object.fromEntries(variables),
+  };
 }
 
 export function isDownloadCache(path: string): boolean {
@@ -60,31 +78,19 @@ export interface SetupFacts {
   readonly role: string | undefined;
   readonly isolationLevel: IsolationLevel;
   readonly imageId: string | undefined;
-  /** The digest of the synced files that pass `setupDependencyTest`. */
-  readonly dependencyDigest: string;
 }
 
 /**
- * Returns the identities under which an environment is stored. `byLockFiles` is the usual one.
- * `byAllFiles` is for an environment that contains a copy of the task's own code.
+ * Returns the identity of an environment, apart from its dependencies on synced files.
+ * @param view The result of `setupViewOf`.
  */
-export function setupIdentities(spec: TaskSpec, facts: SetupFacts) {
-  const { setup = '', workdir, secrets, mounts, volumes, files, role_max, inputs = [] } = spec;
-  const words = new Set(wordsOf(setup));
-  const env = Object.entries(spec.env ?? {}).filter(
-    ([name]) => installerVariable.test(name) || words.has(name),
-  );
-  const isDependency = setupDependencyTest(setup);
-  const byLockFiles = canonicalJson({
+export function setupIdentity(view: TaskSpec, facts: SetupFacts): string {
+  const { setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs } = view;
+  return canonicalJson({
     ...facts,
-    // Stored environments were named with the number.
-    isolationLevel: levelNumber(facts.isolationLevel),
-    ...{ setup, workdir, secrets, mounts, volumes, files, role_max },
-    env: Object.fromEntries(env),
-    hasNetwork: hasSetupNetwork(spec),
-    inputs: inputs.filter(({ path }) => isDependency(path)),
-    regions: Object.entries(spec.memory_inputs ?? {}).filter(([path]) => isDependency(path)),
+    ...{ setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs },
+    regions: view.memory_inputs,
+    user: view.container?.user,
+    hasNetwork: hasSetupNetwork(view),
   });
-  const byAllFiles = canonicalJson({ byLockFiles, inputs, archives: spec.sync?.archives });
-  return { byLockFiles, byAllFiles };
 }

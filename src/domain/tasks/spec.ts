@@ -396,7 +396,7 @@ export const TaskSpec = Type.Object(
       ),
       setup: text(
         taskLimits.argumentBytesMax,
-        'shell command that builds an environment in the working directory, once per node, account and set of lock files; it has network access unless `network` is false',
+        'shell command that builds an environment in the working directory, once per node, account and version of the files that it reads; it has network access unless `network` is false',
       ),
       inputs: Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax }),
       outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {

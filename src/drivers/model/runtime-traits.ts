@@ -14,6 +14,8 @@ export interface RuntimeTraits {
   readonly imageLimits?: string;
   /** Whether files keep the owners that the image's users give them, instead of the attempt's uid. */
   readonly hasOwnUsers?: boolean;
+  /** Whether it applies `Launch.trees`. */
+  readonly mountsTrees?: boolean;
   /**
    * Where an attempt's network namespace comes from:
    * - `host`: it has none.

@@ -89,8 +89,9 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
     ...mounts.binds.map(({ target }) => target),
     ...Object.keys(options.tmpfs ?? {}),
   ];
-  if (!taken().includes('/work'))
-    mounts.attached({ base: directory, path: 'work', ...writable }, '/work');
+  // An overlay cannot be ID-mapped, so its files already have the container's host ids.
+  const work = { base: directory, path: 'work', ...writable, isMapped: !launch.trees };
+  if (!taken().includes('/work')) mounts.attached(work, '/work');
   // As in Docker, the image's volumes stay writable in a read-only container.
   using root = Directory.open(image.root);
   for (const path of options.read_only ? Object.keys(image.config.config?.Volumes ?? {}) : []) {

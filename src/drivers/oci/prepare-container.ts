@@ -24,6 +24,7 @@ import {
 } from '../images/model/documents.ts';
 import { writableCopiesDirectory } from '../images/model/image-paths.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
+import { mountWork } from '../mounts/work-overlay.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName } from '../process/attempt.ts';
 import type { ExecHost, OciPrograms } from '../process/host-types.ts';
@@ -112,7 +113,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   // include the namespace holders.
   await runner.ready;
   const rootId = hasHostRoot ? 0 : rootIdOf(uid);
-  await prepareDirectory(directory, rootId);
+  await prepareDirectory(request, rootId);
   const mounts = await prepareMounts({ ...request, programs, image, user, uid, rootId });
   const hostname = options.hostname ?? launch.key.taskId.slice(-12);
   const network = networkFilesOf(launch);
@@ -204,12 +205,13 @@ function assertMapped({ uid, additionalGids }: ContainerUser): void {
 }
 
 /** Creates an empty overlay, and makes /work writable for any user of the container. */
-async function prepareDirectory(directory: string, rootId: number): Promise<void> {
-  using attempt = Directory.open(directory);
+async function prepareDirectory({ host, launch }: ContainerRequest, rootId: number): Promise<void> {
+  using attempt = Directory.open(launch.directory);
   await attempt.removeTreeSafely(writableCopiesDirectory);
   await makeOverlayDirectories(attempt, writableCopiesDirectory, rootId);
-  await giveWorkTo(attempt, 0);
+  await giveWorkTo(attempt, launch.trees ? rootId : 0);
   await attempt.chmod('work', 0o777);
+  if (launch.trees) await mountWork(host.attemptsDirectory, launch, rootId);
 }
 
 /** Returns the command that runs the container in the foreground, inside its mount namespace. */

@@ -5,6 +5,7 @@ import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { unmountWork } from '../mounts/work-overlay.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Attempt, FoundEnd } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
@@ -53,6 +54,7 @@ export async function endAttempt(
     const stdinUsage = stdin?.usage() ?? {};
     await stdin?.close();
     await clear(deps, attempt, end);
+    await unmountWork(attempt.facts.directory);
     const { pipes } = attempt.facts.record;
     // The output can be finalised only now that all writers have exited.
     if (pipes !== undefined) await deps.outputs?.finish(pipes);

@@ -14,6 +14,7 @@ import { imageVariableName } from '../images/model/documents.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
+import { mountWork, unmountWork } from '../mounts/work-overlay.ts';
 import { missingFeature } from '../oci/prepare-container.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
@@ -78,6 +79,9 @@ export async function prepareAttempt(
     const cgroupLimits = cgroups && groupLimits(limited);
     if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
     await openDirectory(directory, uid, outputs !== undefined);
+    // A runtime with its own users mounts the trees itself.
+    if (launch.trees && uid !== undefined && !runtime.traits.hasOwnUsers)
+      await mountWork(host.attemptsDirectory, launch, uid);
     output = outputs?.open(directory, runner, uid);
     const secretsOwner = runtime.traits.hasOwnUsers ? undefined : uid;
     if (launch.secrets)
@@ -105,6 +109,7 @@ export async function prepareAttempt(
     host.cpuPins.release(attemptName(launch.key));
     await group?.remove();
     await removeSecrets(secretsFolder).catch(() => undefined);
+    await unmountWork(directory).catch(() => undefined);
     if (uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;
   }

@@ -337,7 +337,9 @@ export class Directory implements Disposable {
    *   other users' files.
    */
   async chownTree(path: RelativePath, uid: number, fromUid?: number): Promise<void> {
+    let entries = 0;
     const change = async (held: HeldEntry, depth: number): Promise<void> => {
+      if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
       if (fromUid !== undefined && held.stats.uid !== fromUid) return;
       const isEntered = held.stats.isDirectory() && depth < treeDepthMax;
       for (const name of isEntered ? await promises.readdir(held.path, 'buffer') : []) {

@@ -108,6 +108,14 @@ export function mountTmpfs(path: string, options: string): void {
   checked('mount', libc().mount(type, cString(path), type, 0, cString(options)));
 }
 
+/** Mounts an overlay that is nosuid and nodev. It is read-only unless the options name an upper layer. */
+export function mountOverlay(path: string, options: string): void {
+  const type = cString('overlay');
+  // MS_NOSUID and MS_NODEV have the same values as these attributes.
+  const flags = attribute.noSetuid | attribute.noDevices;
+  checked('mount', libc().mount(type, cString(path), type, flags, cString(options)));
+}
+
 /** Unmounts a tree lazily. Does nothing if the path is not a mount point. */
 export function detachMount(path: string): void {
   libc().umount2(cString(path), lazyUnmount);

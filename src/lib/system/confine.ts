@@ -1,5 +1,6 @@
 /** The subprocess's side of confined-process.ts: gives up the file system and all privileges. */
 import { closeSync } from 'node:fs';
+import type { Duplex } from 'node:stream';
 import { prepareSyscallFilter } from '../linux/restrict-syscalls.ts';
 import { RpcChannel } from '../rpc/channel.ts';
 import type { Dispatch } from '../rpc/operations.ts';
@@ -9,11 +10,13 @@ const directoryFd = 3;
 const uidArgument = process.argv.at(-1) ?? '';
 
 /**
- * The directory descriptor and uid that the parent passed. `uid` is undefined if the node was not
+ * The descriptors and uid that the parent passed. `uid` is undefined if the node was not
  * started as root.
  */
 export const confinement = {
   directoryFd,
+  /** Open only in a subprocess that serves the daemon directly. */
+  socketFd: 4,
   uid: uidArgument === '' ? undefined : Number(uidArgument),
 };
 
@@ -23,9 +26,10 @@ export const confinement = {
  *
  * @param dispatchFor Receives the path of the directory, with a final slash. It is `/`, except on a
  *   node that has neither root nor user namespaces and therefore cannot call chroot(2).
+ * @param socket Carries the calls of another process, in place of the parent's.
  */
-export function serveConfined(dispatchFor: (root: string) => Dispatch): void {
-  serve(false, () => dispatchFor(changeRoot()));
+export function serveConfined(dispatchFor: (root: string) => Dispatch, socket?: Duplex): void {
+  serve(false, () => dispatchFor(changeRoot()), socket);
 }
 
 /** Like `serveConfined`, for a subprocess that keeps the network and the host's file system. */
@@ -33,8 +37,8 @@ export function serveUnprivileged(dispatch: Dispatch): void {
   serve(true, () => dispatch);
 }
 
-function serve(allowsSockets: boolean, prepare: () => Dispatch): void {
-  const { stdin: input, stdout: output } = process;
+function serve(allowsSockets: boolean, prepare: () => Dispatch, socket?: Duplex): void {
+  const [input, output] = socket ? [socket, socket] : [process.stdin, process.stdout];
   const installFilter = prepareSyscallFilter({ allowsSockets });
   const dispatch = prepare();
   const { uid } = confinement;

@@ -38,6 +38,8 @@ export interface Confinement extends HelperSettings {
   readonly signal?: AbortSignal | undefined;
   /** For work that precedes the confinement. Other users can read it, so it must not be a secret. */
   readonly argument?: string;
+  /** A socket on which the subprocess serves another process. */
+  readonly socket?: number;
 }
 
 /** The environment variables that configure proxies and trusted certificates. */
@@ -60,31 +62,32 @@ async function findNamespaceCommand(): Promise<readonly string[]> {
 }
 
 /**
- * Starts a subprocess that calls `serveConfined`, for a caller that applies its own limits. Closing the
- * channel kills the subprocess. If it cannot start or crashes, calls reject with UNAVAILABLE.
- *
- * @param options.directoryFd Becomes the root directory of the subprocess.
+ * Starts a subprocess that calls `serveConfined` with a socket, for a caller that applies its own limits.
+ * @param descriptors The directory that becomes its root directory, and the socket.
  */
-export async function startConfined<Remote extends Operations>(
+export async function startConfined(
   subprocess: Subprocess,
-  { directoryFd, uid }: { readonly directoryFd: number; readonly uid: number },
-): Promise<RpcChannel<Remote>> {
+  descriptors: readonly [directory: number, socket: number],
+  uid: number,
+): Promise<ChildProcess> {
   const prefix = await (namespaceCommand ??= findNamespaceCommand());
-  const child = spawnHelper(subprocess, uid, { prefix, descriptors: [directoryFd] });
-  return ownedChannelTo(child, 'the process that handles files');
+  const child = spawnHelper(subprocess, uid, { prefix, descriptors });
+  child.stdin?.destroy();
+  child.stdout?.destroy();
+  return child;
 }
 
-/** Like `startConfined`, with limits on concurrency, time and memory. */
+/** Starts a subprocess that calls `serveConfined`, with limits on concurrency, time and memory. */
 export async function startConfinedHelper<Remote extends Operations>(
   subprocess: Subprocess,
-  { directory, slots, timeoutMs, signal, argument, ...settings }: Confinement,
+  { directory, slots, timeoutMs, signal, argument, socket, ...settings }: Confinement,
 ): Promise<HelperProcess<Remote>> {
   const prefix = await (namespaceCommand ??= findNamespaceCommand());
   const helper = holdSlot(await slots.take(signal), () => {
     signal?.throwIfAborted();
     const child = spawnHelper(subprocess, settings.uid, {
       prefix,
-      descriptors: [directory.fd],
+      descriptors: socket === undefined ? [directory.fd] : [directory.fd, socket],
       argument,
     });
     return new HelperProcess<Remote>(child, settings);

@@ -5,6 +5,7 @@
  */
 import { ptr } from 'bun:ffi';
 import { chownSync, closeSync, fchmodSync } from 'node:fs';
+import { MusterError } from '../errors.ts';
 import { openCLibrary } from './libc.ts';
 
 /** Linux constants for x64 and arm64, which are both little-endian. */
@@ -29,6 +30,7 @@ const openLibc = () =>
     connect: { args: ['int', 'ptr', 'int'], returns: 'int' },
     bind: { args: ['int', 'ptr', 'int'], returns: 'int' },
     listen: { args: ['int', 'int'], returns: 'int' },
+    accept4: { args: ['int', 'ptr', 'ptr', 'int'], returns: 'int' },
     // These return `ssize_t`, which is -1, 0 or 1 here.
     sendmsg: { args: ['int', 'ptr', 'int'], returns: 'int' },
     recvmsg: { args: ['int', 'ptr', 'int'], returns: 'int' },
@@ -113,6 +115,13 @@ export function listenUnixSocket(path: string, uid: number): number | undefined 
   });
 }
 
+/** Returns the next waiting connection of a listening socket, or undefined if there is none. */
+export function acceptUnixSocket(listener: number): number | undefined {
+  libc ??= openLibc();
+  const fd = libc.accept4(listener, null, null, linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC);
+  return fd < 0 ? undefined : fd;
+}
+
 function openUnixSocket(
   path: string,
   setUp: (fd: number, address: Buffer) => boolean,
@@ -140,4 +149,11 @@ export function createSocketPair(): readonly [number, number] | undefined {
   if (libc.socketpair(linux.AF_UNIX, streamType, 0, fds) !== 0) return undefined;
   const [first = -1, second = -1] = fds;
   return [first, second];
+}
+
+/** The error for a descriptor that could not be sent or received. */
+export function tooManyFiles(): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'cannot pass an open file to another process', {
+    suggestion: 'raise the limit on open files (ulimit -n) of the node',
+  });
 }

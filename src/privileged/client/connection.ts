@@ -32,6 +32,8 @@ const connectMsMax = 60_000;
 const retryMs = 100;
 
 export class PrivilegedConnection {
+  /** The node's data directory. */
+  readonly home: string;
   readonly #path: string;
   readonly #clock: Clock;
   readonly #handlers: Partial<Handlers<DaemonOperations>> = {};
@@ -42,6 +44,7 @@ export class PrivilegedConnection {
   #isClosed = false;
 
   constructor(home: string, clock: Clock) {
+    this.home = home;
     this.#path = privilegedSocketPath(home);
     this.#clock = clock;
     this.#current = this.#connect();

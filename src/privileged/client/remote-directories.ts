@@ -1,5 +1,6 @@
 /** The daemon's proxy for the attempt directories, which only the privileged process can access. */
 import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import { offerSocket } from '../socket-handover.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { keyOf } from './remote-driver.ts';
 
@@ -38,22 +39,19 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
     imageIdOf: (directory) => connection.call('files.imageIdOf', { directory }),
     progressOf: (directory) => connection.call('files.progressOf', { directory }),
     locate: (key) => connection.call('files.locate', { key: keyOf(key) }),
-    placeInput: async (directory, path, body, mode) =>
-      (await connection.channel()).call('files.placeInput', { directory, path, body, mode }),
-    extract: async (directory, body, options) =>
-      (await connection.channel()).call('files.extract', { directory, body, ...options }),
     beginSetup: (directory) => connection.call('files.beginSetup', { directory }),
-    packSetup: (directory) => connection.call('files.packSetup', { directory }),
-    placeLayout: (directory, layout) => connection.call('files.placeLayout', { directory, layout }),
-    openSnapshot: (directory, query) => connection.call('files.openSnapshot', { directory, query }),
-    readSnapshot: (id, index) => connection.call('files.readSnapshot', { id, index }),
-    closeSnapshot: (id) => connection.call('files.closeSnapshot', { id }),
-    collect: (directory, globs) => connection.call('files.collect', { directory, globs }),
-    pack: (directory, files) => connection.call('files.pack', { directory, files }),
-    missing: (directory, globs, paths) =>
-      connection.call('files.missing', { directory, globs, paths }),
-    explainStartFailure: (directory, failed) =>
-      connection.call('files.explainStartFailure', { directory, failed }),
+    async startFileProcess(account, fd) {
+      const channel = await connection.channel();
+      const socket = offerSocket(connection.home, fd);
+      return await channel.call('files.startProcess', { account, socket });
+    },
+    lendWork: (key) => connection.call('files.lendWork', { key: keyOf(key) }),
+    async startSnapshot(directory, query, fd) {
+      const channel = await connection.channel();
+      const socket = offerSocket(connection.home, fd);
+      await channel.call('files.startSnapshot', { directory, query, socket });
+    },
+    evictTrees: (eviction) => connection.call('files.evictTrees', eviction),
     tail: (directory, stream) => connection.call('files.tail', { directory, stream }),
     async readLog(directory, stream, { offsetBytes, tailBytes, ended }) {
       const follow = ++lastFollow;
@@ -70,10 +68,7 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
     },
     clearWork: (directory) => connection.call('files.clearWork', { directory }),
     retire: (key, keep) => connection.call('files.retire', { key: keyOf(key), keep }),
-    retainedFiles: (key, path, isPattern) =>
-      connection.call('files.retainedFiles', { key: keyOf(key), path, isPattern }),
-    stream: (directory, files, isPacked) =>
-      connection.call('files.stream', { directory, files, isPacked }),
+    findRetained: (key) => connection.call('files.findRetained', { key: keyOf(key) }),
     delete: (key) => connection.call('files.delete', { key: keyOf(key) }),
   };
 }

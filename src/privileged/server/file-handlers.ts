@@ -2,6 +2,7 @@
 
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
+import { OfferedSockets } from '../socket-handover.ts';
 import { assertAttemptDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
@@ -25,8 +26,13 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
    * chose.
    */
   const followedLogs = new Map<number, () => void>();
+  const sockets = new OfferedSockets(context.home);
+  void context.daemon.closed.then(() => sockets.close());
   return {
-    'files.start': () => directories.start(),
+    async 'files.start'() {
+      await sockets.listen();
+      await directories.start();
+    },
     async 'files.reclaimSpace'() {
       const hasRoom = await directories.reclaimSpace();
       return { hasRoom, isWritable: directories.isWritable };
@@ -44,24 +50,17 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     'files.imageIdOf': ({ directory }) => directories.imageIdOf(checked(directory)),
     'files.progressOf': ({ directory }) => directories.progressOf(checked(directory)),
     'files.locate': ({ key }) => directories.locate(key),
-    'files.placeInput': ({ directory, path, body, mode }) =>
-      directories.placeInput(checked(directory), path, body, mode),
-    'files.extract': ({ directory, body, ...options }) =>
-      directories.extract(checked(directory), body, options),
     'files.beginSetup': ({ directory }) => directories.beginSetup(checked(directory)),
-    'files.packSetup': ({ directory }) => directories.packSetup(checked(directory)),
-    'files.placeLayout': ({ directory, layout }) =>
-      directories.placeLayout(checked(directory), layout),
-    'files.openSnapshot': ({ directory, query }) =>
-      directories.openSnapshot(checked(directory), query),
-    'files.readSnapshot': ({ id, index }) => directories.readSnapshot(id, index),
-    'files.closeSnapshot': ({ id }) => directories.closeSnapshot(id),
-    'files.collect': ({ directory, globs }) => directories.collect(checked(directory), globs),
-    'files.pack': ({ directory, files }) => directories.pack(checked(directory), files),
-    'files.missing': ({ directory, globs, paths }) =>
-      directories.missing(checked(directory), globs, paths),
-    'files.explainStartFailure': ({ directory, failed }) =>
-      directories.explainStartFailure(checked(directory), failed),
+    async 'files.startProcess'({ account, socket }) {
+      using offered = sockets.take(socket);
+      return await directories.startFileProcess(account, offered.fd);
+    },
+    'files.lendWork': ({ key }) => directories.lendWork(key),
+    async 'files.startSnapshot'({ directory, query, socket }) {
+      using offered = sockets.take(socket);
+      await directories.startSnapshot(checked(directory), query, offered.fd);
+    },
+    'files.evictTrees': (eviction) => directories.evictTrees(eviction),
     'files.tail': ({ directory, stream }) => directories.tail(checked(directory), stream),
     async 'files.readLog'({ directory, stream, follow, ...range }) {
       checked(directory);
@@ -84,10 +83,7 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
       await endReservation(key);
       await directories.retire(key, keep);
     },
-    'files.retainedFiles': ({ key, path, isPattern }) =>
-      directories.retainedFiles(key, path, isPattern),
-    'files.stream': ({ directory, files, isPacked }) =>
-      directories.stream(checked(directory), files, isPacked),
+    'files.findRetained': ({ key }) => directories.findRetained(key),
     'files.delete': ({ key }) => directories.delete(key),
   };
 }

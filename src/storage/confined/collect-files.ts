@@ -20,7 +20,7 @@ import {
 } from '../../lib/glob.ts';
 import { mostSimilar } from '../../lib/suggestions.ts';
 import { matches } from '../../lib/validate.ts';
-import type { ProducedFile } from '../ports/attempt-directories.ts';
+import type { ProducedFile } from '../ports/work-files.ts';
 
 /**
  * The cost of visiting a directory entry, counted against the search's work limit. One step is one

@@ -19,7 +19,7 @@ const newRoot = () => `${mkdtempSync(join(scratch, 'work-'))}/`;
 const entry = (name: string, type: TarFile['type'] = '0', link = '') =>
   tarHeader({ name: Buffer.from(name), link: Buffer.from(link), type, sizeBytes: 0, mode: 0o644 });
 const extract = (root: string, ...parts: readonly Uint8Array[]) =>
-  extractArchive(root, Readable.from(parts), { entriesMax: 10 });
+  extractArchive(root, Readable.from(parts), { entriesMax: 10, modifiedAt: 1 });
 
 test('a synced archive cannot write outside the working directory', async () => {
   const link = entry('link', '2', outside);

@@ -1,10 +1,9 @@
 /**
- * Extracts a tar archive into a working directory, inside the confined process. It follows no symbolic link
+ * Extracts a tar archive into a tree, inside the file process. It follows no symbolic link
  * and replaces no file, so it is also safe on a node that cannot confine the process. The calls are
  * synchronous, which is several times faster for small files.
  */
 
-import { createHash, type Hash } from 'node:crypto';
 import {
   closeSync,
   fchmodSync,
@@ -17,41 +16,33 @@ import {
   symlinkSync,
   writeSync,
 } from 'node:fs';
-import { posix } from 'node:path';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { uploadsDirectory } from '../../domain/tasks/mount-points.ts';
-import { setupDependencyTest } from '../../domain/tasks/setup.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { assertStorable } from '../../lib/operating-system.ts';
 import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
-import type { Extracted, ExtractOptions } from '../ports/attempt-directories.ts';
 import { dataRanges } from '../sparse-files.ts';
 
 /** A file whose content is being written. */
 interface OpenFile {
   readonly fd: number;
   readonly entry: TarEntry;
-  readonly hash: Hash | undefined;
   offsetBytes: number;
   /** The end of the last write. It is less than the size if the file ends with a hole. */
   writtenBytes: number;
 }
 
-/** @param modifiedAt The modification time for all files, in seconds since 1970. Default: their own. */
+/**
+ * Resolves with the number of files and directories, which may not exceed `entriesMax`.
+ * @param options.modifiedAt The modification time for all files, in seconds since 1970.
+ */
 export async function extractArchive(
   root: string,
   archive: AsyncIterable<Uint8Array>,
-  {
-    entriesMax,
-    setup,
-    modifiedAt,
-  }: Omit<ExtractOptions, 'kind'> & { readonly modifiedAt?: number },
-): Promise<Extracted> {
+  { entriesMax, modifiedAt }: { readonly entriesMax: number; readonly modifiedAt: number },
+): Promise<number> {
   const tree = new Tree(root);
-  const isDependency = setup === undefined ? () => false : setupDependencyTest(setup);
-  let digest = 0n;
   let entries = 0;
-  let dependsOnAll = false;
   let file: OpenFile | undefined;
   try {
     for await (const part of readTar(archive, { requiresEnd: true })) {
@@ -59,26 +50,15 @@ export async function extractArchive(
         const path = relativePath(part.name);
         const fd = path === '' ? undefined : tree.create(path, part);
         entries += 1;
-        const isHashed = isDependency(textOf(path));
-        if (isHashed && (part.type === '1' || part.type === '2')) {
-          const target = posix.join(part.type === '2' ? posix.dirname(path) : '', part.link);
-          digest ^= BigInt(
-            `0x${createHash('sha256').update(`${path}\0\0${target}`).digest('hex')}`,
-          );
-          dependsOnAll ||= !isDependency(textOf(target));
-        } else if (fd !== undefined) {
-          const hash = isHashed ? createHash('sha256').update(`${path}\0`) : undefined;
-          file = { fd, entry: part, hash, offsetBytes: 0, writtenBytes: 0 };
-        }
+        if (fd !== undefined) file = { fd, entry: part, offsetBytes: 0, writtenBytes: 0 };
         if (entries + tree.implicitDirectories > entriesMax) throw tooManyEntries();
       } else if (file) write(file, part);
       if (file === undefined || file.offsetBytes < file.entry.sizeBytes) continue;
-      const { fd, entry, hash, writtenBytes } = file;
+      const { fd, entry, writtenBytes } = file;
       if (writtenBytes < entry.sizeBytes) ftruncateSync(fd, entry.sizeBytes);
-      fchmodSync(fd, entry.mode);
-      futimesSync(fd, modifiedAt ?? entry.changedAt, modifiedAt ?? entry.changedAt);
-      // XOR makes the result independent of how the files are divided into archives.
-      if (hash) digest ^= BigInt(`0x${hash.digest('hex')}`);
+      // The file process must be able to copy the file later.
+      fchmodSync(fd, entry.mode | 0o400);
+      futimesSync(fd, modifiedAt, modifiedAt);
       file = undefined;
       closeSync(fd);
     }
@@ -87,8 +67,7 @@ export async function extractArchive(
   } finally {
     if (file) closeSync(file.fd);
   }
-  const dependencyDigest = digest.toString(16);
-  return { entries: entries + tree.implicitDirectories, dependencyDigest, dependsOnAll };
+  return entries + tree.implicitDirectories;
 }
 
 function write(file: OpenFile, chunk: Uint8Array): void {
@@ -98,7 +77,6 @@ function write(file: OpenFile, chunk: Uint8Array): void {
     file.writtenBytes = file.offsetBytes + to;
   }
   file.offsetBytes += chunk.length;
-  file.hash?.update(chunk);
 }
 
 /** Removes `.` and empty segments. Throws if the path is not allowed in a working directory. */

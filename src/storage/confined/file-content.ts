@@ -1,15 +1,28 @@
-/** Reads and writes the content of files in a working directory, inside the confined process. */
-import { constants } from 'node:fs';
-import { type FileHandle, lstat, mkdir, open } from 'node:fs/promises';
+/**
+ * Reads and writes the content of files, inside the file process. Most calls are synchronous, which is
+ * several times faster for small files, so long operations must call `takeTurns`.
+ */
+import * as fs from 'node:fs';
+import { open } from 'node:fs/promises';
 import { posix } from 'node:path';
 import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
-import type { ProducedFile } from '../ports/attempt-directories.ts';
-import { writeWithHoles } from '../sparse-files.ts';
+import { type Descriptor, descriptor } from '../../lib/linux/mount-api.ts';
+import { nextTurn } from '../../lib/system/clock.ts';
+import type { ProducedFile } from '../ports/work-files.ts';
+import { dataRanges, writeWithHoles } from '../sparse-files.ts';
+import { reflink } from './system-calls.ts';
 
-/** The read size. Each chunk costs a round trip through up to two other processes. */
-export const chunkBytes = 1 << 20;
+const chunkBytes = 1 << 20;
+/** All copies share this buffer. None waits between reading into it and writing from it. */
+const copyBuffer = Buffer.allocUnsafe(chunkBytes);
+const stepsPerTurn = 32;
+let steps = 0;
+
+/** Call this after each file or chunk. It lets the calls of the account's other attempts proceed. */
+export async function takeTurns(): Promise<void> {
+  if (++steps % stepsPerTurn === 0) await nextTurn();
+}
 
 /**
  * Whether a path, after decoding its `\xNN` escapes, is relative and has no `..` or NUL. Links are
@@ -19,107 +32,105 @@ export function isInside(path: string): boolean {
   return !/^\/|(^|\/)\.\.(\/|$)|\0/.test(Buffer.from(bytesOfPath(path)).toString('latin1'));
 }
 
+/** Yields the content of an open file. */
+export async function* chunksOf(fd: number): AsyncGenerator<Uint8Array> {
+  const { size } = fs.fstatSync(fd);
+  for (let position = 0; position < size; await takeTurns()) {
+    const chunk = Buffer.allocUnsafe(Math.min(size - position, chunkBytes));
+    const count = fs.readSync(fd, chunk, 0, chunk.length, position);
+    if (count === 0) return;
+    position += count;
+    yield chunk.subarray(0, count);
+  }
+}
+
+/** Fills an empty file, with a reflink if possible. Runs of zeros become holes. */
+export async function copyContent(source: number, target: number): Promise<void> {
+  if (reflink(source, target)) return await takeTurns();
+  const { size } = fs.fstatSync(source);
+  let writtenBytes = 0;
+  for (let position = 0; position < size; await takeTurns()) {
+    const count = fs.readSync(source, copyBuffer, 0, chunkBytes, position);
+    if (count === 0) throw new MusterError('CONFLICT', 'a file changed while it was being copied');
+    for (const [from, to] of dataRanges(copyBuffer.subarray(0, count), position)) {
+      for (let done = from; done < to; )
+        done += fs.writeSync(target, copyBuffer, done, to - done, position + done);
+      writtenBytes = position + to;
+    }
+    position += count;
+  }
+  if (writtenBytes < size) fs.ftruncateSync(target, size);
+}
+
 /** Writes a new file and its parent directories. Setuid, setgid and sticky bits are ignored. */
+export async function placeCopy(root: string, path: string, source: number, mode: number) {
+  using file = await createFile(root, path, async (at) => descriptor(fs.openSync(at, 'wx', 0o600)));
+  await copyContent(source, file.fd);
+  fs.fchmodSync(file.fd, mode & 0o777);
+}
+
+/** Like `placeCopy`, for a stream. */
 export async function placeFile(
   root: string,
   path: string,
   content: AsyncIterable<Uint8Array>,
   mode: number,
 ): Promise<void> {
-  if (!isInside(path)) {
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      'an input path must be inside the working directory',
-      {
-        details: JSON.stringify(path.slice(0, 200)),
-      },
-    );
-  }
-  await using file = await createFile(root, path);
+  await using file = await createFile(root, path, (at) => open(at, 'wx', 0o600));
   await writeWithHoles(file, content);
   await file.chmod(mode & 0o777);
 }
 
-async function createFile(root: string, path: string): Promise<FileHandle> {
+async function createFile<File>(
+  root: string,
+  path: string,
+  create: (local: string | Buffer) => Promise<File>,
+): Promise<File> {
+  const details = JSON.stringify(path.slice(0, 200));
+  if (!isInside(path)) {
+    const message = 'an input path must be inside the working directory';
+    throw new MusterError('INVALID_ARGUMENT', message, { details });
+  }
   try {
-    if (path.includes('/')) await mkdir(localPath(root, posix.dirname(path)), { recursive: true });
-    return await open(localPath(root, path), 'wx', 0o600);
+    if (path.includes('/')) fs.mkdirSync(localPath(root, posix.dirname(path)), { recursive: true });
+    return await create(localPath(root, path));
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? error.code : undefined;
     if (code !== 'EEXIST' && code !== 'ENOTDIR') throw error;
     throw new MusterError('CONFLICT', 'a file already exists at the path of an input', {
-      details: JSON.stringify(path.slice(0, 200)),
+      details,
       suggestion: 'give each input its own path',
     });
   }
 }
 
 /** Opens a regular file that belongs to the owner of `root`. Undefined for anything else. */
-async function openOwnFile(root: string, path: string): Promise<FileHandle | undefined> {
+function openOwnFile(root: string, path: string): Descriptor | undefined {
   if (!isInside(path)) return undefined;
-  const { uid } = await lstat(root);
-  const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
-  const file = await open(localPath(root, path), flags).catch(() => undefined);
-  const found = await file?.stat().catch(() => undefined);
-  if (found?.isFile() && found.uid === uid) return file;
-  await file?.close();
+  const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = fs.constants;
+  try {
+    const { uid } = fs.lstatSync(root);
+    const file = descriptor(fs.openSync(localPath(root, path), O_RDONLY | O_NOFOLLOW | O_NONBLOCK));
+    const found = fs.fstatSync(file.fd);
+    if (found.isFile() && found.uid === uid) return file;
+    file[Symbol.dispose]();
+  } catch {
+    // The file is missing or unreadable.
+  }
   return undefined;
 }
 
 /** The first bytes of a file, or undefined if it is not one of the task's regular files. */
-export async function readHead(
-  root: string,
-  path: string,
-  bytesMax: number,
-): Promise<Buffer | undefined> {
-  await using file = await openOwnFile(root, path);
-  if (!file) return undefined;
-  const { buffer, bytesRead } = await file.read(Buffer.alloc(bytesMax));
-  return buffer.subarray(0, bytesRead);
+export function readHead(root: string, path: string, bytesMax: number): Buffer | undefined {
+  using file = openOwnFile(root, path);
+  const head = Buffer.alloc(bytesMax);
+  return file && head.subarray(0, fs.readSync(file.fd, head));
 }
 
-/** Yields exactly `sizeBytes` of each file, or throws. */
-export async function* plainChunks(
-  root: string,
-  files: readonly ProducedFile[],
-): AsyncGenerator<Uint8Array> {
-  for (const { path, source, sizeBytes } of files) {
-    await using file = await openOwnFile(root, source);
-    if (!file) throw unreadable(path);
-    for (let left = sizeBytes; left > 0; ) {
-      const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(Math.min(left, chunkBytes)));
-      if (bytesRead === 0) throw unreadable(path);
-      left -= bytesRead;
-      yield buffer.subarray(0, bytesRead);
-    }
-  }
-}
-
-/** Yields the files as a tar archive. */
-export function archiveChunks(
-  root: string,
-  files: readonly ProducedFile[],
-): AsyncGenerator<Uint8Array> {
-  return archiveOf(files, (file) => plainChunks(root, [file]));
-}
-
-/** Yields a tar archive. `contentOf` must yield exactly `sizeBytes` of a file. */
-export async function* archiveOf<File extends Omit<ProducedFile, 'source'>>(
-  files: readonly File[],
-  contentOf: (file: File) => AsyncIterable<Uint8Array>,
-): AsyncGenerator<Uint8Array> {
-  for (const file of files) {
-    const { path, sizeBytes, mode } = file;
-    yield tarHeader({ name: bytesOfPath(path), sizeBytes, mode });
-    if (sizeBytes === 0) continue;
-    yield* contentOf(file);
-    yield new Uint8Array(paddedBytes(sizeBytes) - sizeBytes);
-  }
-  yield tarEnd;
-}
-
-function unreadable(path: string): MusterError {
-  return new MusterError('CONFLICT', 'an output file has changed or cannot be read', {
+export function openOutput(root: string, { path, source }: ProducedFile): Descriptor {
+  const file = openOwnFile(root, source);
+  if (file) return file;
+  throw new MusterError('CONFLICT', 'an output file has changed or cannot be read', {
     details: path.slice(0, 1000),
   });
 }

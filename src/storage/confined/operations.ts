@@ -1,44 +1,112 @@
-/** The operations on the content of one attempt's working directory. */
+/** The operations of an account's file process. */
 import { lstatSync } from 'node:fs';
-import { Readable } from 'node:stream';
 import { localPath } from '../../lib/byte-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { type Descriptors } from '../../lib/rpc/descriptor-channel.ts';
 import { type Dispatch, dispatchTo } from '../../lib/rpc/operations.ts';
+import { tooManyFiles } from '../../lib/system/descriptor-passing.ts';
 import { explainStartFailure, headBytes } from '../failed-start.ts';
-import { workProtocol } from '../work-protocol.ts';
+import { isTreeOfKind } from '../model/trees.ts';
+import { notLentMessage, workProtocol } from '../work-protocol.ts';
 import { collectFiles, missingOutputs } from './collect-files.ts';
+import { findEnvironment, SetupWatch } from './environments.ts';
 import { extractArchive } from './extract-archive.ts';
-import { archiveChunks, placeFile, plainChunks, readHead } from './file-content.ts';
-import { listPaths, packEnvironment } from './pack-environment.ts';
+import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
 import { placeLayout } from './place-layout.ts';
+import { copyTree, isTaken, isUnchangedSyncedFile, syncTimeOf, TreeCache } from './trees.ts';
 
-export function workOperations(root: string): Dispatch {
+/** @param root The account's directory, with a final slash. */
+export function workOperations(root: string, descriptors: Descriptors): Dispatch {
+  const cache = new TreeCache(`${root}trees/`);
+  const watches = new Map<string, SetupWatch>();
+  /** Returns the path of a lent working directory, with a final slash. */
+  const lent = (work: string) => {
+    const path = `${root}work/${work}`;
+    const found = lstatSync(path, { throwIfNoEntry: false });
+    // The mount point of a view belongs to root, and is all that remains of the view after a reboot.
+    if (found?.isDirectory() && found.uid === (process.getuid?.() ?? found.uid)) return `${path}/`;
+    throw new MusterError('NOT_FOUND', notLentMessage);
+  };
   return dispatchTo(workProtocol, {
-    place: ({ path, mode, body }) => placeFile(root, path, body, mode),
-    placeLayout: (layout) => placeLayout(root, layout),
-    extract: ({ body, ...options }) => extractArchive(root, body, options),
-    list: () => ({ body: Readable.from(listPaths(root), { objectMode: false }) }),
-    async packSetup({ body }) {
-      const { chunks, ...facts } = await packEnvironment(root, body);
-      return { ...facts, body: Readable.from(chunks, { objectMode: false }) };
+    ping: () => descriptors.receive(),
+
+    useTree: ({ name, nowMs }) => (cache.use(name, nowMs) ? [name] : []),
+    async extract({ draft, descriptor, entriesMax, nowMs }) {
+      using archive = descriptors.take(descriptor);
+      const options = { entriesMax, modifiedAt: syncTimeOf(nowMs) };
+      return await extractArchive(cache.draft(draft), chunksOf(archive.fd), options);
     },
-    async collect({ aliases, globs, exceptModifiedAt }) {
-      const files = await collectFiles({ root, aliases }, globs);
-      if (exceptModifiedAt === undefined) return files;
-      return files.filter(({ source }) => {
-        const stats = lstatSync(localPath(root, source), { throwIfNoEntry: false });
-        return stats?.mtimeMs !== exceptModifiedAt * 1000;
-      });
+    async placeInDraft({ draft, file: { path, mode, descriptor } }) {
+      using blob = descriptors.take(descriptor);
+      await placeCopy(cache.draft(draft), path, blob.fd, mode);
     },
-    missing: ({ aliases, globs, paths }) => missingOutputs({ root, aliases }, globs, paths),
-    async explain(failed) {
-      const explanation = await explainStartFailure(failed, (path) =>
-        readHead(root, path, headBytes),
+    commitDraft: ({ draft, name }) => cache.commit(draft, name),
+    takenPaths: ({ trees, paths }) =>
+      paths.filter((path) => trees.some((name) => isTaken(cache.filesOf(name), path))),
+
+    async findEnvironment({ identity, syncTree, nowMs }) {
+      const name = await findEnvironment(cache, identity, syncTree, nowMs);
+      return name === undefined ? [] : [name];
+    },
+    async watchSetup({ work, syncTree }) {
+      const watch = await SetupWatch.start(lent(work), syncTree && cache.filesOf(syncTree));
+      watches.get(work)?.stop();
+      watches.set(work, watch);
+    },
+    unwatchSetup({ work }) {
+      watches.get(work)?.stop();
+      watches.delete(work);
+    },
+    async saveEnvironment({ work, draft }) {
+      const watch = watches.get(work);
+      if (!watch) throw new MusterError('UNAVAILABLE', 'the setup command was not being watched');
+      await watch.save(lent(work), cache, draft);
+    },
+
+    async place({ work, files }) {
+      using held = new DisposableStack();
+      const taken = files.map((file) => ({
+        ...file,
+        ...held.use(descriptors.take(file.descriptor)),
+      }));
+      const directory = lent(work);
+      for (const { path, fd, mode } of taken) await placeCopy(directory, path, fd, mode);
+    },
+    placeStream: ({ work, path, mode, body }) => placeFile(lent(work), path, body, mode),
+    async copyTrees({ work, trees, except, nowMs }) {
+      const directory = lent(work);
+      for (const name of trees) {
+        const times = isTreeOfKind(name, 'sync') && { modifiedAt: syncTimeOf(nowMs) };
+        await copyTree(cache.filesOf(name), directory, { except, ...times });
+      }
+    },
+    placeLayout: ({ work, ...layout }) => placeLayout(lent(work), layout),
+
+    async collect({ work, aliases, globs, createdAt }) {
+      const directory = lent(work);
+      const files = await collectFiles({ root: directory, aliases }, globs);
+      if (createdAt === undefined) return files;
+      return files.filter(
+        ({ source }) => !isUnchangedSyncedFile(localPath(directory, source), createdAt),
       );
+    },
+    missing: ({ work, aliases, globs, paths }) =>
+      missingOutputs({ root: lent(work), aliases }, globs, paths),
+    async explain({ work, ...failed }) {
+      const directory = lent(work);
+      const read = async (path: string) => readHead(directory, path, headBytes);
+      const explanation = await explainStartFailure(failed, read);
       return explanation === undefined ? [] : [explanation];
     },
-    read({ files, isPacked }) {
-      const chunks = (isPacked ? archiveChunks : plainChunks)(root, files);
-      return { body: Readable.from(chunks, { objectMode: false }) };
+    open({ work, files }) {
+      const directory = lent(work);
+      using opened = new DisposableStack();
+      // Open all files before sending any, so that a failure leaves none with the daemon.
+      const outputs = files.map((file) => opened.use(openOutput(directory, file)));
+      opened.move();
+      const numbers = outputs.map((file) => descriptors.send(file) ?? file[Symbol.dispose]());
+      if (numbers.includes(undefined)) throw tooManyFiles();
+      return numbers;
     },
   });
 }

@@ -4,7 +4,7 @@ import { posix } from 'node:path';
 import { isInnerLink } from '../../domain/tasks/checkpoint.ts';
 import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { TreeLayout } from '../ports/attempt-directories.ts';
+import type { TreeLayout } from '../ports/work-files.ts';
 import { isInside } from './file-content.ts';
 
 /** Never passes through a symbolic link, even on a node that cannot confine the process. */

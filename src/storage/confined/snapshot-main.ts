@@ -1,17 +1,15 @@
-/** The process of one snapshot. It opens the files, confines itself, and then reads them. */
-import { fstatSync, readSync } from 'node:fs';
-import { Readable } from 'node:stream';
+/** The process of one snapshot. It opens the files, confines itself, and then passes them to the daemon. */
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { acceptWithDescriptors } from '../../lib/rpc/descriptor-channel.ts';
 import { dispatchTo } from '../../lib/rpc/operations.ts';
 import { confinement, serveConfined } from '../../lib/system/confine.ts';
-import { type HeldFiles, holdFiles, versionOf } from '../hold-files.ts';
-import type { SnapshotQuery } from '../ports/attempt-directories.ts';
+import { tooManyFiles } from '../../lib/system/descriptor-passing.ts';
+import { type HeldFiles, type HoldQuery, holdFiles } from '../hold-files.ts';
 import { snapshotProtocol } from '../work-protocol.ts';
-import { archiveOf, chunkBytes } from './file-content.ts';
 
 // The parent process wrote this argument.
-const query = JSON.parse(process.argv.at(-2) ?? '') as SnapshotQuery;
+const query = JSON.parse(process.argv.at(-2) ?? '') as HoldQuery;
 
 function hold(): HeldFiles | MusterError {
   try {
@@ -22,31 +20,21 @@ function hold(): HeldFiles | MusterError {
   }
 }
 
-/** Yields the bytes that the file had when it was opened, or throws. */
-async function* contentOf({ fd, path, sizeBytes, version }: HeldFiles['files'][number]) {
-  const changed = () => new MusterError('CONFLICT', `${path} changed while it was being read`);
-  for (let position = 0; position < sizeBytes; ) {
-    const buffer = Buffer.allocUnsafe(Math.min(sizeBytes - position, chunkBytes));
-    const count = readSync(fd, buffer, 0, buffer.length, position);
-    if (count === 0) throw changed();
-    position += count;
-    yield buffer.subarray(0, count);
-  }
-  if (query.isCheckpoint && versionOf(fstatSync(fd)) !== version) throw changed();
-}
-
+const { socket, descriptors } = acceptWithDescriptors(confinement.socketFd);
 const held = hold();
-serveConfined(() =>
-  dispatchTo(snapshotProtocol, {
-    list() {
-      if (held instanceof MusterError) throw held;
-      return { ...held, files: held.files.map(({ fd: _fd, ...file }) => file) };
-    },
-    read({ index }) {
-      if (held instanceof MusterError) throw held;
-      const file = index === null ? undefined : held.files[index];
-      const chunks = file ? contentOf(file) : archiveOf(held.files, contentOf);
-      return { body: Readable.from(chunks, { objectMode: false }) };
-    },
-  }),
-);
+const dispatch = dispatchTo(snapshotProtocol, {
+  list() {
+    if (held instanceof MusterError) throw held;
+    return { ...held, files: held.files.map(({ fd: _fd, ...file }) => file) };
+  },
+  open({ indexes }) {
+    if (held instanceof MusterError) throw held;
+    return indexes.map((index) => {
+      // The file stays open here, because the daemon may read it again.
+      const number = descriptors.send({ fd: held.files[index]?.fd ?? -1, [Symbol.dispose]() {} });
+      if (number === undefined) throw tooManyFiles();
+      return number;
+    });
+  },
+});
+serveConfined(() => dispatch, socket);

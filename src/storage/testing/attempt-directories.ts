@@ -6,6 +6,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { FileAttemptDirectories, type FileAttemptDirectoriesDeps } from '../attempt-directories.ts';
+import type { TreeUser, WorkKey } from '../ports/work-files.ts';
+import { ProcessWorkFiles } from '../work-files.ts';
 
 export const keepsOutput = { output: true, work: false };
 
@@ -16,14 +18,20 @@ export const assignment = (taskId: string, attempt = 1) => ({
   leaseMs: 30_000,
 });
 
+/** An attempt that has already ended, so that it does not protect its trees from eviction. */
+export const endedUser = (work: WorkKey): TreeUser => ({
+  assignment: work,
+  ended: Promise.resolve(),
+});
+
 /** Gives each test of a file an empty `root`, and stops the instances that the test has started. */
 export function useAttemptDirectories() {
   const root = mkdtempSync(join(tmpdir(), 'muster-attempts-'));
   const clock = createSystemClock();
-  const running: FileAttemptDirectories[] = [];
+  const running: { stop(): void }[] = [];
   beforeEach(() => mkdir(root, { recursive: true, mode: 0o700 }));
   afterEach(async () => {
-    for (const directories of running.splice(0)) directories.stop();
+    for (const instance of running.splice(0).reverse()) instance.stop();
     await rm(root, { recursive: true, force: true });
   });
   async function started(
@@ -35,5 +43,11 @@ export function useAttemptDirectories() {
     return directories;
   }
 
-  return { root, clock, started };
+  function filesOf(directories: FileAttemptDirectories): ProcessWorkFiles {
+    const files = new ProcessWorkFiles({ directories, clock });
+    running.push(files);
+    return files;
+  }
+
+  return { root, clock, started, filesOf };
 }

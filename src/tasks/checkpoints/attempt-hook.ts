@@ -8,17 +8,17 @@ import { KeyedSlots } from '../../lib/slots.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { Attempt, AttemptHook } from '../../worker/node/attempt-hook.ts';
 import { withReason, withUnstoredFiles } from '../../worker/node/attempt-report.ts';
-import { placeFile } from '../../worker/node/hooks/inputs.ts';
+import { placeFiles } from '../../worker/node/hooks/inputs.ts';
 import { unlessAborted } from '../../worker/node/waiting.ts';
 import { CheckpointSaver, isEmpty, type SaverDeps } from './node.ts';
 
-interface Deps extends Pick<SaverDeps, 'directories' | 'files' | 'clock' | 'log'> {
+interface Deps extends Pick<SaverDeps, 'workFiles' | 'files' | 'clock' | 'log'> {
   readonly link: Pick<LinkClient, 'request'>;
   nodeName(): string;
 }
 
 export function checkpointHook(deps: Deps): AttemptHook {
-  const { link, directories } = deps;
+  const { link, workFiles } = deps;
   const checkpoints: SaverDeps['checkpoints'] = {
     fetch: ({ taskId: task_id, attempt }) =>
       link.request('checkpoint_request', { task_id, attempt }),
@@ -40,10 +40,10 @@ export function checkpointHook(deps: Deps): AttemptHook {
   return {
     name: 'checkpoint',
     async prepare(attempt) {
-      const { assignment, directory, abort } = attempt;
+      const { assignment, abort } = attempt;
       if (!assignment.spec.checkpoint) return;
-      const restored = restoreLayout({ checkpoints, directories }, assignment, directory);
-      for (const file of await unlessAborted(abort, restored)) await placeFile(deps, attempt, file);
+      const restored = restoreLayout({ checkpoints, workFiles }, assignment);
+      await placeFiles(deps, attempt, await unlessAborted(abort, restored));
     },
     started(attempt) {
       if (!attempt.assignment.spec.checkpoint) return;
@@ -74,9 +74,8 @@ export function checkpointHook(deps: Deps): AttemptHook {
 
 /** Creates the checkpoint directory, and returns the stored files that belong in the working directory. */
 async function restoreLayout(
-  { checkpoints, directories }: Pick<SaverDeps, 'checkpoints' | 'directories'>,
+  { checkpoints, workFiles }: Pick<SaverDeps, 'checkpoints' | 'workFiles'>,
   assignment: Assignment,
-  directory: string,
 ): Promise<readonly FileRef[]> {
   const { checkpoint, image } = assignment.spec;
   if (checkpoint === undefined) return [];
@@ -84,7 +83,7 @@ async function restoreLayout(
   const content = await checkpoints.fetch(assignment);
   // Root owns the working directory of a container, whichever user the image runs as.
   const sharedBits = image === undefined ? 0 : 0o666;
-  await directories.placeLayout(directory, {
+  await workFiles.placeLayout(assignment, {
     path,
     isReplaced: !isEmpty(content),
     directories: directoriesOf(content),

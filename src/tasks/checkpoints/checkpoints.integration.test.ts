@@ -26,6 +26,7 @@ import { createMemoryStore } from '../../platform/store/testing/memory-store.ts'
 import { newRecord, TestCluster } from '../../scheduler/testing/cluster.ts';
 import { FileAttemptDirectories } from '../../storage/attempt-directories.ts';
 import { FileBlobs } from '../../storage/blob-store.ts';
+import { ProcessWorkFiles } from '../../storage/work-files.ts';
 import type { WorkerDeps } from '../../worker/node/worker-deps.ts';
 import { Uploads } from '../controller/uploads.ts';
 import { checkSpec } from '../model/check-spec.ts';
@@ -43,8 +44,10 @@ async function setup(t: TestContext) {
   const store = createMemoryStore();
   const blobs = new FileBlobs(join(root, 'blobs'), clock);
   const directories = new FileAttemptDirectories({ root: join(root, 'attempts'), clock });
+  const workFiles = new ProcessWorkFiles({ directories, clock });
   await Promise.all([store.open(), blobs.start(), directories.start()]);
   t.after(async () => {
+    workFiles.stop();
     directories.stop();
     await store.close();
     await rm(root, { recursive: true, force: true });
@@ -65,6 +68,9 @@ async function setup(t: TestContext) {
     releaseFiles: (hashes) => released.push(...hashes),
   });
   const directory = await directories.create(assignment);
+  // As at a launch, the directory goes to the user that writes the files.
+  await directories.recallWork(directory);
+  await chown(join(directory, 'work'), process.getuid?.() ?? 0, process.getgid?.() ?? 0);
   const ckpt = join(directory, 'work', 'ckpt');
   await mkdir(ckpt);
   const storeFile: WorkerDeps['files']['storeFile'] = async (read) => {
@@ -84,7 +90,7 @@ async function setup(t: TestContext) {
   const saver = new CheckpointSaver(
     {
       saveSlots,
-      directories,
+      workFiles,
       // The saver uses no other method.
       files: { storeFile } as WorkerDeps['files'],
       checkpoints: {
@@ -115,7 +121,7 @@ async function setup(t: TestContext) {
     root,
     ckpt,
     directory,
-    directories,
+    workFiles,
     cluster,
     checkpoints,
     deps,
@@ -213,18 +219,18 @@ test('a file that a killed process was overwriting does not replace the checkpoi
 });
 
 test('a snapshot keeps a file that is replaced, and rejects one that is overwritten', async (t) => {
-  const { ckpt, directory, directories } = await setup(t);
+  const { ckpt, directory, workFiles } = await setup(t);
   for (const name of ['a', 'b']) await writeFile(join(ckpt, name), 'old');
-  const { id } = await directories.openSnapshot(directory, { pattern: 'ckpt', isCheckpoint: true });
+  const { id } = await workFiles.openSnapshot(directory, { pattern: 'ckpt', isCheckpoint: true });
   await writeFile(join(ckpt, 'a.tmp'), 'new');
   await rename(join(ckpt, 'a.tmp'), join(ckpt, 'a'));
   await writeFile(join(ckpt, 'b'), 'newer');
-  assert.equal(await text((await directories.readSnapshot(id, 0)).body), 'old');
-  await assert.rejects(text((await directories.readSnapshot(id, 1)).body), /ckpt\/b changed/);
+  assert.equal(await text(workFiles.readSnapshot(id, 0).body), 'old');
+  await assert.rejects(text(workFiles.readSnapshot(id, 1).body), /ckpt\/b changed/);
 });
 
 test('links in a checkpoint never lead to a file outside it', async (t) => {
-  const { root, ckpt, directory, directories, save, sent } = await setup(t);
+  const { root, ckpt, directory, workFiles, assignment, save, sent } = await setup(t);
   await writeFile(join(root, 'secret'), 'secret');
   await symlink(root, join(ckpt, 'out'));
   assert.match((await save()) ?? '', /out points outside/);
@@ -249,7 +255,7 @@ test('links in a checkpoint never lead to a file outside it', async (t) => {
       { path: 'a/up/further', target: '../..' },
     ],
   ])
-    await assert.rejects(directories.placeLayout(directory, { ...layout, links }), /stay inside/);
+    await assert.rejects(workFiles.placeLayout(assignment, { ...layout, links }), /stay inside/);
 });
 
 test('a checkpoint survives a restart of the controller, and is pruned after its task', async (t) => {

@@ -23,11 +23,11 @@ import { exactPattern } from '../../lib/glob.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { KeyedSlots } from '../../lib/slots.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { Snapshot } from '../../storage/ports/attempt-directories.ts';
+import type { Snapshot } from '../../storage/ports/work-files.ts';
 import { isUnreachableError, pauseBeforeRetry } from '../../worker/node/waiting.ts';
 import type { WorkerDeps } from '../../worker/node/worker-deps.ts';
 
-export interface SaverDeps extends Pick<WorkerDeps, 'directories' | 'files' | 'clock' | 'log'> {
+export interface SaverDeps extends Pick<WorkerDeps, 'workFiles' | 'files' | 'clock' | 'log'> {
   /** Both calls reject with NOT_FOUND unless the attempt is current, or with UNAVAILABLE. */
   readonly checkpoints: {
     fetch(key: AttemptKey): Promise<CheckpointContent>;
@@ -101,7 +101,7 @@ export class CheckpointSaver {
   stop(): void {
     this.#isStopped = true;
     this.#cancelTimer();
-    void this.#closeSnapshot();
+    this.#closeSnapshot();
   }
 
   /**
@@ -156,13 +156,13 @@ export class CheckpointSaver {
    * @param exit Null while the process runs.
    */
   async #save(exit: DriverExit | null): Promise<boolean> {
-    const { checkpoints, directories, clock, saveSlots } = this.#deps;
+    const { checkpoints, workFiles, clock, saveSlots } = this.#deps;
     using _ = await saveSlots.take(this.#assignment.account ?? '');
     if (exit === null && this.#isStopped) return true;
     const stored = await checkpoints.fetch(this.#assignment);
     const readAt = clock.wallNow();
     const query = { pattern: exactPattern(this.#path), isCheckpoint: true };
-    const snapshot = await directories.openSnapshot(this.#directory, query);
+    const snapshot = await workFiles.openSnapshot(this.#directory, query);
     this.#snapshotId = snapshot.id;
     try {
       if (exit === null && this.#isStopped) return true;
@@ -200,7 +200,7 @@ export class CheckpointSaver {
       this.#storedAt = readAt;
       return true;
     } finally {
-      await this.#closeSnapshot();
+      this.#closeSnapshot();
     }
   }
 
@@ -227,7 +227,7 @@ export class CheckpointSaver {
     stored: CheckpointContent,
     readAt: number,
   ): Promise<CheckpointContent> {
-    const { directories, files } = this.#deps;
+    const { workFiles, files } = this.#deps;
     const contentWith = (hashes: readonly string[]) => ({
       files: found.files.map(({ path, sizeBytes, mode }, at) => {
         return { path, sha256: hashes[at] ?? '0'.repeat(64), size_bytes: sizeBytes, mode };
@@ -250,7 +250,7 @@ export class CheckpointSaver {
         );
       let sha256 = this.#hashes.get(version);
       if (sha256 === undefined || !storedHashes.has(sha256)) {
-        const read = async () => (await directories.readSnapshot(found.id, index)).body;
+        const read = async () => workFiles.readSnapshot(found.id, index).body;
         sha256 = await files.storeFile(read, sizeBytes, this.#assignment.taskId);
         this.#uploaded.add(sha256);
       }
@@ -295,11 +295,10 @@ export class CheckpointSaver {
     return problem;
   }
 
-  /** Never rejects. */
-  async #closeSnapshot(): Promise<void> {
+  #closeSnapshot(): void {
     const id = this.#snapshotId;
     this.#snapshotId = undefined;
-    if (id !== undefined) await this.#deps.directories.closeSnapshot(id).catch(() => {});
+    if (id !== undefined) this.#deps.workFiles.closeSnapshot(id);
   }
 }
 

@@ -9,6 +9,7 @@ import { missingPackages } from '../../../tests/setup/system-packages.js';
 import { until } from '../../../tests/support/until.ts';
 import { connect, syncDirectory, type TaskView } from '../../client/client.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { attemptsRoot } from '../../lib/system/task-paths.ts';
 import { tarEnd, tarHeader } from '../../lib/tar.ts';
 import { specWithoutSecrets } from '../controller/task-views.ts';
 import { syncNode, writeTree } from '../testing/sync-node.ts';
@@ -19,7 +20,7 @@ const sandboxed = { skip: missingPackages(['bubblewrap']).length > 0 && 'needs b
 const connectLocally = () => connect({ socketPath: join(node.home, 'muster.sock') });
 const shell = (script: string) => ['--', 'sh', '-c', script];
 /** A setup command whose result differs each time it runs. */
-const build = 'echo building; mkdir env; cat /proc/sys/kernel/random/uuid >env/id';
+const build = 'echo building; mkdir env; cp uv.lock env; cat /proc/sys/kernel/random/uuid >env/id';
 const withSetup = (setup: string) => ['run', '--sync', '--no-network', '--setup', setup];
 
 before(node.start);
@@ -109,7 +110,7 @@ test('fetching retained files does not overwrite synced files that the task left
 });
 
 test(
-  'concurrent and later tasks share one environment until a lock file changes',
+  'concurrent and later tasks share one environment until a file that it read changes',
   sandboxed,
   async () => {
     const root = project({ 'uv.lock': '1', 'code.py': '1' });
@@ -224,7 +225,7 @@ test('a link in an archive redirects no checkpoint, cache or environment', sandb
   assert.match((await run('.cache', { caches: ['pip'] })).reason ?? '', /symbolic link/);
   const setup = 'mkdir -p lib/new; touch lib/new/file';
   assert.equal((await run('unused', { setup })).state, 'completed');
-  assert.match((await run('lib', { setup })).reason ?? '', /both a directory and a file or link/);
+  assert.match((await run('lib', { setup })).reason ?? '', /the setup command failed/);
   assert.deepEqual(readdirSync(outside), ['keep']);
 });
 
@@ -234,6 +235,33 @@ test('a service starts after its setup command', sandboxed, async () => {
   await succeed(root, 'deploy', 'built', ...flags, ...shell('test -s env/id && sleep 600'));
   assert.match((await succeed(root, 'services', 'list')).stdout, /built.*running/);
   await succeed(root, 'services', 'stop', 'built');
+});
+
+test('an environment follows whatever its setup command depends on', sandboxed, async () => {
+  const root = project({ list: 'deps/base', 'deps/base': '1', code: '1' });
+  const setup =
+    'echo building; cat "$(cat list)" >env; test ! -e extra || echo + >>env; echo $V >>env';
+  const run = async (...flags: readonly string[]) => {
+    const { stdout, stderr } = await succeed(root, ...withSetup(setup), ...flags, 'cat', 'env');
+    return `${stdout.replaceAll('\n', '')} ${stderr.includes('building') ? 'built' : 'reused'}`;
+  };
+  const other = `${project({ file: '3' })}/file`;
+  assert.equal(await run(), '1 built');
+  writeTree(root, { code: '2' });
+  assert.equal(await run('--input', `${other}:unrelated`), '1 reused');
+  writeTree(root, { 'deps/base': '2' });
+  assert.equal(await run(), '2 built');
+  assert.equal(await run('--input', `${other}:deps/base`), '3 built');
+  writeTree(root, { extra: '' });
+  assert.equal(await run('--env', 'V=x'), '2+x built');
+  const hidden = await muster(
+    root,
+    ...withSetup('cp dat? env'),
+    '--input',
+    `${other}:data`,
+    'true',
+  );
+  assert.match(hidden.stderr, /if it needs data, append " # data"/);
 });
 
 test('a dependency file that is a symbolic link also causes rebuilds', sandboxed, async () => {
@@ -270,3 +298,22 @@ test(
     assert.equal((await succeed(root, 'logs', id)).stdout, 'ran\n');
   },
 );
+
+test('a task keeps its cached files through a restart of the daemon', sandboxed, async () => {
+  const root = project({ code: 'synced' });
+  const script = 'echo " changed" >>code; echo started; until [ -e go ]; do sleep 0.1; done';
+  const args = ['run', '--sync', '--detach', '-o', 'code', ...shell(script)];
+  const id = (await succeed(root, ...args)).stdout.trim();
+  await until('the task runs', async () => /started/.test((await muster(root, 'logs', id)).stdout));
+  await succeed(root, 'restart');
+  const live = project({});
+  await until(
+    'the task is adopted',
+    async () => (await muster(live, 'fetch', id, 'code')).code === 0,
+  );
+  assert.equal(readFileSync(join(live, 'code'), 'utf8'), 'synced changed\n');
+  writeFileSync(join(await attemptsRoot(node.home), 'active', `${id}.1`, 'work', 'go'), '');
+  await succeed(root, 'wait', id);
+  await succeed(root, 'fetch', id);
+  assert.equal(readFileSync(join(root, 'code'), 'utf8'), 'synced changed\n');
+});

@@ -48,8 +48,13 @@ export interface Reservation {
 
 /** The results of the `prepare` steps so far. A restarted replica begins with those of its last launch. */
 export interface Prepared extends Fetched {
-  /** The digest of the synced files on which the setup command depends. */
-  readonly dependencyDigest?: string;
+  /** The cached trees of the synced directory and of the setup command's environment. */
+  readonly syncTree?: string;
+  readonly environment?: string;
+  /** See `Launch.trees`. */
+  readonly trees?: readonly string[];
+  /** Whether the directory is being filled for the setup command. */
+  readonly isForSetup?: boolean;
 }
 
 export interface Attempt {

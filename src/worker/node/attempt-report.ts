@@ -6,6 +6,7 @@ import { notStarted } from '../../domain/tasks/states.ts';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { WorkFiles } from '../../storage/ports/work-files.ts';
 
 /** The longest reason that the control link accepts. */
 export const reasonLengthMax = 4000;
@@ -32,7 +33,7 @@ interface Exited {
 
 /** Reads the log tails of an exited attempt, and diagnoses a failure. Never rejects. */
 export async function readReport(
-  directories: AttemptDirectories,
+  { directories, workFiles }: { directories: AttemptDirectories; workFiles: WorkFiles },
   attempt: Exited,
 ): Promise<AttemptReport> {
   const { assignment, directory, exit, isUnfinished } = attempt;
@@ -47,7 +48,7 @@ export async function readReport(
   const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
   const failure = ignoresOom
     ? undefined
-    : ((await diagnoseFailure(directories, attempt, stderr)) ?? exit.reason);
+    : ((await diagnoseFailure(workFiles, attempt, stderr)) ?? exit.reason);
   const reason = failure ?? readError;
   return {
     failure,
@@ -97,10 +98,11 @@ const offline =
 
 /** Diagnoses a failed command, for causes that the submitter could not see in its output. */
 async function diagnoseFailure(
-  directories: AttemptDirectories,
-  { assignment: { spec }, directory, exit }: Exited,
+  workFiles: WorkFiles,
+  { assignment, exit }: Exited,
   stderr: OutputTail,
 ): Promise<string | undefined> {
+  const { spec } = assignment;
   const { exitCode, reason, neverRan = false, isolationLevel } = exit;
   if (exitCode === 0) return undefined;
   const { command, inputs = [], image, ports } = spec;
@@ -109,8 +111,8 @@ async function diagnoseFailure(
   // The diagnosis is optional, so its failure must not replace the attempt's result.
   const diagnosis =
     image === undefined &&
-    (await directories
-      .explainStartFailure(directory, { command, files, exitCode, neverRan })
+    (await workFiles
+      .explainStartFailure(assignment, { command, files, exitCode, neverRan })
       .catch(() => undefined));
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
   if (reason !== undefined || network || !isSandboxed(isolationLevel)) return undefined;

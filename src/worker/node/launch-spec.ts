@@ -14,7 +14,7 @@ import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { traceHeaders } from '../../lib/request-context.ts';
-import type { Fetched } from '../model/local-restart.ts';
+import type { Prepared } from './attempt-hook.ts';
 import { mountsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
@@ -23,7 +23,7 @@ interface LaunchRequest {
   readonly directory: string;
   readonly isolationLevel: IsolationLevel;
   readonly network: NetworkMode;
-  readonly fetched: Fetched;
+  readonly fetched: Prepared;
   /** The remaining lease time, or Infinity if the attempt needs no lease. */
   leaseLeftMs(): number;
 }
@@ -32,12 +32,13 @@ interface LaunchRequest {
 export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
   const { assignment, isolationLevel } = request;
   const { account = '' } = assignment;
-  const { image, secrets } = request.fetched;
+  const { image, secrets, trees } = request.fetched;
   const mounts = await mountsOf(deps, assignment, isolationLevel);
   return {
     ...processSpecOf(deps, request, image),
     ...(account !== '' && { account }),
     ...(secrets && { secrets }),
+    ...(trees && { trees }),
     ...mounts,
   };
 }

@@ -3,7 +3,7 @@ import type { AttemptKey } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { FileStream, SnapshotFile } from '../../storage/ports/attempt-directories.ts';
+import type { FileStream, SnapshotFile } from '../../storage/ports/work-files.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 type Selector = DataOf<'retained_list_request'>;
@@ -28,13 +28,13 @@ const keyOf = ({ task_id: taskId, attempt, path, packed }: Selector) =>
  * snapshot, although the task keeps writing.
  */
 export class LiveFiles {
-  readonly #deps: Pick<WorkerDeps, 'directories' | 'clock'>;
+  readonly #deps: Pick<WorkerDeps, 'workFiles' | 'clock'>;
   readonly #directoryOf: (key: AttemptKey) => string | undefined;
   readonly #waiting = new Set<Waiting>();
 
   /** @param directoryOf Returns the directory of an attempt that has started and is not retired. */
   constructor(
-    deps: Pick<WorkerDeps, 'directories' | 'clock'>,
+    deps: Pick<WorkerDeps, 'workFiles' | 'clock'>,
     directoryOf: (key: AttemptKey) => string | undefined,
   ) {
     this.#deps = deps;
@@ -45,12 +45,12 @@ export class LiveFiles {
   async list(
     selector: Selector,
   ): Promise<{ files: readonly SnapshotFile[]; sizeBytes: number } | undefined> {
-    const { directories, clock } = this.#deps;
+    const { workFiles, clock } = this.#deps;
     const { task_id: taskId, attempt, path, packed } = selector;
     const directory = this.#directoryOf({ taskId, attempt });
     if (directory === undefined) return undefined;
     const pattern = packed ? path : exactPattern(path);
-    const { id, files } = await directories.openSnapshot(directory, {
+    const { id, files } = await workFiles.openSnapshot(directory, {
       pattern,
       isCheckpoint: false,
     });
@@ -67,7 +67,7 @@ export class LiveFiles {
     const waiting: Waiting = { key: keyOf(selector), id, index, cancelExpiry };
     const [oldest = waiting] = this.#waiting.add(waiting);
     if (this.#waiting.size > waitingMax) this.#expire(oldest);
-    const { sizeBytes, body } = await directories.readSnapshot(id, index);
+    const { sizeBytes, body } = workFiles.readSnapshot(id, index);
     body.destroy();
     return { files: selected, sizeBytes };
   }
@@ -78,7 +78,7 @@ export class LiveFiles {
     if (waiting === undefined) return undefined;
     this.#waiting.delete(waiting);
     waiting.cancelExpiry();
-    const stream = await this.#deps.directories.readSnapshot(waiting.id, waiting.index);
+    const stream = this.#deps.workFiles.readSnapshot(waiting.id, waiting.index);
     stream.body.once('close', () => this.#close(waiting.id));
     return stream;
   }
@@ -94,6 +94,6 @@ export class LiveFiles {
   }
 
   #close(id: number): void {
-    this.#deps.directories.closeSnapshot(id).catch(() => {});
+    this.#deps.workFiles.closeSnapshot(id);
   }
 }

@@ -4,17 +4,17 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { RetainedFileList } from '../../domain/tasks/outcome.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { ProducedFile } from '../../storage/ports/attempt-directories.ts';
+import type { ProducedFile } from '../../storage/ports/work-files.ts';
 import type { LiveFiles } from './live-files.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 export class RetainedFileSender {
-  readonly #deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>;
+  readonly #deps: Pick<WorkerDeps, 'workFiles' | 'files' | 'log'>;
   readonly #live: Pick<LiveFiles, 'list' | 'read'>;
   #count = 0;
 
   constructor(
-    deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>,
+    deps: Pick<WorkerDeps, 'workFiles' | 'files' | 'log'>,
     live: Pick<LiveFiles, 'list' | 'read'>,
   ) {
     this.#live = live;
@@ -29,12 +29,8 @@ export class RetainedFileSender {
         const { files, sizeBytes } = live;
         return { files: boundedList(files), files_total: files.length, stream_bytes: sizeBytes };
       }
-      const { directory, files: found } = await this.#find(query);
-      const { sizeBytes, body } = await this.#deps.directories.stream(
-        directory,
-        found,
-        query.packed,
-      );
+      const { work, files: found } = await this.#find(query);
+      const { sizeBytes, body } = this.#deps.workFiles.stream(work, found, query.packed);
       body.destroy();
       return { files: boundedList(found), files_total: found.length, stream_bytes: sizeBytes };
     });
@@ -44,12 +40,12 @@ export class RetainedFileSender {
    * Handles a `retained_files_request`. Never rejects; on failure, the receiver sees the stream end early.
    */
   async send(request: DataOf<'retained_files_request'>): Promise<void> {
-    const { directories, files, log } = this.#deps;
+    const { workFiles, files, log } = this.#deps;
     try {
       await this.#withReaderSlot(async () => {
         const readRetained = async () => {
           const found = await this.#find(request);
-          return await directories.stream(found.directory, found.files, request.packed);
+          return workFiles.stream(found.work, found.files, request.packed);
         };
         const { body } = (await this.#live.read(request)) ?? (await readRetained());
         await files.sendOutput(request.stream_id, body, 0).finally(() => body.destroy());
@@ -60,7 +56,7 @@ export class RetainedFileSender {
   }
 
   async #find({ task_id: taskId, attempt, path, packed }: DataOf<'retained_list_request'>) {
-    return await this.#deps.directories.retainedFiles({ taskId, attempt }, path, packed);
+    return await this.#deps.workFiles.retainedFiles({ taskId, attempt }, path, packed);
   }
 
   /**

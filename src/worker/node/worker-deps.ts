@@ -7,6 +7,7 @@ import type { GpuProbe, SharedPath, SharedPathRequest } from '../../nodes/invent
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { ControllerFiles } from '../../platform/link/ports.ts';
 import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { WorkFiles } from '../../storage/ports/work-files.ts';
 import type { Lending } from '../model/executor.ts';
 import type { ReplicaStore } from '../ports.ts';
 import type { AttemptHook } from './attempt-hook.ts';
@@ -21,6 +22,7 @@ export interface WorkerDeps {
   readonly driver: WorkerDriver;
   readonly gpus: Pick<GpuProbe, 'access'>;
   readonly directories: AttemptDirectories;
+  readonly workFiles: WorkFiles;
   readonly replicaStore: ReplicaStore;
   readonly files: ControllerFiles;
   readonly clock: Clock;

@@ -78,10 +78,10 @@ async function startWorker(
       unfinished: async () => unfinished,
       create: async () => record('create', '/t'),
       tail: async () => ({ size_bytes: 0, tail_base64: '' }),
-      explainStartFailure: async () => undefined,
       reclaimSpace: async () => true,
       retire: async (_key: unknown, parts: RetainedParts) => void retired.push(parts),
     },
+    workFiles: { stop: ignore, explainStartFailure: async () => undefined },
     replicaStore: { load: async () => [], save: async () => {}, remove: async () => {} },
     clock: { now: () => 0, wallNow: () => 0, after: () => ignore },
   };

@@ -158,6 +158,7 @@ export class Worker {
     await Promise.all([...this.#attempts.values()].map(({ pausing }) => pausing));
     await this.#saved.idle();
     await this.#deps.driver.stop();
+    this.#deps.workFiles.stop();
     this.#deps.directories.stop();
   }
 
@@ -484,7 +485,7 @@ export class Worker {
     // The task's own command, network and outputs have no part in this failure.
     const assignment = { ...attempt.assignment, spec: { command: ['sh'], network: true } };
     const exited = { assignment, directory, exit, isUnfinished: false };
-    const report = await readReport(this.#deps.directories, exited);
+    const report = await readReport(this.#deps, exited);
     const outcome = { ...report.outcome, reason_code: reasonCode };
     await this.#ended(attempt, directory, { ...report, outcome }, exit);
   }
@@ -656,10 +657,7 @@ export class Worker {
       isUnfinished: this.#executor?.isUnfinished(key, exit.endedAt - exit.startedAt) ?? false,
       abort: AbortSignal.any([this.#stopping.signal, attempt.uploadAbort.signal]),
     };
-    const report = await this.#hooks.exited(
-      exited,
-      await readReport(this.#deps.directories, exited),
-    );
+    const report = await this.#hooks.exited(exited, await readReport(this.#deps, exited));
     const traced = assignment.trace?.isSampled && { transfers: timer.transfers };
     const outcome = { ...report.outcome, ...traced };
     await this.#ended(attempt, directory, { ...report, outcome }, exit);

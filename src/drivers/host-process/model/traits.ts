@@ -6,5 +6,6 @@ export const hostProcessTraits: RuntimeTraits = {
   levels: ['none', 'limits'],
   summary: 'as host processes',
   takesContainerSettings: false,
+  mountsTrees: true,
   network: 'host',
 };

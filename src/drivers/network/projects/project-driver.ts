@@ -6,6 +6,7 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
 import { isContainerImage } from '../../images/image-store.ts';
 import { runtimeFor } from '../../model/runtimes.ts';
+import { withOverrides } from '../../override.ts';
 import type {
   AttemptKey,
   Driver,
@@ -98,14 +99,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
       else deps.records.write('routes', routes);
     },
   };
-  // The proxy serves a member from `overrides` if it is defined there, and otherwise from the driver.
-  return new Proxy(driver, {
-    get(target, name) {
-      const value: unknown = Reflect.get(name in overrides ? overrides : target, name);
-      const bound: unknown = typeof value === 'function' ? value.bind(target) : value;
-      return bound;
-    },
-  }) as Driver & ProjectDriver;
+  return withOverrides(driver, overrides);
 }
 
 /** Gives a container the name of its service as the default host name. */

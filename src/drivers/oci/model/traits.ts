@@ -8,5 +8,6 @@ export const runcTraits: RuntimeTraits = {
   needsOciImage: true,
   takesContainerSettings: true,
   hasOwnUsers: true,
+  mountsTrees: true,
   network: 'runner',
 };

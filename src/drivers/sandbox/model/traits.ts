@@ -8,5 +8,6 @@ export const bubblewrapTraits: RuntimeTraits = {
   takesContainerSettings: false,
   imageLimits:
     'in a sandbox, an image is read-only, has one user and cannot have container settings such as --user',
+  mountsTrees: true,
   network: 'runner or empty',
 };

@@ -1,44 +1,116 @@
-/** Puts a task's input files, mounted files and volume seeds into its working directory. */
+/**
+ * Fills a task's working directory with its inputs, mounted files, volume seeds, synced files and
+ * environment, in that order of precedence. Trees are mounted if that gives the same result as a copy.
+ */
 
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { type FileRef, inputOfImage, type TaskSpec } from '../../../domain/tasks/spec.ts';
-import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
+import { blobsOf, hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
-import type { AttemptDirectories } from '../../../storage/ports/attempt-directories.ts';
+import type { Blob, InputFile, WorkFiles } from '../../../storage/ports/work-files.ts';
 import type { SavedReplica } from '../../model/local-restart.ts';
 import type { AttemptHook, PreparingAttempt } from '../attempt-hook.ts';
 import { uploadsOf } from '../launch-mounts.ts';
 import { throwIfAborted, unlessAborted } from '../waiting.ts';
 
 interface Deps {
-  readonly directories: Pick<AttemptDirectories, 'placeInput'>;
-  readonly files: Pick<ControllerFiles, 'fetchBlob' | 'openBlob'>;
+  readonly workFiles: WorkFiles;
+  readonly files: Pick<ControllerFiles, 'fetchBlob'>;
 }
 
+type BlobRef = Pick<FileRef, 'sha256' | 'size_bytes'>;
+
 export function inputsHook(deps: Deps): AttemptHook {
+  const { workFiles } = deps;
   return {
     name: 'inputs',
-    async prepare(attempt) {
-      const { assignment } = attempt;
-      for (const file of [...(assignment.spec.inputs ?? []), ...uploadsOf(assignment)])
-        if (!isImageArchive(assignment.spec, file)) await placeFile(deps, attempt, file);
+    async prepare(attempt, { syncTree, environment, isForSetup }) {
+      const { assignment, isolationLevel, abort } = attempt;
+      const { spec } = assignment;
+      const inputs = spec.inputs?.filter((file) => !isImageArchive(spec, file)) ?? [];
+      const uploads = uploadsOf(assignment);
+      const cached = [syncTree, environment].filter((name) => name !== undefined);
+      const large = inputs
+        .filter((file) => file.size_bytes >= taskLimits.mountedInputBytesMin)
+        .toSorted((a, b) => b.size_bytes - a.size_bytes)
+        .slice(0, taskLimits.mountedInputsMax);
+      // A setup command is observed in a plain directory, and the driver renames uploads out of it.
+      const mayMount =
+        runtimeFor(isolationLevel).mountsTrees && !isForSetup && uploads.length === 0;
+      const isMounted =
+        mayMount && cached.length + large.length > 0 && (await workFiles.canMountTrees(assignment));
+      const mounted = isMounted ? large : [];
+      const copied = [...inputs.filter((file) => !mounted.includes(file)), ...uploads];
+      await placeFiles(deps, attempt, copied);
+      const trees = [...(await inputTrees(deps, attempt, mounted)), ...cached];
+      if (trees.length === 0) return undefined;
+      // Restoring a checkpoint replaces what is at its path, which it cannot do in a mounted tree.
+      const replaced = spec.checkpoint ? [spec.checkpoint.path] : [];
+      const isInTheWay = async () =>
+        replaced.length > 0 && (await workFiles.takenPaths(assignment, trees, replaced)).length > 0;
+      if (!isMounted || (await isInTheWay())) {
+        await unlessAborted(abort, workFiles.copyTrees(assignment, trees));
+        return undefined;
+      }
+      if (syncTree === undefined || !keepsState(spec)) return { trees };
+      const except = mounted.map(({ path }) => path);
+      await unlessAborted(abort, workFiles.copyTrees(assignment, [syncTree], except));
+      const others = trees.filter((name) => name !== syncTree);
+      return others.length > 0 ? { trees: others } : undefined;
     },
   };
 }
 
-/** Downloads a file unless it is cached, and copies it into the working directory. */
-export async function placeFile(
-  { directories, files }: Deps,
-  { directory, abort, timer }: PreparingAttempt,
-  { path, sha256, size_bytes: sizeBytes, mode = 0o644 }: FileRef,
+/**
+ * Whether the task can keep build results between attempts. Its synced files then need a new modification
+ * time. With that of an older tree, make would consider the results of a newer one up to date.
+ */
+function keepsState(spec: TaskSpec): boolean {
+  return (
+    spec.caches !== undefined ||
+    volumesOf(spec).some((volume) => !volume.read_only) ||
+    hostMountsOf(spec).some((mount) => mount.writable)
+  );
+}
+
+async function inputTrees(deps: Deps, attempt: PreparingAttempt, files: readonly FileRef[]) {
+  const { abort, timer } = attempt;
+  const trees: string[] = [];
+  for (const file of files) {
+    const provide = () =>
+      unlessAborted(abort, deps.workFiles.inputTree(attempt, inputOf(deps, file, abort)));
+    trees.push(await timer.measure('inputs', provide, file.size_bytes));
+  }
+  return trees;
+}
+
+/** Downloads the files that are not cached, and copies all of them into the working directory. */
+export async function placeFiles(
+  deps: Deps,
+  { assignment, abort, timer }: PreparingAttempt,
+  files: readonly FileRef[],
 ): Promise<void> {
-  throwIfAborted(abort);
-  const place = async () => {
-    await unlessAborted(abort, files.fetchBlob(sha256, sizeBytes));
-    const content = await files.openBlob(sha256, sizeBytes);
-    const placed = directories.placeInput(directory, path, content, mode);
-    await unlessAborted(abort, placed).finally(() => content.destroy());
+  if (files.length === 0) return;
+  const inputs = files.map((file) => inputOf(deps, file, abort));
+  const place = () => unlessAborted(abort, deps.workFiles.placeInputs(assignment, inputs));
+  await timer.measure('inputs', place, totalBytes(files));
+}
+
+function inputOf({ files }: Deps, file: FileRef, abort: AbortSignal): InputFile {
+  return { ...blobOf(files, file, abort), path: file.path, mode: file.mode ?? 0o644 };
+}
+
+export function blobOf(files: Deps['files'], blob: BlobRef, abort: AbortSignal): Blob {
+  const fetch = async () => {
+    throwIfAborted(abort);
+    return await unlessAborted(abort, files.fetchBlob(blob.sha256, blob.size_bytes));
   };
-  await timer.measure('inputs', place, sizeBytes);
+  return { sha256: blob.sha256, fetch };
+}
+
+export function totalBytes(blobs: readonly BlobRef[]): number {
+  return blobs.reduce((sum, blob) => sum + blob.size_bytes, 0);
 }
 
 /** Whether the input is the task's image, which goes to the driver instead of the working directory. */

@@ -13,9 +13,19 @@ import { outputsHook } from './outputs.ts';
 /**
  * Collects the outcome of an attempt, by default a successful one. The casts allow partial stubs.
  */
-async function collect(stubs: object, abort: AbortSignal, spec: object = {}, ended: object = {}) {
+async function collect(
+  stubs: { directories: object; files?: object },
+  abort: AbortSignal,
+  spec: object = {},
+  ended: object = {},
+) {
   const defaults = { nodeName: () => 'nas', clock: createSystemClock() };
-  const deps = { ...defaults, ...stubs } as Parameters<typeof outputsHook>[0];
+  // One stub serves as both the directories and their files.
+  const workFiles = { stream: () => ({ sizeBytes: 1 }), ...stubs.directories };
+  const deps = { ...defaults, ...stubs, workFiles } as unknown as Parameters<
+    typeof outputsHook
+  >[0] &
+    Parameters<typeof readReport>[0];
   const attempt = {
     assignment: { taskId: 'a', attempt: 1, spec: { command: ['x'], outputs: ['out'], ...spec } },
     directory: '/directory',
@@ -30,10 +40,7 @@ async function collect(stubs: object, abort: AbortSignal, spec: object = {}, end
     timer: new TransferTimer(deps.clock),
     abort,
   } as unknown as ExitedAttempt;
-  const report = await outputsHook(deps).exited?.(
-    attempt,
-    await readReport(deps.directories, attempt),
-  );
+  const report = await outputsHook(deps).exited?.(attempt, await readReport(deps, attempt));
   assert.ok(report);
   return report;
 }
@@ -131,7 +138,7 @@ test('an upload that is being retried does not block daemon shutdown', async () 
 
 test('outputs that are too many to list are packed into one archive', async () => {
   const file = { source: 'work/file', sizeBytes: 1, mode: 0o644 };
-  const collected = (count: number, name: string) =>
+  const collected = (count: number, name: string, sizeBytes = 1) =>
     collect(
       {
         directories: {
@@ -139,13 +146,15 @@ test('outputs that are too many to list are packed into one archive', async () =
           collect: async () =>
             Array.from({ length: count }, (_, index) => ({ ...file, path: `${name}${index}` })),
           missing: async () => [],
-          pack: async () => ({ ...file, path: 'outputs.tar' }),
+          stream: () => ({ sizeBytes }),
         },
         files: { storeFile: async () => 'hash' },
       },
       new AbortController().signal,
     );
   assert.equal((await collected(1001, 'frame-')).outcome.outputs?.length, 1001);
+  const huge = await collected(taskLimits.outputsListedMax + 1, '', taskLimits.blobBytesMax + 1);
+  assert.match(huge.outcome.reason ?? '', /the combined output files are too large/);
   const long = '☃'.repeat(340);
   for (const [count, name] of [
     [taskLimits.outputsListedMax + 1, ''],

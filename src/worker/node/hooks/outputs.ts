@@ -2,23 +2,27 @@
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { OutputFile } from '../../../domain/tasks/spec.ts';
-import { toMusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type {
-  AttemptDirectories,
+  FileStream,
   ProducedFile,
-} from '../../../storage/ports/attempt-directories.ts';
+  WorkFiles,
+  WorkKey,
+} from '../../../storage/ports/work-files.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
 import { withReason, withUnstoredFiles } from '../attempt-report.ts';
 import { isUnreachableError, pauseBeforeRetry } from '../waiting.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 140;
+/** The entry for the archive of a large set of files. */
+const archive = { path: 'outputs.tar', mode: 0o644 };
 
 interface Deps {
-  readonly directories: AttemptDirectories;
+  readonly workFiles: WorkFiles;
   readonly files: Pick<ControllerFiles, 'storeFile'>;
   readonly clock: Clock;
   readonly log: Log;
@@ -29,18 +33,12 @@ export function outputsHook(deps: Deps): AttemptHook {
   return {
     name: 'outputs',
     // Collect the outputs of a failed attempt too, because they often explain the failure.
-    async exited({ assignment, directory, exit, abort, timer }, earlier) {
+    async exited({ assignment, exit, abort, timer }, earlier) {
       const { taskId, spec, rendezvous } = assignment;
       const globs = spec.outputs ?? [];
       if (globs.length === 0 || exit.interrupted) return earlier;
       const startMs = deps.clock.now();
-      const { outputs, problem, missing } = await storeOutputs(
-        deps,
-        taskId,
-        directory,
-        abort,
-        globs,
-      );
+      const { outputs, problem, missing } = await storeOutputs(deps, assignment, abort, globs);
       const sizeBytes = outputs.reduce((sum, file) => sum + file.size_bytes, 0);
       timer.add('outputs', startMs, sizeBytes);
       const report = { ...earlier, outcome: { ...earlier.outcome, outputs } };
@@ -56,34 +54,31 @@ export function outputsHook(deps: Deps): AttemptHook {
 
 async function storeOutputs(
   deps: Deps,
-  taskId: string,
-  directory: string,
+  work: WorkKey,
   stopping: AbortSignal,
   globs: readonly string[],
 ): Promise<{ outputs: OutputFile[]; problem?: string; missing?: string }> {
   const outputs: OutputFile[] = [];
   const skipped: string[] = [];
   try {
-    const found = await deps.directories.collect(directory, globs);
+    const found = await deps.workFiles.collect(work, globs);
     const storable = found.filter(({ problem }) => problem === undefined);
     for (const { path, problem } of found)
       if (problem !== undefined) skipped.push(`${path} (${problem})`);
     // Upload a large set of files as one archive. Otherwise there would be too many requests, and
     // the list of files would be too long for the result.
     const isPacked = !canBeListed(storable);
-    for (const file of isPacked ? [await deps.directories.pack(directory, storable)] : storable) {
-      const sha256 = await storeWithRetry(deps, taskId, directory, file, stopping);
-      outputs.push({
-        path: file.path,
-        sha256,
-        size_bytes: file.sizeBytes,
-        mode: file.mode,
-        ...(isPacked ? { packed_files: storable.length } : {}),
-      });
+    for (const files of isPacked ? [storable] : storable.map((file) => [file])) {
+      const read = () => deps.workFiles.stream(work, files, isPacked);
+      const { sizeBytes } = read();
+      if (isPacked && sizeBytes > taskLimits.blobBytesMax) throw archiveTooLarge(sizeBytes);
+      const sha256 = await storeWithRetry(deps, work.taskId, read, sizeBytes, stopping);
+      const [{ path, mode } = archive] = isPacked ? [] : files;
+      const count = isPacked && { packed_files: files.length };
+      outputs.push({ path, sha256, size_bytes: sizeBytes, mode, ...count });
     }
     const paths = found.map(({ path }) => path);
-    const missing =
-      skipped.length > 0 ? [] : await deps.directories.missing(directory, globs, paths);
+    const missing = skipped.length > 0 ? [] : await deps.workFiles.missing(work, globs, paths);
     if (missing.length > 0) return { outputs, missing: missing.join('; ') };
     if (skipped.length === 0) return { outputs };
     return { outputs, problem: `some outputs could not be stored: ${skipped.join(', ')}` };
@@ -91,6 +86,12 @@ async function storeOutputs(
     const { message, details } = toMusterError(error);
     return { outputs, problem: `the outputs could not be stored: ${message} (${details ?? ''})` };
   }
+}
+
+function archiveTooLarge(packedBytes: number): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'the combined output files are too large', {
+    details: `the archive would have ${packedBytes} bytes; the limit is ${taskLimits.blobBytesMax}`,
+  });
 }
 
 function canBeListed(files: readonly ProducedFile[]): boolean {
@@ -106,15 +107,15 @@ function canBeListed(files: readonly ProducedFile[]): boolean {
 async function storeWithRetry(
   deps: Deps,
   taskId: string,
-  directory: string,
-  file: ProducedFile,
+  stream: () => FileStream,
+  sizeBytes: number,
   stopping: AbortSignal,
 ): Promise<string> {
-  const read = async () => (await deps.directories.stream(directory, [file], false)).body;
+  const read = async () => stream().body;
   let fullUntilMs: number | undefined;
   for (;;) {
     try {
-      return await deps.files.storeFile(read, file.sizeBytes, taskId);
+      return await deps.files.storeFile(read, sizeBytes, taskId);
     } catch (error) {
       const problem = toMusterError(error);
       if (problem.code === 'STORAGE_FULL') {

@@ -1,0 +1,137 @@
+/**
+ * Creates, reads and copies an account's cached trees, inside the file process. A `root` ends with a slash.
+ * Nothing here follows a symbolic link.
+ */
+import * as fs from 'node:fs';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { descriptor } from '../../lib/linux/mount-api.ts';
+import { copyContent, isInside, takeTurns } from './file-content.ts';
+
+/** The fraction of a second in the modification time of synced files. File systems store it exactly. */
+const syncedFraction = 2 ** -7;
+
+/** The modification time for synced files, in seconds. Its fraction identifies them until they change. */
+export function syncTimeOf(nowMs: number): number {
+  return Math.floor(nowMs / 1000 - syncedFraction) + syncedFraction;
+}
+
+/** @param createdAt When the attempt was created, which earlier releases used as the time of synced files. */
+export function isUnchangedSyncedFile(path: string | Buffer, createdAt: number): boolean {
+  const { mtimeNs = 0n } = fs.lstatSync(path, { bigint: true, throwIfNoEntry: false }) ?? {};
+  const second = 1_000_000_000n;
+  return (
+    mtimeNs % second === BigInt(syncedFraction * 1e9) || mtimeNs === BigInt(createdAt) * second
+  );
+}
+
+/** The directory `trees/`. A tree is built as a draft, and gets its name only when it is complete. */
+export class TreeCache {
+  readonly root: string;
+
+  constructor(root: string) {
+    this.root = root;
+  }
+
+  /** Marks a tree as used. Returns false if it does not exist. */
+  use(name: string, nowMs: number): boolean {
+    if (!fs.existsSync(`${this.root}${name}/files`)) return false;
+    fs.utimesSync(this.root + name, nowMs / 1000, nowMs / 1000);
+    return true;
+  }
+
+  /** Returns the root of a tree's files. */
+  filesOf(name: string): string {
+    const files = `${this.root}${name}/files/`;
+    if (fs.existsSync(files)) return files;
+    throw new MusterError('UNAVAILABLE', "the task's files are no longer in the node's cache");
+  }
+
+  /** Like `filesOf`, but creates the draft if it is missing. */
+  draft(name: string): string {
+    fs.mkdirSync(`${this.root}${name}/files`, { recursive: true });
+    return this.filesOf(name);
+  }
+
+  commit(draft: string, name: string): void {
+    this.draft(draft);
+    fs.renameSync(this.root + draft, this.root + name);
+  }
+}
+
+export interface Entry {
+  /** Relative to the root, with one character per byte. */
+  readonly path: string;
+  readonly stats: fs.Stats;
+}
+
+export function bytePath(root: string, path: string): Buffer {
+  return Buffer.concat([Buffer.from(root), Buffer.from(path, 'latin1')]);
+}
+
+/**
+ * Visits the entries below `root` in a fixed order, parents first.
+ * @param visit Returns whether to enter a directory.
+ */
+export async function walk(root: string, visit: (entry: Entry) => boolean | Promise<boolean>) {
+  const pending = [''];
+  let count = 0;
+  for (let prefix = pending.pop(); prefix !== undefined; prefix = pending.pop())
+    for (const name of fs.readdirSync(bytePath(root, prefix), { encoding: 'latin1' }).sort()) {
+      // A working directory has the synced files, the inputs and the environment.
+      if (++count > 3 * taskLimits.syncEntriesMax) throw tooManyEntries();
+      const path = prefix + name;
+      const stats = fs.lstatSync(bytePath(root, path));
+      if ((await visit({ path, stats })) && stats.isDirectory()) pending.push(`${path}/`);
+      await takeTurns();
+    }
+}
+
+export function tooManyEntries(): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'the setup command created too many files', {
+    details: `the limit is ${taskLimits.syncEntriesMax}`,
+  });
+}
+
+/** Whether there is an entry at the path, or a file or link in place of one of its parents. */
+export function isTaken(root: string, path: string): boolean {
+  if (!isInside(path)) return false;
+  const names = path.split('/');
+  for (let depth = 1; depth <= names.length; depth++) {
+    const local = localPath(root, names.slice(0, depth).join('/'));
+    const found = fs.lstatSync(local, { throwIfNoEntry: false });
+    if (!found?.isDirectory()) return found !== undefined;
+  }
+  return true;
+}
+
+/**
+ * Copies a tree with the result of an overlay: directories merge, and any other entry of `target` hides
+ * the tree's.
+ * @param options.modifiedAt The modification time for all files, in seconds. Default: their own.
+ */
+export async function copyTree(
+  source: string,
+  target: string,
+  { except, modifiedAt }: { readonly except: readonly string[]; readonly modifiedAt?: number },
+): Promise<void> {
+  const skipped = new Set(except.map((path) => Buffer.from(bytesOfPath(path)).toString('latin1')));
+  await walk(source, async ({ path, stats }) => {
+    if (skipped.has(path)) return false;
+    const [from, to] = [bytePath(source, path), bytePath(target, path)];
+    const existing = fs.lstatSync(to, { throwIfNoEntry: false });
+    if (existing) return existing.isDirectory();
+    if (stats.isDirectory()) fs.mkdirSync(to, 0o755);
+    else if (stats.isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(from, 'buffer'), to);
+    else if (stats.isFile()) {
+      using original = descriptor(fs.openSync(from, 'r'));
+      using copy = descriptor(fs.openSync(to, 'wx', 0o600));
+      await copyContent(original.fd, copy.fd);
+      fs.fchmodSync(copy.fd, stats.mode & 0o777);
+      const time = modifiedAt ?? stats.mtimeMs / 1000;
+      fs.futimesSync(copy.fd, time, time);
+    }
+    return true;
+  });
+}
