@@ -222,7 +222,7 @@ export interface User {
 export const userFields: Readonly<Record<string, Field<User>>> = {
   name: field(
     'string',
-    'Name of the user, also for their API keys and sign-in links. `""` if the owner belongs to no user.',
+    'Name of the user, also for their personal keys and sign-in links. `""` if the owner belongs to no user.',
     ({ name }) => name,
   ),
   owner: field(
