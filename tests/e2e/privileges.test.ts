@@ -62,6 +62,22 @@ function listeners({
   });
 }
 
+/** Asserts that the gateway and the memory server have a seccomp filter, and only their own TLS key. */
+async function assertServersConfined(node: MusterNode): Promise<void> {
+  for (const [kind, purpose] of [
+    ['gw', 'gateway'],
+    ['mem', 'memory'],
+  ] as const) {
+    const directory = join(node.home, 'run', kind);
+    const findPid = () => readdirSync(directory).find((name) => /^\d+$/.test(name)) ?? '';
+    await until(`the ${purpose} has saved its configuration`, () => findPid() !== '');
+    const saved = readFileSync(join(directory, findPid()), 'utf8');
+    assert.ok(saved.includes(JSON.stringify(node.tlsCredentials(purpose).key)), purpose);
+    assert.ok(!saved.includes(JSON.stringify(node.tlsCredentials('daemon').key)), purpose);
+    assert.match(await node.machine.expect('cat', `/proc/${findPid()}/status`), /^Seccomp:\s+2$/m);
+  }
+}
+
 function linkTarget(path: string): string {
   try {
     return readlinkSync(path);
@@ -251,6 +267,7 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       ),
     ];
     await until('the service is served', isServed);
+    await assertServersConfined(node);
     await node.stop();
     for (let crash = 0; crash < 2; crash++) {
       const old = serverPids();
