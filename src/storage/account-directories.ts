@@ -22,6 +22,7 @@ import {
 import { MusterError } from '../lib/errors.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { detachMount } from '../lib/linux/mount-api.ts';
+import { portableSystem } from '../lib/operating-system.ts';
 import { KeyedSlots } from '../lib/slots.ts';
 import { startConfined } from '../lib/system/confined-process.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
@@ -36,7 +37,8 @@ interface Deps {
   discard(this: void, path: string): Promise<void>;
 }
 
-const isRoot = () => process.getuid?.() === 0;
+/** Windows and macOS have no `files` user and no mounts, whichever user runs the node. */
+const isRoot = () => portableSystem === null && process.getuid?.() === 0;
 
 export class AccountDirectories {
   readonly #deps: Deps;
@@ -45,7 +47,7 @@ export class AccountDirectories {
   readonly #locks = new KeyedSlots(1);
   /** The functions that kill the file processes, by account, oldest first. */
   readonly #processes = new Map<string, () => void>();
-  #canMountTrees: Promise<boolean> | undefined;
+  #canMountTrees: Promise<boolean> | false | undefined;
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -109,7 +111,7 @@ export class AccountDirectories {
     const activeDirectories = [path, root.realPath()].map((each) => join(each, 'active'));
     return {
       activeDirectories,
-      canMountTrees: await (this.#canMountTrees ??= canMountTrees(path)),
+      canMountTrees: await (this.#canMountTrees ??= isRoot() && canMountTrees(path)),
     };
   }
 

@@ -7,20 +7,16 @@ import * as fs from 'node:fs';
 import * as promises from 'node:fs/promises';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { RelativePath } from '../lib/linux/directory.ts';
 import { RpcChannel } from '../lib/rpc/channel.ts';
 import { HeldDescriptors } from '../lib/rpc/descriptor-channel.ts';
 import { emptyDirectory, removeTree } from '../lib/system/remove-tree.ts';
+import { renameWhenFree } from '../lib/system/rename-when-free.ts';
 import { loadTarParser } from '../lib/tar-reader.ts';
 import type { AttemptStorage, DirectoryHandle } from './attempt-storage.ts';
 import { workOperations } from './confined/operations.ts';
 import type { FileProcess } from './file-processes.ts';
 import type { FileProcessFacts } from './ports/attempt-directories.ts';
-
-/** Windows cannot rename a directory while a log reader or a virus scanner has one of its files open. */
-const busyRetries = 50;
-const busyRetryMs = 100;
 
 export const pathStorage: AttemptStorage = {
   open: (path) => new PathDirectory(path),
@@ -129,17 +125,8 @@ class PathDirectory implements DirectoryHandle {
     await promises.mkdir(this.#at(path), { recursive: true, mode });
   }
 
-  async rename(from: RelativePath, to: RelativePath): Promise<void> {
-    for (let retries = 0; ; retries++) {
-      try {
-        return await promises.rename(this.#at(from), this.#at(to));
-      } catch (error) {
-        const isBusy =
-          error instanceof Error && 'code' in error && /^(EPERM|EBUSY)$/.test(String(error.code));
-        if (!isBusy || retries === busyRetries) throw error;
-        await delay(busyRetryMs);
-      }
-    }
+  rename(from: RelativePath, to: RelativePath): Promise<void> {
+    return renameWhenFree(this.#at(from), this.#at(to));
   }
 
   remove(path: RelativePath): Promise<void> {

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
+import { until } from '../../tests/support/until.ts';
 import { accountPathOf } from '../drivers/mounts/work-overlay.ts';
 import type { DriverExit } from '../drivers/ports.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
@@ -106,7 +107,7 @@ async function setUp(t: TestContext) {
   };
   const cached = () => fs.readdirSync(join(root, accountPathOf(account), 'trees')).length;
   const canMount = await files.canMountTrees(keyOf('any'));
-  return { root, ahead, directories, files, counts, canMount, run, contentOf, cached };
+  return { root, archive, ahead, directories, files, counts, canMount, run, contentOf, cached };
 }
 
 const change = `umask 022; test -O log; test -O lib/deep; test "$(cat log)" = 1; printf 2 >>log
@@ -179,6 +180,21 @@ test('retained files keep their trees, and are readable after the mounts are los
   await directories.delete(keyOf('a'));
   await files.evictTrees('all');
   assert.equal(cached(), 0);
+});
+
+test('a tree is not completed if a part of it was deleted while it was being built', async (t) => {
+  const { root, files, archive } = await setUp(t);
+  const trees = join(root, accountPathOf(account), 'trees');
+  const extracted = () =>
+    fs.readdirSync(trees).find((name) => fs.existsSync(join(trees, name, 'files/log')));
+  const fetch = async () => {
+    fs.rmSync(join(trees, await until('the first archive is extracted', extracted)), {
+      recursive: true,
+    });
+    return await archive.fetch();
+  };
+  await assert.rejects(files.syncTree(endedUser(keyOf('a')), [archive, { ...archive, fetch }]));
+  assert.deepEqual(fs.readdirSync(trees), []);
 });
 
 test('many small inputs are placed in batches', async (t) => {

@@ -140,13 +140,17 @@ export class ProcessWorkFiles implements WorkFiles {
   }
 
   async #build(user: TreeUser, name: string, fill: (draft: string) => Promise<void>) {
-    const draft = this.#pin(user, `draft-${randomUUID()}`);
+    // The build may outlast an attempt that is stopped.
+    const { promise: ended, resolve: unpin } = Promise.withResolvers<void>();
+    const draft = this.#pin({ ...user, ended }, `draft-${randomUUID()}`);
     try {
+      await this.#use(user.assignment, ({ channel }) => channel.call('createDraft', { draft }));
       await fill(draft);
       await this.#use(user.assignment, ({ channel }) =>
         channel.call('commitDraft', { draft, name }),
       );
     } finally {
+      unpin();
       this.#evictionDueMs = 0;
     }
   }

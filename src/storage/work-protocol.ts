@@ -60,6 +60,7 @@ export const workProtocol = {
 
   /** Marks a tree as used. Returns `workOutputs.trees`, which is empty if it does not exist. */
   useTree: operation(Type.Object({ name: Name, nowMs })).returns<unknown>(),
+  createDraft: operation(Type.Object({ draft: Name })).returns<void>(),
   /** Adds an archive to a draft. Returns the number of its entries. */
   extract: operation(
     Type.Object({ draft: Name, descriptor: Count, entriesMax: Count, nowMs }),

@@ -110,7 +110,6 @@ export function mountView(
 
 /** Tests whether attempts can have overlays: Linux 5.19, a suitable file system, and the right to mount. */
 export async function canMountTrees(attemptsDirectory: string): Promise<boolean> {
-  if (process.getuid?.() !== 0) return false;
   using root = Directory.open(attemptsDirectory);
   // Below a private directory, each runner has its own mount namespace and would not see the overlay.
   if (findPrivateDirectory(dirname(root.realPath())) !== undefined) return false;

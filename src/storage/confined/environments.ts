@@ -115,7 +115,7 @@ export class SetupWatch {
     const unchanged = await this.#keepNewFiles(work);
     const paths = this.#syncedFiles.filter((path) => opened.has(path) || !unchanged.has(path));
     const dependencies: Dependencies = { paths, digest: await digestOf(this.#synced, paths) };
-    const files = cache.draft(draft);
+    const files = cache.filesOf(draft);
     for (const name of fs.readdirSync(work, { encoding: 'latin1' }))
       fs.renameSync(bytePath(work, name), bytePath(files, name));
     using record = descriptor(fs.openSync(`${cache.root}${draft}/dependencies.json`, 'wx'));

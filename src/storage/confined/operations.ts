@@ -31,14 +31,15 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
     ping: () => descriptors.receive(),
 
     useTree: ({ name, nowMs }) => (cache.use(name, nowMs) ? [name] : []),
+    createDraft: ({ draft }) => cache.createDraft(draft),
     async extract({ draft, descriptor, entriesMax, nowMs }) {
       using archive = descriptors.take(descriptor);
       const options = { entriesMax, modifiedAt: syncTimeOf(nowMs) };
-      return await extractArchive(cache.draft(draft), chunksOf(archive.fd), options);
+      return await extractArchive(cache.filesOf(draft), chunksOf(archive.fd), options);
     },
     async placeInDraft({ draft, file: { path, mode, descriptor } }) {
       using blob = descriptors.take(descriptor);
-      await placeCopy(cache.draft(draft), path, blob.fd, mode);
+      await placeCopy(cache.filesOf(draft), path, blob.fd, mode);
     },
     commitDraft: ({ draft, name }) => cache.commit(draft, name),
     takenPaths: ({ trees, paths }) =>

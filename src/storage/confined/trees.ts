@@ -7,6 +7,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
+import { renameWhenFree } from '../../lib/system/rename-when-free.ts';
 import { copyContent, isInside, takeTurns } from './file-content.ts';
 
 /** The fraction of a second in the modification time of synced files. File systems store it exactly. */
@@ -48,15 +49,13 @@ export class TreeCache {
     throw new MusterError('UNAVAILABLE', "the task's files are no longer in the node's cache");
   }
 
-  /** Like `filesOf`, but creates the draft if it is missing. */
-  draft(name: string): string {
+  /** This is a separate step, so that a draft that was deleted meanwhile is never completed. */
+  createDraft(name: string): void {
     fs.mkdirSync(`${this.root}${name}/files`, { recursive: true });
-    return this.filesOf(name);
   }
 
-  commit(draft: string, name: string): void {
-    this.draft(draft);
-    fs.renameSync(this.root + draft, this.root + name);
+  commit(draft: string, name: string): Promise<void> {
+    return renameWhenFree(this.root + draft, this.root + name);
   }
 }
 

@@ -10,15 +10,16 @@ const evicted = (idleMs: Readonly<Record<string, number>>, pressure: EvictionPre
   return evictableTrees(trees, pressure).map(({ name }) => name);
 };
 
-test('environments outlast inputs, and drafts and unknown entries are always deleted', () => {
+test('environments outlast inputs, and old drafts and unknown entries are deleted', () => {
   const trees = {
-    'draft-a': 0,
+    'draft-new': 0,
+    'draft-a': hour / 2,
     other: 1,
     'sync-a': hour,
     'input-a': 25 * hour,
     'env-a': 26 * hour,
   };
-  assert.deepEqual(evicted(trees), ['draft-a', 'other', 'input-a']);
+  assert.deepEqual(evicted(trees), ['other', 'draft-a', 'input-a']);
   assert.deepEqual(evicted({ 'env-a': taskLimits.environmentRetentionMs }), ['env-a']);
 });
 

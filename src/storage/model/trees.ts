@@ -19,8 +19,8 @@ const retention = {
   sync: { idleMsMax: taskLimits.inputRetentionMs, countMax: taskLimits.unusedSyncTreesMax },
   input: { idleMsMax: taskLimits.inputRetentionMs, countMax: taskLimits.unusedInputTreesMax },
   env: { idleMsMax: taskLimits.environmentRetentionMs, countMax: taskLimits.unusedEnvironmentsMax },
-  /** An unused draft is the remainder of a failure. */
-  draft: { idleMsMax: 0, countMax: 0 },
+  /** An unused draft is the remainder of a failure, unless it was created during the eviction. */
+  draft: { idleMsMax: lowDiskIdleMs, countMax: Infinity },
 };
 
 export type TreeKind = keyof typeof retention;
