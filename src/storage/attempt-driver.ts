@@ -13,7 +13,7 @@ export function withWorkDirectories<Base extends Driver>(
   driver: Base,
   directories: Pick<FileAttemptDirectories, 'recallWork' | 'lendOutputs'>,
 ): Base {
-  const overrides: Pick<Driver, 'start' | 'launch'> = {
+  const overrides: Pick<Driver, 'start' | 'launch' | 'adopt'> = {
     start: (events) =>
       driver.start({
         ...events,
@@ -28,6 +28,11 @@ export function withWorkDirectories<Base extends Driver>(
         throw new MusterError('INVALID_ARGUMENT', 'this runtime cannot mount cached files');
       await directories.recallWork(launch.directory);
       await driver.launch(launch);
+    },
+    async adopt(key, directory) {
+      // The attempt may have exited already. The driver then ends it again, and needs its files.
+      await directories.recallWork(directory);
+      return await driver.adopt(key, directory);
     },
   };
   return withOverrides(driver, overrides);

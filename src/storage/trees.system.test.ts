@@ -9,7 +9,7 @@ import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../tests/support/until.ts';
 import { accountPathOf } from '../drivers/mounts/work-overlay.ts';
-import type { DriverExit } from '../drivers/ports.ts';
+import type { Driver, DriverExit } from '../drivers/ports.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
 import { detachMount } from '../lib/linux/mount-api.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -195,6 +195,17 @@ test('a tree is not completed if a part of it was deleted while it was being bui
   };
   await assert.rejects(files.syncTree(endedUser(keyOf('a')), [archive, { ...archive, fetch }]));
   assert.deepEqual(fs.readdirSync(trees), []);
+});
+
+test('an attempt that has exited is adopted with its working directory in place', async (t) => {
+  const { directories, canMount, run, contentOf } = await setUp(t);
+  await run('a', canMount, change);
+  const directory = (await directories.locate(keyOf('a'))) ?? '';
+  const adopt = async () => (directories.accounts.isLent(directory) ? 'unknown' : 'running');
+  // No other method of the driver is called.
+  const driver = withWorkDirectories({ adopt } as unknown as Driver, directories);
+  assert.equal(await driver.adopt(keyOf('a'), directory), 'running');
+  assert.deepEqual(await contentOf('a', ['*']), changed);
 });
 
 test('many small inputs are placed in batches', async (t) => {
