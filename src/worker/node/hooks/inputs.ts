@@ -9,7 +9,7 @@ import { blobsOf, hostMountsOf, volumesOf } from '../../../domain/tasks/storage-
 import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { Blob, InputFile, WorkFiles } from '../../../storage/ports/work-files.ts';
-import type { SavedReplica } from '../../model/local-restart.ts';
+import { canRestartLocally, type SavedReplica } from '../../model/local-restart.ts';
 import type { AttemptHook, PreparingAttempt } from '../attempt-hook.ts';
 import { uploadsOf } from '../launch-mounts.ts';
 import { throwIfAborted, unlessAborted } from '../waiting.ts';
@@ -30,6 +30,10 @@ export function inputsHook(deps: Deps): AttemptHook {
       const { spec } = assignment;
       const inputs = spec.inputs?.filter((file) => !isImageArchive(spec, file)) ?? [];
       const uploads = uploadsOf(assignment);
+      // A reboot discards the trees, and the node may then have to rebuild them without the controller.
+      if (canRestartLocally(spec))
+        for (const blob of [...inputs, ...(spec.sync?.archives ?? [])])
+          await blobOf(deps.files, blob, abort).fetch();
       const cached = [syncTree, environment].filter((name) => name !== undefined);
       const large = inputs
         .filter((file) => file.size_bytes >= taskLimits.mountedInputBytesMin)
