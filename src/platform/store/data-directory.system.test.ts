@@ -5,8 +5,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
+import { mountOverlay } from '../../lib/linux/mount-api.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
-import { freeSpaceForStartup, startupBallast } from './data-directory.ts';
+import { freeSpaceForStartup, removeState, startupBallast } from './data-directory.ts';
 
 test('startup on a full disk deletes the least useful data first, and no more than necessary', {
   skip: smallDiskSkipReason,
@@ -50,6 +51,35 @@ test('finished attempts are deleted only from the disk that is full', {
   const attempts = [full, other].map(({ directory }) => join(directory, 'attempts'));
   await freeSpaceForStartup(home, join(home, 'store.sqlite'), attempts);
   assert.deepEqual(outputs.map(existsSync), [false, true]);
+});
+
+test('cached trees are deleted from a full disk only if no attempt is running', {
+  skip: smallDiskSkipReason,
+}, async (t) => {
+  const disk = createSmallDisk(64);
+  t.after(() => disk.remove());
+  const attempts = join(disk.directory, 'attempts');
+  for (const path of ['accounts/a/trees', 'active/a.1'])
+    mkdirSync(join(attempts, path), { recursive: true });
+  for (const isKept of [true, false]) {
+    disk.fill();
+    await freeSpaceForStartup(disk.directory, join(disk.directory, 'store.sqlite'), [attempts]);
+    assert.equal(existsSync(join(attempts, 'accounts')), isKept);
+    rmSync(join(attempts, 'active'), { recursive: true, force: true });
+  }
+});
+
+test('the data directory can be deleted although an overlay is still mounted', {
+  skip: smallDiskSkipReason,
+}, async () => {
+  const home = mkdtempSync(join(tmpdir(), 'muster home-'));
+  const [work = '', ...layers] = ['attempts/active/a.1/work', 'upper', 'lower'].map((path) =>
+    join(home, path),
+  );
+  for (const path of [work, ...layers]) mkdirSync(path, { recursive: true });
+  mountOverlay(work, `lowerdir=${layers.join(':')}`);
+  await removeState(home);
+  assert.equal(existsSync(home), false);
 });
 
 test('the task PATH omits directories that tasks cannot access', {

@@ -1,7 +1,8 @@
 /** The data directory (MUSTER_HOME): the location of the store, and disk cleanup. */
-import { readdir, rmdir, statfs } from 'node:fs/promises';
+import { readdir, readFile, realpath, rmdir, statfs } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import { Directory } from '../../lib/linux/directory.ts';
+import { detachMount } from '../../lib/linux/mount-api.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
 import { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
@@ -115,9 +116,14 @@ export async function freeSpaceForStartup(
     join(directory, 'trash'),
     join(directory, 'ended'),
   ]);
+  // Running attempts may have cached trees mounted.
+  for (const directory of attemptsDirectories)
+    if ((await readdir(join(directory, 'active')).catch(() => [])).length === 0)
+      attempts.push(join(directory, 'accounts'));
   const reserves = [store, join(home, 'start')].map(ballastPath);
   for (const path of [join(home, 'cache'), ...attempts, ...oldLogs, ...reserves]) {
     if (!(await isFull(dirname(path)))) continue;
+    if (basename(path) === 'accounts') await unmountBelow(path);
     // Root also runs this, on trees that the daemon controls.
     using parent = Directory.open(dirname(path));
     await parent.removeTreeSafely(basename(path));
@@ -138,6 +144,8 @@ async function isFull(directory: string): Promise<boolean> {
 
 /** Deletes all of a node's data, including attempts stored outside the data directory. */
 export async function removeState(home: string): Promise<void> {
+  for (const attempts of [join(home, 'attempts'), externalAttemptsDirectory(home)])
+    for (const name of ['active', 'accounts']) await unmountBelow(join(attempts, name));
   const names = await readdir(home);
   const inHome = names.map((name) => join(home, name));
   for (const path of [externalAttemptsDirectory(home), ...inHome]) {
@@ -145,4 +153,16 @@ export async function removeState(home: string): Promise<void> {
   }
   // Ignore errors: the directory cannot be removed if it is a mount point.
   await rmdir(home).catch(() => {});
+}
+
+/** Unmounts the overlays of attempts that ended while the node was down, or during a crash. */
+async function unmountBelow(directory: string): Promise<void> {
+  const real = await realpath(directory).catch(() => undefined);
+  const mounts = await readFile('/proc/self/mounts', 'utf8').catch(() => '');
+  for (const [, escaped = '', type] of mounts.split('\n').map((line) => line.split(' '))) {
+    const path = escaped.replace(/\\(\d{3})/g, (_, octal: string) =>
+      String.fromCharCode(Number.parseInt(octal, 8)),
+    );
+    if (type === 'overlay' && real !== undefined && path.startsWith(`${real}/`)) detachMount(path);
+  }
 }
