@@ -76,7 +76,8 @@ test('transfers with a replaced leader are repeated on the new one at once', asy
   const files = new HttpsControllerFiles({ ...options, target: () => target });
   t.after(() => files.stop());
   const fetching = files.fetchBlob(createHash('sha256').update(download).digest('hex'), 5);
-  const storing = files.storeFile(async () => Readable.from([upload]), 6, 'task');
+  const read = t.mock.fn(async () => Readable.from([upload]));
+  const storing = files.storeFile(read, 6, 'task');
   await until(
     'both transfers hang',
     () => isUploading && readdirSync(join(root, 'incoming')).length > 0,
@@ -85,6 +86,7 @@ test('transfers with a replaced leader are repeated on the new one at once', asy
   files.onConnected();
   assert.deepEqual(await readFile(await fetching), download);
   assert.equal(await storing, createHash('sha256').update(upload).digest('hex'));
+  assert.equal(read.mock.callCount(), 1, 'a small file is read once');
 });
 
 test('concurrent tasks share one download of a blob, and a failed download is not remembered', async (t) => {

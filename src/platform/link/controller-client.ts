@@ -10,6 +10,7 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import { type Agent, request } from 'node:https';
 import type { LookupFunction } from 'node:net';
 import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { urlToHttpOptions } from 'node:url';
 import { checkNodeIdentity, readPeerCertificate } from '../../domain/cluster/certificates.ts';
@@ -58,6 +59,8 @@ const defaultResponseTimeoutMs = 30_000;
 /** With several controllers, a download is retried for this long, which covers a failover. */
 const failoverMsMax = 30_000;
 const retryMs = 2000;
+/** A file up to this size stays in memory between hashing and sending, so that it is read once. */
+const bufferedUploadBytesMax = 4 << 20;
 
 /**
  * Transfers bulk data to and from the controller over HTTPS, authenticated by this node's
@@ -132,8 +135,10 @@ export class HttpsControllerFiles implements ControllerClient {
     sizeBytes: number,
     taskId: string,
   ): Promise<string> {
+    const small = sizeBytes <= bufferedUploadBytesMax && (await buffer(await read()));
+    const reread = small ? async () => Readable.from([small]) : read;
     const hash = createHash('sha256');
-    await pipeline(await read(), hash);
+    await pipeline(await reread(), hash);
     const sha256 = hash.digest('hex');
     const headers = {
       'content-length': String(sizeBytes),
@@ -141,7 +146,7 @@ export class HttpsControllerFiles implements ControllerClient {
     };
     const upload = async () => {
       if (await this.#has(sha256)) return;
-      const body = this.#capped(inSmallChunks(await read()));
+      const body = this.#capped(inSmallChunks(await reread()));
       try {
         await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
       } finally {

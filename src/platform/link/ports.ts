@@ -40,7 +40,7 @@ export interface ControllerFiles {
   openBlob(sha256: string, sizeBytes: number): Promise<Readable>;
   /**
    * Uploads a file that the task produced, and resolves with its SHA-256.
-   * @param read Opens the content. It is called once for the hash, and again for the upload.
+   * @param read Opens the content. For a large file, it is called for the hash and again for the upload.
    */
   storeFile(read: () => Promise<Readable>, sizeBytes: number, taskId: string): Promise<string>;
   /** Streams the task's stdin from the start, until the sender closes it. */
