@@ -1,12 +1,11 @@
 /** Tests the exec driver on different host configurations and with different node settings. */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { chmod, chown, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { ExecDriver, type ExecDriverOptions } from '../../src/drivers/process/exec-driver.ts';
-import { claimUidRange } from '../../src/drivers/process/uid-range.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
 import { DriverWorld, pidsWith, uniqueSeconds } from './driver-world.ts';
@@ -169,19 +168,25 @@ test('files that attempts left while the daemon was down are deleted at startup'
   await until('the leftover directory is deleted', async () => !existsSync(leftover));
 });
 
-test('daemons on the same host get different uid ranges', { skip: needsRoot }, async (t) => {
-  const claims = await makeDirectory(t);
-  const one = await makeDirectory(t);
-  const two = await makeDirectory(t);
-  const base = await claimUidRange(one, claims);
-  assert.equal(await claimUidRange(one, claims), base);
-  // Simulate a collision: the first directory already holds the second one's range.
-  const preferred = await claimUidRange(two, claims);
-  await writeFile(join(claims, String(preferred)), one);
-  const other = await claimUidRange(two, claims);
-  assert.notEqual(other, preferred);
-  await rm(one, { recursive: true });
-  assert.equal(await claimUidRange(two, claims), preferred);
+test('accounts share no uid and no network namespace', { skip: needsRoot }, async (t) => {
+  const world = await startedWorld(t, await makeDirectory(t));
+  const script = 'readlink /proc/self/ns/net; touch file';
+  const seen = async (account: string) => {
+    const launch = { isolationLevel: 'sandbox', account } as const;
+    const { stdout, directory } = await world.run(['sh', '-c', script], launch);
+    return { network: stdout, uid: statSync(join(directory, 'work', 'file')).uid };
+  };
+  const [ada, ben] = [await seen('ada'), await seen('ben')];
+  assert.notEqual(ben.network, ada.network);
+  assert.ok(Math.abs(ben.uid - ada.uid) >= 4096, `${ada.uid} and ${ben.uid}`);
+  assert.deepEqual(await seen('ada'), ada);
+});
+
+test('no sandbox can set a setuid or setgid bit', async (t) => {
+  const world = await startedWorld(t, await makeDirectory(t));
+  const script = 'touch file; chmod u+s file; chmod g+s file; chmod 755 file; stat -c %a file';
+  const { stdout, stderr } = await world.run(['sh', '-c', script], { isolationLevel: 'sandbox' });
+  assert.deepEqual([stdout, stderr.match(/not permitted/g)?.length], ['755\n', 2]);
 });
 
 test('an attempt from an earlier boot is reported as interrupted by the restart', async (t) => {

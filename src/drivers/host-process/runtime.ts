@@ -44,7 +44,7 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
     test: () => testCommands(context),
     async prepare({ visibleDirectory, secretsFolder }, launch) {
       const work = join(visibleDirectory, 'work');
-      const user = host.uidBase === undefined ? currentUnixAccount().username : sandboxUser;
+      const user = host.uids ? sandboxUser : currentUnixAccount().username;
       const wrappers = wrappersOf(host, launch);
       const [innermost] = wrappers.at(-1) ?? [];
       return {
@@ -101,11 +101,11 @@ async function testLimits(context: RuntimeContext): Promise<Support> {
  * - `setpriv --pdeathsig`, so that the kernel kills a leased attempt if its runner dies.
  * - `env`, for variables that the shell would not set as requested.
  */
-function wrappersOf({ uidBase, programs }: ExecHost, launch: Launch): string[][] {
+function wrappersOf({ uids, programs }: ExecHost, launch: Launch): string[][] {
   const { setsid, setpriv, env = 'env' } = programs;
   const special = Object.entries(launch.env).filter(([name]) => shellVariable.test(name));
   const wrappers: string[][] = [];
-  if (uidBase === undefined && setsid) wrappers.push([setsid, '--']);
+  if (!uids && setsid) wrappers.push([setsid, '--']);
   if (launch.leased && setpriv) wrappers.push([setpriv, '--pdeathsig', 'KILL', '--']);
   if (special.length > 0) wrappers.push([env, ...special.map((entry) => entry.join('='))]);
   return wrappers;

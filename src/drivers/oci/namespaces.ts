@@ -7,32 +7,10 @@ import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
 import { startProgram } from '../../lib/system/programs.ts';
-import { containerIdMax } from '../images/model/accounts.ts';
 import type { OciPrograms } from '../process/host-types.ts';
 import { shellQuote } from '../process/runner.ts';
+import { idsPerContainer } from './model/id-ranges.ts';
 import type { MountPlan } from './model/mount-plan.ts';
-
-const idsPerContainer = containerIdMax + 1;
-/** The host ids from here up to those of attempts are used by neither systemd nor container engines. */
-const firstHostId = 0x7000_0000;
-const rangeCount = 1845;
-
-/**
- * Returns the host id of root in a container. It is derived from the attempt's uid, so the
- * containers that one daemon has started have different ranges.
- */
-export function rootIdOf(attemptUid: number): number {
-  return firstHostId + (attemptUid % rangeCount) * idsPerContainer;
-}
-
-/** Whether a host id is in the range of the container that an attempt's uid has started. */
-export function isInContainerOf(
-  attemptUid: number | undefined,
-  hostId: number | undefined,
-): boolean {
-  if (attemptUid === undefined || hostId === undefined) return false;
-  return hostId >= rootIdOf(attemptUid) && hostId < rootIdOf(attemptUid) + idsPerContainer;
-}
 
 /** A process that keeps namespaces alive. Disposing of it kills the process. */
 export interface Holder extends Disposable {
@@ -89,6 +67,8 @@ export interface NamespaceRequest {
    * process in it.
    */
   readonly uid: number;
+  /** The host id of root in the container. */
+  readonly rootId: number;
   /** A process in the container's network namespace. */
   readonly networkPid: number;
   readonly plan: Omit<MountPlan, 'rootId' | 'userNamespace'>;
@@ -100,7 +80,7 @@ export interface NamespaceRequest {
  */
 export async function createNamespaces(
   programs: OciPrograms,
-  { uid, networkPid, plan }: NamespaceRequest,
+  { uid, rootId, networkPid, plan }: NamespaceRequest,
 ): Promise<Holder> {
   const { setpriv, unshare, nsenter, sh } = programs;
   const hold = ['--', sh, '-c', holdScript];
@@ -110,7 +90,6 @@ export async function createNamespaces(
     ...[`--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'],
     ...['--inh-caps=+sys_admin', '--ambient-caps=+sys_admin', '--', unshare, '--user', ...hold],
   ]);
-  const rootId = rootIdOf(uid);
   for (const file of ['uid_map', 'gid_map'])
     writeFileSync(`/proc/${owner.pid}/${file}`, `0 ${rootId} ${idsPerContainer}\n`);
   const userNamespace = `/proc/${owner.pid}/ns/user`;
@@ -125,7 +104,7 @@ export async function createNamespaces(
  */
 export function startWithMounts(
   programs: OciPrograms,
-  { networkPid, plan }: Omit<NamespaceRequest, 'uid'>,
+  { networkPid, plan }: Omit<NamespaceRequest, 'uid' | 'rootId'>,
   command: readonly string[],
 ): Promise<Holder> {
   return startHolder(afterMounts(programs, networkPid, command), { ...plan, rootId: 0 });

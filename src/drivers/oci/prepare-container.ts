@@ -36,13 +36,7 @@ import { prepareMounts } from './container-mounts.ts';
 import { hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { hostsText, resolverText } from './model/network-files.ts';
-import {
-  createNamespaces,
-  enterNamespaces,
-  type Holder,
-  rootIdOf,
-  startWithMounts,
-} from './namespaces.ts';
+import { createNamespaces, enterNamespaces, type Holder, startWithMounts } from './namespaces.ts';
 import launcherScript from './privileged-launcher.sh' with { type: 'text' };
 import {
   containerName,
@@ -71,6 +65,8 @@ export interface PreparedContainer {
   readonly imageCheck: ImageCheck | null;
   /** See `PreparedMounts`. */
   readonly writable: readonly string[];
+  /** The host id of root in the container. */
+  readonly rootId: number;
   /** The process that runs a privileged container. */
   readonly launcher?: ProcessIdentity;
   /** Dispose of it if the launch fails. Otherwise it ends with the attempt. */
@@ -112,7 +108,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   // Wait for the runner first. At startup, it kills every process that its uid can signal, which would
   // include the namespace holders.
   await runner.ready;
-  const rootId = hasHostRoot ? 0 : rootIdOf(uid);
+  const rootId = hasHostRoot ? 0 : await required(host.uids, 'container').rootIdOf(uid);
   await prepareDirectory(request, rootId);
   const mounts = await prepareMounts({ ...request, programs, image, user, uid, rootId });
   const hostname = options.hostname ?? launch.key.taskId.slice(-12);
@@ -179,6 +175,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     stopSignal: stopSignalOf(options.stop_signal ?? StopSignal),
     imageCheck: imageCheckOf(image.config.config ?? {}),
     writable: mounts.writable,
+    rootId,
   };
   const runc = runCommand(request, programs, hasHostRoot);
   if (hasHostRoot) {
@@ -192,7 +189,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     return { command: proxyCommand(request, programs), ...common, launcher, holder };
   }
   await raiseHardLimits(request);
-  const holder = await createNamespaces(programs, { uid, networkPid: runner.pid, plan });
+  const holder = await createNamespaces(programs, { uid, rootId, networkPid: runner.pid, plan });
   return { command: [...enterNamespaces(programs, holder.pid), ...runc], ...common, holder };
 }
 

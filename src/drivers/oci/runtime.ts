@@ -42,7 +42,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       const { image } = launch;
       if (image === undefined)
         throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
-      const { command, stopSignal, imageCheck, writable, launcher, holder } =
+      const { command, stopSignal, imageCheck, writable, rootId, launcher, holder } =
         await prepareContainer({ ...place, host, launch: { ...launch, image } });
       return {
         command,
@@ -52,7 +52,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
           ...(writable.length > 0 && { writable }),
           stopSignal,
           imageCheck,
-          container: { ...(launcher && { launcher }) },
+          container: launcher ? { launcher } : { rootId },
         },
         abandon: () => holder[Symbol.dispose](),
       };

@@ -6,8 +6,9 @@ import { toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import type { OciPrograms, Programs } from '../process/host-types.ts';
+import { rootIdOfRange } from './model/id-ranges.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
-import { createNamespaces, enterNamespaces, rootIdOf } from './namespaces.ts';
+import { createNamespaces, enterNamespaces } from './namespaces.ts';
 
 const probeMsMax = 60_000;
 
@@ -39,16 +40,17 @@ export async function findOciRuntime(
   const found = { runc, sh, nsenter, unshare, setpriv, setsid, mkfifo };
   using directory = Directory.open(driverDirectory);
   const probe = 'oci-probe';
+  const rootId = rootIdOfRange(uid);
   try {
     await directory.makeDirectory(join(probe, 'image'), 0o700);
-    await makeOverlayDirectories(directory, join(probe, 'attempt'), rootIdOf(uid));
+    await makeOverlayDirectories(directory, join(probe, 'attempt'), rootId);
     const base = join(driverDirectory, probe);
     const binds = [
       { base, path: 'image', name: 'image', isMapped: true, isReadOnly: true },
       { base, path: 'attempt', name: 'attempt', isMapped: false, isReadOnly: false },
     ];
     const plan = { binds, hasRoot: true, files: {}, sysctls: {} };
-    using holder = await createNamespaces(found, { uid, networkPid: process.pid, plan });
+    using holder = await createNamespaces(found, { uid, rootId, networkPid: process.pid, plan });
     const [program, ...args] = enterNamespaces(found, holder.pid);
     const script = `: >${bundleDirectory}/rootfs/file && exec "$0" --version`;
     const options = { timeoutMs: probeMsMax };

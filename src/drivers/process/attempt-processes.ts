@@ -11,7 +11,7 @@ import {
   processUid,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
-import { isInContainerOf } from '../oci/namespaces.ts';
+import { idsPerContainer, rootIdOfRange } from '../oci/model/id-ranges.ts';
 import type { AttemptKey } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
@@ -110,14 +110,19 @@ export async function ownerOf(
   const uid = processUid(pid);
   const byUid = all.find(({ facts }) => facts.uid !== undefined && facts.uid === uid);
   if (byUid) return byUid.facts.key;
-  const byRange = all.find(
-    ({ facts }) => facts.record.container && isInContainerOf(facts.uid, uid),
-  );
+  const byRange = all.find((attempt) => uid !== undefined && isContainerUser(attempt, uid));
   if (byRange) return byRange.facts.key;
   const shared = all.filter(({ facts }) => facts.uid === undefined);
   if (shared.length === 0) return undefined;
   const marker = (await environmentValues([pid], attemptVariable)).get(pid);
   return shared.find(({ name }) => name === marker)?.facts.key;
+}
+
+/** Whether a host id is in the range of the attempt's container. */
+function isContainerUser({ facts: { record, uid } }: Attempt, hostId: number): boolean {
+  if (!record.container || uid === undefined) return false;
+  const { rootId = rootIdOfRange(uid) } = record.container;
+  return hostId >= rootId && hostId < rootId + idsPerContainer;
 }
 
 /** Returns the processes in the attempt's sandbox, excluding those of bwrap. */

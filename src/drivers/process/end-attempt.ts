@@ -103,7 +103,7 @@ async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: Foun
   // need the search, because it can leave a child that waits forever.
   const isCleanSandboxExit =
     isSandboxed(record.isolationLevel) && (report?.status ?? 0) <= exitStatusMax;
-  const isClear = deps.host.uidBase !== undefined || isCleanSandboxExit;
+  const isClear = deps.host.uids !== undefined || isCleanSandboxExit;
   if (isClear && !isOrphaned) return;
   await group?.kill();
   await deps.sweep.sweep(attempt);

@@ -13,7 +13,6 @@ import {
 } from '../../lib/system/process-table.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
 import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
-import { withoutSetuid } from '../sandbox/seccomp.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import { enterFilterFile } from './host.ts';
 import type { ExecHost } from './host-types.ts';
@@ -186,10 +185,9 @@ async function sandboxEntry(
   const nsenter = programOf(host, 'nsenter');
   const sh = programOf(host, 'sh');
   const others = await otherNamespaces(pid);
-  const filter = enterFilterFile + (attempt.facts.record.writesToHost ? withoutSetuid : '');
   const descriptors: CommandDescriptor[] = [
     { kind: 'parent-user-namespace', pid },
-    { kind: 'file', path: join(host.attemptsDirectory, filter) },
+    { kind: 'file', path: join(host.attemptsDirectory, enterFilterFile) },
   ];
   // The sandbox has no capabilities over its runner's network namespace, so join that one first.
   const runner = supervisorPid(attempt, host.bootId) ?? pid;

@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
-import { type IsolationLevel, isSandboxed } from '../../domain/runtimes/isolation.ts';
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Cgroups } from '../../lib/linux/cgroups.ts';
@@ -53,6 +53,7 @@ import {
   type PreparedAttempt,
   prepareAttempt,
   traitsOf,
+  uidKindOf,
 } from './launch-attempt.ts';
 import { discardOldestOutput } from './oldest-output.ts';
 import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
@@ -67,7 +68,6 @@ import { mergeSupport, type Support } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
 import type { AttemptSignal } from './signal-attempt.ts';
-import { uidsPerDaemon, unsandboxedSlotOffset } from './uid-range.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 /** How long an attempt waits for its linked services to become reachable. */
@@ -90,8 +90,8 @@ export interface ExecDriverOptions {
   /** The highest isolation level that the node's owner allows. Defaults to `sandbox`. */
   readonly levelMax?: IsolationLevel;
   /**
-   * When running as root, the first of the `uidsPerDaemon` uids for attempts. Nothing else may use
-   * them, because all their processes are killed. By default the driver claims a range.
+   * When running as root, the first uid for attempts without an account. Nothing else may use that range,
+   * because all its processes are killed. By default the driver claims one.
    */
   readonly uidBase?: number;
   /**
@@ -240,7 +240,7 @@ export class ExecDriver implements Driver {
   #capabilitiesOf(support: ReadonlyMap<Runtime, Support>): DriverCapabilities {
     const { host } = this.#parts;
     const merged = mergeSupport([...support.values()], host, this.#levelMax);
-    return { driver: this.name, ownUid: host.uidBase !== undefined, ...merged };
+    return { driver: this.name, ownUid: host.uids !== undefined, ...merged };
   }
 
   get #levelMax(): IsolationLevel {
@@ -267,15 +267,13 @@ export class ExecDriver implements Driver {
     const log = this.#log;
     const leftovers = new LeftoverWatch(clock);
     const mayHaveLeft = (slot: number) =>
-      host.uidBase !== undefined && leftovers.mayHaveLeftovers(host.uidBase + slot);
+      host.uids !== undefined && leftovers.mayHaveLeftovers(slot);
     const pool = new RunnerPool({
       start: (slot, network, onGone) => startRunner(host, slot, network, onGone),
       clock,
-      firstSlot: host.firstSlot,
-      unsandboxedSlotOffset: host.uidBase === undefined ? 0 : unsandboxedSlotOffset,
+      isExposed: (slot) => host.uids?.isUnsandboxed(slot) ?? false,
       mayHaveLeftovers: mayHaveLeft,
-      removeLeftovers: async (slot) =>
-        !mayHaveLeft(slot) || (await removeLeftovers(host, (host.uidBase ?? 0) + slot)),
+      removeLeftovers: async (slot) => !mayHaveLeft(slot) || (await removeLeftovers(host, slot)),
     });
     const { mkfifo, du } = host.programs;
     const onLost = (directory: string) => this.#interruptForLostOutput(directory);
@@ -349,14 +347,11 @@ export class ExecDriver implements Driver {
     await this.#parts.outputs?.clean();
     await removeOrphanedSecrets();
     this.#options.networks?.clean();
-    const { uidBase } = this.#parts.host;
-    if (uidBase === undefined) return;
-    for (const uid of (await threadsByUid()).keys()) {
-      const slot = uid - uidBase;
-      if (slot >= 0 && slot < uidsPerDaemon) this.#parts.pool.reserve(slot);
-    }
-    const leftoverOwners = findLeftoverOwners(uidBase, uidsPerDaemon);
-    void this.#parts.pool.cleanSlots([...leftoverOwners].map((uid) => uid - uidBase));
+    const { uids } = this.#parts.host;
+    if (!uids) return;
+    for (const uid of (await threadsByUid()).keys())
+      if (uids.has(uid)) this.#parts.pool.reserve(uid);
+    void this.#parts.pool.cleanSlots(findLeftoverOwners((uid) => uids.has(uid)));
   }
 
   async #cleanGroups(): Promise<void> {
@@ -439,17 +434,19 @@ export class ExecDriver implements Driver {
     checkLaunch(this.#parts.host, launch);
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
-      const user = { isSandboxed: isSandboxed(launch.isolationLevel), account: launch.account };
-      const runner = await this.#parts.pool.acquire(networkOf(this.#parts.host, launch), user);
+      const { host, pool } = this.#parts;
+      const { account } = launch;
+      const firstSlot = (await host.uids?.firstUidOf(uidKindOf(launch), account)) ?? 0;
+      const runner = await pool.acquire(networkOf(host, launch), { firstSlot, account });
       try {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
         // Images expect that no client comes from loopback. A command gets loopback clients only from
         // links and from the reverse proxy, which sends X-Forwarded-For.
         const hasImage = launch.image !== undefined;
-        for (const { host, container, isPublished = false } of launch.ports ?? [])
+        for (const { host: port, container, isPublished = false } of launch.ports ?? [])
           this.#options.networks?.mapPort(
-            host,
+            port,
             runner.pid,
             container,
             launch.joinedNetwork?.address ?? (hasImage || isPublished ? loopbackTarget : undefined),
@@ -458,7 +455,7 @@ export class ExecDriver implements Driver {
         this.#parts.watch.wake();
         this.#execute(attempt, runner);
       } catch (error) {
-        this.#parts.pool.release(runner);
+        pool.release(runner);
         throw error;
       }
     });
@@ -516,7 +513,7 @@ export class ExecDriver implements Driver {
       await this.#volumes.open(
         volumes,
         name,
-        hasOwnUsers ? undefined : this.#uidOf(runner.slot),
+        hasOwnUsers ? undefined : runner.uid,
         readOnlyVolumes(launch),
       );
       for (const cache of hasOwnUsers ? Object.values(caches) : [])
@@ -543,7 +540,7 @@ export class ExecDriver implements Driver {
       directory: launch.directory,
       events,
       slot: runner.slot,
-      uid: this.#uidOf(runner.slot),
+      uid: runner.uid,
       runner,
       adoptedFrom: undefined,
       launched,
@@ -583,7 +580,7 @@ export class ExecDriver implements Driver {
         await this.#clearUnknown(directory);
         return 'unknown';
       }
-      const attempt = await this.#adoptFound(key, directory, found);
+      const attempt = this.#adoptFound(key, directory, found);
       this.#attempts.set(name, attempt);
       this.#parts.watch.wakeForAdopted();
       // Deliver events only after `adopt` has resolved.
@@ -599,17 +596,16 @@ export class ExecDriver implements Driver {
   async #clearUnknown(directory: string): Promise<void> {
     await removeSecrets((await readLaunchRecord(directory))?.secretsFolder);
     await this.#volumes.close([], directory);
-    const slot = await this.#slotOfDirectory(directory);
-    if (slot === undefined) return;
-    await this.#parts.pool.clean(slot);
+    const uid = this.#uidOfDirectory(directory);
+    if (uid === undefined) return;
+    await this.#parts.pool.clean(uid);
     await closeDirectory(directory);
   }
 
-  async #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Promise<Attempt> {
+  #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Attempt {
     const { record, claim } = found;
-    const slot = await this.#slotOfDirectory(directory);
-    if (slot !== undefined) this.#parts.pool.reserve(slot);
-    const uid = slot === undefined ? undefined : this.#uidOf(slot);
+    const uid = this.#uidOfDirectory(directory);
+    if (uid !== undefined) this.#parts.pool.reserve(uid);
     if (record.cpuIds) this.#parts.host.cpuPins.keep(attemptName(key), record.cpuIds);
     this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
     const launched = Promise.withResolvers<void>();
@@ -619,7 +615,7 @@ export class ExecDriver implements Driver {
       directory,
       events: this.#parts.events,
       record,
-      slot,
+      slot: uid,
       uid,
       runner: undefined,
       adoptedFrom: claim.identity,
@@ -854,21 +850,13 @@ export class ExecDriver implements Driver {
   }
 
   /**
-   * Returns the runner slot whose uid has access to this attempt directory. Undefined if attempts
-   * share a uid, or if that access has been revoked.
+   * Returns the uid that has access to this attempt directory. Undefined if attempts share a uid, or if
+   * that access has been revoked.
    */
-  async #slotOfDirectory(directory: string): Promise<number | undefined> {
-    const { uidBase } = this.#parts.host;
+  #uidOfDirectory(directory: string): number | undefined {
     using attempt = Directory.find(directory);
-    const found = attempt?.stat();
-    if (uidBase === undefined || !found) return undefined;
-    const slot = found.gid - uidBase;
-    return slot >= 0 && slot < uidsPerDaemon ? slot : undefined;
-  }
-
-  #uidOf(slot: number): number | undefined {
-    const { uidBase } = this.#parts.host;
-    return uidBase === undefined ? undefined : uidBase + slot;
+    const gid = attempt?.stat()?.gid;
+    return gid !== undefined && this.#parts.host.uids?.has(gid) ? gid : undefined;
   }
 }
 

@@ -4,6 +4,7 @@ import type { Cgroups } from '../../lib/linux/cgroups.ts';
 import type { ImageStore } from '../images/image-store.ts';
 import type { SystemView } from '../sandbox/system-view.ts';
 import type { CpuPins } from './cpu-pins.ts';
+import type { UidRanges } from './uid-range.ts';
 
 export interface SandboxHost {
   readonly bwrap: string;
@@ -40,14 +41,12 @@ export interface ExecHost {
    * can already access the attempts directory.
    */
   readonly mountAttemptsPrefix: readonly string[];
-  /** First uid of the attempts, or undefined when they run as the daemon's user. */
-  readonly uidBase: number | undefined;
-  /** The first of the `taskLimits.attemptsPerNodeMax` runner slots for this run of the daemon. */
-  readonly firstSlot: number;
+  /** Undefined if attempts run as the daemon's user. */
+  readonly uids: UidRanges | undefined;
   readonly bootId: string;
   readonly programs: Programs;
-  /** Returns the command that starts a runner in a slot. */
-  runnerCommand(slot: number): readonly [string, ...string[]];
+  /** Returns the command that starts a runner, under its own uid if it has one. */
+  runnerCommand(uid: number | undefined): readonly [string, ...string[]];
   readonly cgroups: Cgroups | undefined;
   readonly cpuPins: CpuPins;
   readonly images: ImageStore;

@@ -12,7 +12,7 @@ import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
 import { projectResolver } from '../network/projects/model/topology.ts';
 import { findOciRuntime } from '../oci/support.ts';
-import { isSeccompArchitecture, seccompFilter, withoutSetuid } from '../sandbox/seccomp.ts';
+import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
 import { CpuPins, usableCpus } from './cpu-pins.ts';
 import { findDaemonCgroups } from './daemon-cgroups.ts';
@@ -20,7 +20,7 @@ import type { ExecHost, Programs, SandboxHost } from './host-types.ts';
 import { renderUlimits } from './launch-script.ts';
 import { findPrograms } from './programs.ts';
 import runnerScript from './runner.sh' with { type: 'text' };
-import { claimUidRange, nextFirstSlot } from './uid-range.ts';
+import { UidRanges } from './uid-range.ts';
 
 /**
  * The driver's own directory. It is inside the attempts directory so that runners can access it.
@@ -67,7 +67,6 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   await replaceFile(join(driverDirectory, 'runner.sh'), runnerScript);
   const common = {
     attemptsDirectory,
-    firstSlot: await nextFirstSlot(join(driverDirectory, 'generation')),
     bootId: await readBootId(),
     programs,
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
@@ -92,7 +91,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
       ...common,
       visibleDirectory: attemptsDirectory,
       mountAttemptsPrefix: [],
-      uidBase: undefined,
+      uids: undefined,
       runnerCommand,
       sandbox,
       ...(await imageRuntime(undefined, notes)),
@@ -101,20 +100,21 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const isClosed = findPrivateDirectory(dirname(await realpath(attemptsDirectory))) !== undefined;
   const visibleDirectory = isClosed ? mountPoint : attemptsDirectory;
   if (isClosed) await makeDirectory(mountPoint);
-  const uidBase = settings.uidBase ?? (await claimUidRange(attemptsDirectory));
+  const ownBase = settings.uidBase;
+  const uids = await UidRanges.open({ attemptsDirectory, driverDirectory, ownBase });
   const mountAttemptsPrefix = isClosed
     ? mountAttemptsCommand({ programs, sh, attemptsDirectory })
     : [];
-  const runnerCommand = uidRunnerCommand({ programs, sh, uidBase, mountAttemptsPrefix });
+  const runnerCommand = uidRunnerCommand({ programs, sh, mountAttemptsPrefix });
   const { sandbox, notes } = await prepareSandbox(settings, programs, visibleDirectory);
   return {
     ...common,
     visibleDirectory,
     mountAttemptsPrefix,
-    uidBase,
+    uids,
     runnerCommand,
     sandbox,
-    ...(await imageRuntime(uidBase + common.firstSlot, notes)),
+    ...(await imageRuntime(await uids.firstUidOf('sandbox'), notes)),
   };
 }
 
@@ -162,15 +162,13 @@ function mountAttemptsCommand({
 function uidRunnerCommand({
   programs,
   sh,
-  uidBase,
   mountAttemptsPrefix,
 }: Omit<RunnerSettings, 'attemptsDirectory'> & {
-  readonly uidBase: number;
   readonly mountAttemptsPrefix: readonly string[];
 }): ExecHost['runnerCommand'] {
   const setpriv = required(programs.setpriv, 'setpriv', 'apt install util-linux');
-  return (slot) => {
-    const uid = String(uidBase + slot);
+  return (id) => {
+    const uid = String(id);
     const ids = ['--reuid', uid, '--regid', uid, '--clear-groups', '--no-new-privs'];
     const runner = [sh, `${driverDirectoryName}/runner.sh`, uid];
     const [program, ...others] = [...mountAttemptsPrefix, setpriv];
@@ -188,17 +186,15 @@ async function prepareSandbox(
   if (bwrap === undefined) {
     return none('sandbox: bubblewrap is not installed; apt install bubblewrap');
   }
-  if (!isSeccompArchitecture(process.arch)) {
-    return none(`sandbox: there is no system call filter for ${process.arch}`);
+  const architecture = process.arch;
+  if (!isSeccompArchitecture(architecture)) {
+    return none(`sandbox: there is no system call filter for ${architecture}`);
   }
   const driverDirectory = join(attemptsDirectory, driverDirectoryName);
-  for (const suffix of ['', withoutSetuid]) {
-    const forbidSetuid = suffix !== '';
-    const filter = seccompFilter(process.arch, release(), { forbidSetuid });
-    await replaceFile(join(driverDirectory, `seccomp${suffix}`), filter);
-    const enterFilter = seccompFilter(process.arch, release(), { forbidSetuid, allowSetns: true });
-    await replaceFile(join(attemptsDirectory, enterFilterFile + suffix), enterFilter);
-  }
+  const filter = (allowSetns: boolean) =>
+    seccompFilter(architecture, release(), { forbidSetuid: true, allowSetns });
+  await replaceFile(join(driverDirectory, 'seccomp'), filter(false));
+  await replaceFile(join(attemptsDirectory, enterFilterFile), filter(true));
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
   await replaceFile(
     join(driverDirectory, 'project-resolv.conf'),

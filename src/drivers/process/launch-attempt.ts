@@ -28,6 +28,7 @@ import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.
 import type { Invocation, Runtime } from './runtime.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
+import type { UidKind } from './uid-range.ts';
 import type { VolumeDirectories } from './volumes.ts';
 
 /** The initial lease of a leased attempt, if the launch does not specify one. */
@@ -61,7 +62,7 @@ export async function prepareAttempt(
   runner: Runner,
   launched: Promise<void>,
 ): Promise<PreparedAttempt> {
-  const uid = host.uidBase === undefined ? undefined : host.uidBase + runner.slot;
+  const { uid } = runner;
   const { directory } = launch;
   if (!(await isUnclaimed(directory))) {
     throw new MusterError('CONFLICT', 'this attempt has already been started', {
@@ -93,7 +94,6 @@ export async function prepareAttempt(
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
       ...invocation.record,
-      ...(writesToHost(launch) && { writesToHost: true }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
     const rlimits = await processLimits(host, limited, group !== undefined, uid);
@@ -118,6 +118,12 @@ export async function prepareAttempt(
 /** The declaration of the runtime that runs the launch. */
 export function traitsOf({ isolationLevel, image }: Launch): RuntimeTraits {
   return runtimeFor(isolationLevel, isContainerImage(image));
+}
+
+export function uidKindOf(launch: Launch): UidKind {
+  if (!isSandboxed(launch.isolationLevel)) return 'unsandboxed';
+  if (!traitsOf(launch).hasOwnUsers) return 'sandbox';
+  return writesToHost(launch) ? 'container with share' : 'container';
 }
 
 /**
@@ -149,8 +155,8 @@ export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork 
  * Reads the cgroup counters of the runner's uid before the launch. They are subtracted from the
  * final reading to get the attempt's own usage.
  */
-function readMeter({ uidBase, cgroups }: ExecHost, { slot, metered }: Runner) {
-  return uidBase === undefined ? undefined : (metered ?? cgroups?.meterOfUid(uidBase + slot));
+function readMeter({ cgroups }: ExecHost, { uid, metered }: Runner) {
+  return uid === undefined ? undefined : (metered ?? cgroups?.meterOfUid(uid));
 }
 
 function recordOf(

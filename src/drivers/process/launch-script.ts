@@ -218,8 +218,11 @@ export interface LaunchRecord {
   readonly wrapper?: string;
   /** See `Launch.terminal`. */
   readonly terminal?: boolean;
-  /** Set if the attempt is an OCI container. `launcher` runs it if it is privileged. */
-  readonly container?: { readonly launcher?: ProcessIdentity };
+  /**
+   * Set if the attempt is an OCI container. `launcher` runs it if it is privileged. Otherwise `rootId` is
+   * the host id of its root, which earlier releases derived from the attempt's uid.
+   */
+  readonly container?: { readonly launcher?: ProcessIdentity; readonly rootId?: number };
   /** The stop signal that the image or the task specifies. */
   readonly stopSignal?: StopSignal;
   /** See `Driver.imageCheck`. */
@@ -235,8 +238,6 @@ export interface LaunchRecord {
   readonly volumes?: Readonly<Record<string, string>>;
   /** See `PreparedMounts`. */
   readonly writable?: readonly string[];
-  /** Whether the attempt can write to a shared host directory. */
-  readonly writesToHost?: boolean;
   /** The processors that the attempt is pinned to. Absent: not pinned. */
   readonly cpuIds?: readonly number[];
   /** Whether a cgroup was created for the attempt. */

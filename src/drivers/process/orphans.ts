@@ -167,16 +167,16 @@ function hasShared(kind: string, uid: number): boolean {
 }
 
 /**
- * Returns the uids in this range that have left files, for example because their attempts ended
+ * Returns the uids of attempts that have left files, for example because their attempts ended
  * while the daemon was down.
  */
-export function findLeftoverOwners(firstUid: number, count: number): ReadonlySet<number> {
+export function findLeftoverOwners(isOfAttempts: (uid: number) => boolean): ReadonlySet<number> {
   const uids = new Set<number>();
   for (const path of worldWritableDirectories) {
     using directory = Directory.find(path);
     for (const name of directory ? namesIn(directory, '') : []) {
       const uid = directory?.stat(name)?.uid ?? -1;
-      if (uid >= firstUid && uid < firstUid + count) uids.add(uid);
+      if (isOfAttempts(uid)) uids.add(uid);
     }
   }
   return uids;

@@ -1,9 +1,8 @@
 /**
- * A pool of runners, each in a numbered slot that determines its uid.
+ * A pool of runners, each in a numbered slot. If attempts have their own uids, the slot is the uid.
  *
  * A slot is free or has exactly one holder: a runner, `starting`, `earlier` (an earlier daemon's
- * attempt) or `leftovers` (cleanup in progress). Sandboxed and unsandboxed attempts use separate
- * slot ranges when attempts have their own uids.
+ * attempt) or `leftovers` (cleanup in progress). A runner serves only one account.
  */
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -32,14 +31,11 @@ export interface RunnerPoolDeps {
   /** Starts a runner, passing `onGone` to its constructor. */
   start(slot: number, network: RunnerNetwork, onGone: (runner: Runner) => void): Promise<Runner>;
   readonly clock: Clock;
-  /** The first of the `taskLimits.attemptsPerNodeMax` slots for new runners. */
-  readonly firstSlot: number;
   /**
-   * Offset of the slots for unsandboxed commands, or 0 if all attempts share a uid. These commands
-   * get separate slots, and so separate uids, because they can take over their runner with a
-   * debugger or give other users access to their uid.
+   * Whether the slot is for unsandboxed commands with their own uid. They can take over their runner with a
+   * debugger, and leave files outside their directories.
    */
-  readonly unsandboxedSlotOffset: number;
+  isExposed(slot: number): boolean;
   /**
    * Whether the slot's uid may have left files or IPC objects. Called often, so it must be cheap.
    */
@@ -59,19 +55,14 @@ type Holder = Runner | 'starting' | 'earlier' | 'leftovers';
 
 /** The properties of an attempt that determine which runners it may use. */
 interface RunnerUser {
-  /** A sandboxed attempt gets a uid that no unsandboxed command has ever used. */
-  readonly isSandboxed?: boolean;
+  /** The first of the `taskLimits.attemptsPerNodeMax` slots that the attempt may use. */
+  readonly firstSlot: number;
   readonly account?: string | undefined;
 }
 
 interface IdleRunner {
   readonly runner: Runner;
   readonly since: number;
-  /**
-   * The account whose unsandboxed command ran on this runner and could have compromised it. The
-   * runner is not reused for other accounts.
-   */
-  readonly account: string | undefined;
 }
 
 /** Starts runners on demand, reuses them, and retires them when they are idle. */
@@ -137,9 +128,7 @@ export class RunnerPool {
 
   #vacate(slot: number, holder: Holder): void {
     if (this.#holders.get(slot) !== holder) return;
-    const { unsandboxedSlotOffset } = this.#deps;
-    if (unsandboxedSlotOffset > 0 && slot >= unsandboxedSlotOffset)
-      void this.#removeLeftovers(slot);
+    if (this.#deps.isExposed(slot)) void this.#removeLeftovers(slot);
     else this.#holders.delete(slot);
   }
 
@@ -163,20 +152,19 @@ export class RunnerPool {
    *
    * @throws RESOURCE_EXHAUSTED if the node is at its attempt limit
    */
-  async acquire(network: RunnerNetwork, user: RunnerUser = {}): Promise<Runner> {
+  async acquire(network: RunnerNetwork, user: RunnerUser): Promise<Runner> {
     const runner = await this.#take(network, user);
     if (user.account !== undefined) this.#accounts.set(runner, user.account);
     return runner;
   }
 
-  async #take(network: RunnerNetwork, { isSandboxed, account }: RunnerUser): Promise<Runner> {
-    const first = this.#deps.firstSlot + (isSandboxed ? 0 : this.#deps.unsandboxedSlotOffset);
+  async #take(network: RunnerNetwork, { firstSlot: first, account }: RunnerUser): Promise<Runner> {
     const isInRange = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
     const at = this.#idle.findLastIndex(
       (idle) =>
         idle.runner.network === network &&
         isInRange(idle) &&
-        (idle.account === undefined || idle.account === account),
+        this.#accounts.get(idle.runner) === account,
     );
     const [idle] = at < 0 ? [] : this.#idle.splice(at, 1);
     if (idle) return idle.runner;
@@ -217,18 +205,15 @@ export class RunnerPool {
   release(runner: Runner): void {
     if (runner.isGone) return this.#vacate(runner.slot, runner);
     if (this.#isClosed) return runner.retire();
-    const { network, pid } = runner;
-    const { firstSlot, unsandboxedSlotOffset } = this.#deps;
-    const isExposed =
-      unsandboxedSlotOffset > 0 && isAmong(runner.slot, firstSlot + unsandboxedSlotOffset);
-    const account = isExposed ? this.#accounts.get(runner) : undefined;
+    const { network, pid, slot } = runner;
     const isNetworkClean = network === 'host' || (network === 'empty' && isNetworkIdle(pid));
     // If the attempt may have left something behind, retire the runner so that the slot is cleaned
     // now.
     const isSpent =
-      isExposed && (account === undefined || this.#deps.mayHaveLeftovers(runner.slot));
+      this.#deps.isExposed(slot) &&
+      (!this.#accounts.has(runner) || this.#deps.mayHaveLeftovers(slot));
     if (isSpent || !isNetworkClean) return this.#retire(runner);
-    this.#idle.push({ runner, since: this.#deps.clock.now(), account });
+    this.#idle.push({ runner, since: this.#deps.clock.now() });
     this.#arm();
   }
 
@@ -246,12 +231,8 @@ export class RunnerPool {
     });
     try {
       await Promise.race([runner.ready, timedOut]);
-      if (this.#isOurs(slot)) this.release(runner);
-      else this.#retire(runner);
-    } catch (error) {
-      this.#retire(runner);
-      throw error;
     } finally {
+      this.#retire(runner);
       cancel();
     }
   }
@@ -270,12 +251,6 @@ export class RunnerPool {
     const cancel = this.#deps.clock.after(closeMsMax, timeout.resolve);
     await Promise.race([timeout.promise, Promise.all(idle.map(({ gone }) => gone))]);
     cancel();
-  }
-
-  /** Whether the slot belongs to this run of the daemon. Slots of earlier runs are not reused. */
-  #isOurs(slot: number): boolean {
-    const { firstSlot, unsandboxedSlotOffset } = this.#deps;
-    return isAmong(slot, firstSlot) || isAmong(slot, firstSlot + unsandboxedSlotOffset);
   }
 
   /**

@@ -51,8 +51,9 @@ const outputBytesMax = 4096;
 
 /** One `runner.sh` process. Executes one attempt at a time, and outlives the daemon. */
 export class Runner {
-  /** The runner's slot in the pool, which determines its uid if runners have their own. */
   readonly slot: number;
+  /** Equal to `slot`, or undefined if the runner has the daemon's uid. */
+  readonly uid: number | undefined;
   readonly network: RunnerNetwork;
   readonly pid: number;
   /**
@@ -82,12 +83,13 @@ export class Runner {
   /** @param onGone Called when the process exits, whether busy or idle. */
   constructor(
     child: ChildProcess,
-    { slot, network }: Pick<Runner, 'slot' | 'network'>,
+    { slot, uid, network }: Pick<Runner, 'slot' | 'uid' | 'network'>,
     onGone: (runner: Runner) => void,
   ) {
     const { stdin, stdout } = child;
     if (!stdin || !stdout) throw new TypeError('the runner has no stdio pipes');
     this.slot = slot;
+    this.uid = uid;
     this.network = network;
     this.pid = child.pid ?? 0;
     this.ready = this.#ready.promise;
@@ -311,7 +313,8 @@ export async function startRunner(
         ? undefined
         : await makeEmptyNetwork(host.programs, { hasEgress });
   const release = () => namespace?.release();
-  const command = host.runnerCommand(slot);
+  const uid = host.uids && slot;
+  const command = host.runnerCommand(uid);
   let runner: Runner;
   try {
     const child = startShell(
@@ -319,15 +322,14 @@ export async function startRunner(
       namespace ? [...namespace.enter, ...command] : command,
       exitPipe,
     );
-    runner = new Runner(child, { slot, network }, onGone);
+    runner = new Runner(child, { slot, uid, network }, onGone);
   } catch (error) {
     // Release the namespace, or its placeholder process would keep this process from exiting.
     release();
     throw error;
   }
   raiseOomScore(runner.pid);
-  if (host.uidBase !== undefined && host.cgroups && runner.pid > 0) {
-    const uid = host.uidBase + slot;
+  if (uid !== undefined && host.cgroups && runner.pid > 0) {
     // The runner works without the cgroup, and the self-test detects which features are then
     // missing.
     try {
@@ -344,7 +346,6 @@ export async function startRunner(
     // Start slirp4netns only when the runner is ready, because a starting runner kills all other
     // processes of its uid.
     await runner.ready;
-    const uid = host.uidBase === undefined ? undefined : host.uidBase + slot;
     await openEgress(host.programs, namespace.pid, uid, exitPipe);
   } catch (error) {
     runner.retire();

@@ -4,7 +4,7 @@ import { basename, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
-import { type BindMount, writesToHost } from '../mounts/bind-mounts.ts';
+import type { BindMount } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
 import { deviceNumbers } from '../process/device-numbers.ts';
 import type { ExecHost } from '../process/host-types.ts';
@@ -16,7 +16,6 @@ import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
 import { execError, readError, readHead } from '../process/start-errors.ts';
 import { bubblewrapArguments, commandRan } from './bubblewrap.ts';
 import type { PreparedImage } from './prepare-image.ts';
-import { withoutSetuid } from './seccomp.ts';
 import { sandboxUser } from './system-view.ts';
 
 /** What a sandbox contains besides the attempt's own directories. */
@@ -74,12 +73,11 @@ export async function invokeSandbox(
     statusFd: sandboxFds.status,
   });
   const longCommand = renderLongCommand(command);
-  const seccompFile = sandbox.seccompFile + (writesToHost(launch) ? withoutSetuid : '');
   return {
     command,
     env,
     wrapper: [],
-    sandbox: { ...sandbox, seccompFile },
+    sandbox,
     files: {
       'sandbox-options': encodeOptions(options),
       ...(longCommand !== undefined && { command: longCommand }),
@@ -121,7 +119,7 @@ async function openDevices(
 ): Promise<readonly (readonly [string, string])[]> {
   const { mknod } = host.programs;
   using attempt = Directory.open(launch.directory);
-  const uid = host.uidBase === undefined ? undefined : attempt.stat()?.gid;
+  const uid = host.uids && attempt.stat()?.gid;
   const opened = (launch.devices ?? []).map(async (path): Promise<[string, string]> => {
     const found = statDevice(path);
     const isOpen = found === undefined || (found.mode & 0o006) === 0o006;

@@ -50,7 +50,7 @@ const CLONE_NEWUSER = 0x1000_0000;
  * @param kernel The kernel release, e.g. `6.1.0-18-amd64`.
  * @param options `allowSetns` is for commands that load the filter before they join a sandbox.
  *   After they have joined, setns fails because they have no capabilities over any namespace that
- *   they could join. `forbidSetuid` is for attempts that write to a host directory.
+ *   they could join. `forbidSetuid` is for everything but the jobs that restore a volume.
  * @returns The program in the format of bwrap's `--seccomp`: 8-byte little-endian instructions.
  */
 export function seccompFilter(
@@ -85,9 +85,6 @@ export function seccompFilter(
   const setuid = options.forbidSetuid ? setuidRules(architecture) : [];
   return encode([...head, ...setuid, ...cloneRules, ...denyRules, ...tail]);
 }
-
-/** The suffix of the filter files that were built with `forbidSetuid`. */
-export const withoutSetuid = '-without-setuid';
 
 export const setuidBits = { user: 0o4000, group: 0o2000 } as const;
 /** O_CREAT and __O_TMPFILE. Without them, open(2) ignores its mode argument. */
