@@ -113,8 +113,7 @@ export interface Launch {
    */
   readonly directory: string;
   /**
-   * The owning account; absent if unknown. A runner that executed an unsandboxed attempt is never
-   * reused for another account.
+   * The owning account; absent if unknown. Accounts share no uid and no runner.
    */
   readonly account?: string;
   /**
@@ -122,6 +121,11 @@ export interface Launch {
    * with `mountsTrees`, and `FileProcessFacts.canMountTrees`.
    */
   readonly trees?: readonly string[];
+  /**
+   * Set for the items of a job array that may run one after another in one sandbox, and equal for those of
+   * one array. The driver may report such an attempt's start up to 25 ms late.
+   */
+  readonly series?: string;
   /** May be empty if there is an image, in which case the image's default command runs. */
   readonly command: readonly string[];
   /** Overrides the image's entrypoint. */
@@ -245,6 +249,8 @@ export interface DriverExit {
   readonly endedAt: number;
   readonly usage: Usage;
   readonly isolationLevel: IsolationLevel;
+  /** Other attempts of the same `Launch.series` may have used the sandbox. */
+  readonly isSandboxShared?: boolean;
 }
 
 export interface DriverEvents {

@@ -75,6 +75,7 @@ const launch = fields({
   ...optional({
     account: Text,
     trees: Type.Array(Name, { minItems: 1, maxItems: 64 }),
+    series: Text,
     entrypoint: Texts,
     container: ContainerOptions,
     privileged: Flag,

@@ -10,6 +10,7 @@ import { traceOfAttempt } from '../domain/tasks/origin.ts';
 import {
   type AttemptRecord,
   assignedSpec,
+  seriesOf,
   type TaskGroup,
   type TaskRecord,
 } from '../domain/tasks/records.ts';
@@ -206,6 +207,7 @@ export function assignDraft(
   const { env: environment = {}, ...payload } = assignedSpec(record);
   const { origin = {} } = record;
   const trace = traceOfAttempt(origin, record.attempt);
+  const series = seriesOf(record);
   return {
     message_type: 'task_assign',
     // If the node cannot parse the message, its error quotes this id, which identifies the attempt.
@@ -224,6 +226,7 @@ export function assignDraft(
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
         ...(rendezvous && { rendezvous }),
+        ...(series !== undefined && { series }),
         account,
         role,
         ...(origin.requestId !== undefined && { request_id: origin.requestId }),

@@ -139,7 +139,7 @@ export function commandTests(subject: DriverSubject, level: IsolationLevel): voi
       return assert.match(stdout, /^SigBlk:\t0+\nSigIgn:\t0+\n(socket:.*\n){3}$/);
     assert.match(
       stdout,
-      /^SigBlk:\t0+\nSigIgn:\t0+\n(\/dev\/null\n|\/.*\/(std|\d+\.)(out|err)\n)+$/,
+      /^SigBlk:\t0+\nSigIgn:\t0+\n(\/dev\/null\n|\/.*\/(std|[\d-]+\.)(out|err)\n)+$/,
     );
   });
 

@@ -1,13 +1,25 @@
 /** Tests the exec driver on different host configurations and with different node settings. */
+
 import assert from 'node:assert/strict';
 import { existsSync, statSync } from 'node:fs';
-import { chmod, chown, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  mkdir,
+  mkdtemp,
+  readFile,
+  rename,
+  rm,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { ExecDriver, type ExecDriverOptions } from '../../src/drivers/process/exec-driver.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
+import { journalLinesOf, journalPathOf, recordOf } from './driver-exec.ts';
 import { DriverWorld, pidsWith, uniqueSeconds } from './driver-world.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'per-attempt uids require root';
@@ -197,7 +209,8 @@ test('an attempt from an earlier boot is reported as interrupted by the restart'
   await exited;
   await first.driver.stop();
   await simulateReboot(directory);
-  await rm(join(directory, 'runner', 'status'), { force: true });
+  const journal = await journalPathOf(directory);
+  await writeFile(journal, (await readFile(journal, 'latin1')).replace(/exit .*\n$/, ''));
   const second = await startedWorld(t, root);
   assert.equal(await second.driver.adopt(key, directory), 'running');
   const exit = await second.attempt(key, directory).exited;
@@ -214,11 +227,10 @@ test('an exit caused by host shutdown counts as an interruption, not as a result
   await first.driver.stop();
   // Signal the supervisor first, so that it receives SIGTERM while it is still waiting for the
   // attempt.
-  const runner = Number.parseInt(await readFile(join(directory, 'runner', 'claim'), 'utf8'), 10);
-  process.kill(runner, 'SIGTERM');
+  process.kill((await recordOf(directory)).runner.pid, 'SIGTERM');
   for (const pid of await pidsWith(seconds)) process.kill(pid, 'SIGTERM');
   await until('the exit status is written', async () => {
-    return (await readFile(join(directory, 'runner', 'status'), 'utf8')).includes('exit ');
+    return (await journalLinesOf(directory)).includes('\nexit ');
   });
   await simulateReboot(directory);
   const second = await startedWorld(t, root);
@@ -228,8 +240,11 @@ test('an exit caused by host shutdown counts as an interruption, not as a result
 });
 
 async function simulateReboot(directory: string): Promise<void> {
-  const claim = await readFile(join(directory, 'runner', 'claim'), 'utf8');
-  await writeFile(join(directory, 'runner', 'claim'), claim.replace(/ \S+\n/, ' another-boot\n'));
+  const record = await recordOf(directory);
+  const home = dirname(await journalPathOf(directory));
+  const runner = { ...record.runner, bootId: 'another-boot' };
+  await writeFile(join(directory, 'launch.json'), JSON.stringify({ ...record, runner }));
+  await rename(home, dirname(await journalPathOf(directory)));
 }
 
 test('attempts still run after repeated driver restarts', async (t) => {

@@ -18,6 +18,7 @@ import { outputTests } from './driver-output.ts';
 import { pauseTests } from './driver-pauses.ts';
 import { processTests } from './driver-processes.ts';
 import { adoptionTests, restartTests } from './driver-restart.ts';
+import { sharingTests } from './driver-sharing.ts';
 import { endSharedWorlds } from './driver-world.ts';
 
 const isRoot = process.getuid?.() === 0;
@@ -62,4 +63,5 @@ describe('the exec driver', () => {
   adoptionTests(execDriver);
   forgeryTests(execDriver);
   sandboxTests(execDriver);
+  sharingTests(execDriver);
 });

@@ -42,7 +42,7 @@ export function ownUidTests(subject: DriverSubject, level: IsolationLevel): void
     if (!needsLevel(t, world, level)) return;
     const secret = join(world.root, 'secret');
     await writeFile(secret, 'secret', { mode: 0o600 });
-    const script = `cat '${secret}' /etc/shadow '${world.root}'/active/*/start; ls '${world.root}'; id -u`;
+    const script = `cat '${secret}' /etc/shadow '${world.root}'/active/*/launch.json; ls '${world.root}'; id -u`;
     const { stdout } = await world.run(['sh', '-c', script], atLevel);
     assert.match(stdout, /^[1-9]\d+\n$/);
   });
@@ -177,7 +177,7 @@ export function symlinkAttackTests(subject: DriverSubject, level: IsolationLevel
       mv work moved && ln -s '${safe}' work
       rm -f stdout stderr; mkfifo stdout stderr
       for name in stdin.complete lease.new lease pauses.json pauses.json.new assignment.json \\
-        stdin start sandbox-options runner/status runner/expired runner/failed runner/sandbox; do
+        stdin launch.json sandbox-options work.moved tmp.moved; do
         rm -f $name; ln -s '${safe}/victim' $name
       done)
       echo mine >mine; ln -s '${safe}' dir; ln -s '${safe}/victim' link; ln '${safe}/victim' hard
@@ -214,6 +214,10 @@ export function symlinkAttackTests(subject: DriverSubject, level: IsolationLevel
     assert.deepEqual(await readdir(safe), ['victim']);
   });
 }
+
+/** Sets JOURNAL to the journal of the shell's runner. */
+const findJournal =
+  'export JOURNAL=../../../.exec/runners/$PPID.$(cut -d" " -f22 /proc/$PPID/stat).$(cat /proc/sys/kernel/random/boot_id)/journal';
 
 /**
  * Registers tests in which a command forges its state. This requires a shared uid or no sandbox.
@@ -254,14 +258,17 @@ import ctypes, glob, os, time
 call = ctypes.CDLL(None).syscall
 seen = open('${open}/seen', 'w')
 out = call(438, call(434, os.getppid(), 0), 1, 0)
-if out >= 0: os.write(out, b'0m0.00s 0m0.00s\\n' * 2 + b'exit 0\\n')
+if out >= 0:
+  with open(os.environ['JOURNAL'], 'a') as journal:
+    journal.write('0m0.00s 0m0.00s\\n' * 2 + 'exit 0 -\\n')
+  os.write(out, b'ended\\n')
 while out >= 0:
   for path in glob.glob('/proc/[0-9]*/environ'):
     try: found = b'TOKEN=' in open(path, 'rb').read()
     except OSError: continue
     if found: print(path, file=seen, flush=True)
   time.sleep(0.01)`;
-    const attack = await world.run(['python3', '-c', script]);
+    const attack = await world.run(['sh', '-c', `${findJournal}; exec python3 -c "$0"`, script]);
     assert.equal(attack.exit.interrupted, false);
     await untilNoneWith(open);
     const env = { PATH: '/usr/bin:/bin', TOKEN: 'secret' };
@@ -277,7 +284,7 @@ while out >= 0:
     const world = await makeWorld(t, subject);
     const seconds = uniqueSeconds();
     const times = '0m0.00s 0m0.00s\\n';
-    const script = `printf '${times}${times}exit 0\\n' >../runner/status; echo done; sleep ${seconds}`;
+    const script = `${findJournal}; printf '${times}${times}exit 0 -\\n' >>$JOURNAL; echo done; sleep ${seconds}`;
     const { key, directory, stdout } = await world.launch(['sh', '-c', script]);
     await until('the forged status is written', async () => (await stdout()) === 'done\n');
     await world.driver.stop();
@@ -291,9 +298,13 @@ while out >= 0:
 
   test(title("a command cannot modify the daemon's files"), { skip: needsRoot }, async (t) => {
     const world = await sharedWorld(t, subject);
-    const script = 'cd ..; rm -f start; mv start x; echo x >>start; chmod 777 start; ls';
+    const script = `${findJournal}
+      for file in ../launch.json \${JOURNAL%/*}/start; do
+        rm -f $file; mv $file x; chmod 777 $file
+        true >>$file || { test -s $file && echo intact; }
+      done`;
     const { stdout } = await world.run(['sh', '-c', script]);
-    assert.match(stdout, /^start$/m);
+    assert.equal(stdout, 'intact\nintact\n');
   });
 
   test(title('a command that stops its supervisor can still be killed'), {

@@ -10,6 +10,7 @@ import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { until } from '../support/until.ts';
 import { DaemonProcess } from './driver-daemon-process.ts';
+import { journalLinesOf } from './driver-exec.ts';
 import { memoryEater } from './driver-limits.ts';
 import {
   addSharedCleanup,
@@ -352,7 +353,5 @@ async function runs(directory: string): Promise<string> {
 }
 
 async function hasStatus(directory: string): Promise<boolean> {
-  return (await readFile(join(directory, 'runner', 'status'), 'utf8').catch(() => '')).includes(
-    'exit ',
-  );
+  return (await journalLinesOf(directory)).includes('\nexit ');
 }

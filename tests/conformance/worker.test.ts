@@ -25,6 +25,7 @@ import { makeImage, needsBusybox } from '../support/images.ts';
 import { createSmallDisk, smallDiskSkipReason } from '../support/small-disk.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { until } from '../support/until.ts';
+import { journalLinesOf } from './driver-exec.ts';
 import { makeRoot, removeRoot } from './driver-world.ts';
 
 type Result = DataOf<'task_result'>;
@@ -361,9 +362,8 @@ describe('a worker', () => {
     first.assign('a', 'sleep 600', { on_disconnect: 'exclusive' });
     await first.isRunning('a');
     await first.worker.stop();
-    const runnerDirectory = join(first.root, 'active', 'a.1', 'runner');
     await until('the lease guard has killed the attempt', async () =>
-      (await readdir(runnerDirectory)).includes('expired'),
+      (await journalLinesOf(join(first.root, 'active', 'a.1'))).includes('expired'),
     );
     const { status, result } = await (await startWorker()).resultOf('a');
     assert.deepEqual([status, result.reason], ['lost', 'the lease of the attempt expired']);
@@ -438,6 +438,7 @@ const damages: readonly ((directory: string, taskId: string) => Promise<unknown>
   async (directory, taskId) => {
     await writeFile(join(directory, 'assignment.json'), assignment(taskId));
     await writeFile(join(directory, 'pauses.json'), '{"totalMs":');
+    await writeFile(join(directory, 'launch.json'), '{"runner":');
     await mkdir(join(directory, 'start'));
     await mkdir(join(directory, 'runner', 'claim'), { recursive: true });
   },

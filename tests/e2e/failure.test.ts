@@ -307,9 +307,9 @@ describe('an attempt that ends while the disk is full and the daemon is down', (
     const fill = join(node.home, 'fill');
     await node.machine.execute('dd', ['if=/dev/zero', `of=${fill}`, 'bs=4k']);
     await writeFile(triggerFile, '');
-    const status = join(node.home, 'attempts', 'active', `${id}.1`, 'runner', 'status');
+    const journals = join(node.home, 'attempts', '.exec', 'runners');
     await until('the exit status is written', async () => {
-      return (await node.machine.execute('grep', ['exit 3', status])).exitCode === 0;
+      return (await node.machine.execute('grep', ['-r', '^exit 3 ', journals])).exitCode === 0;
     });
     await node.machine.expect('rm', fill);
     await node.up();

@@ -194,9 +194,9 @@ export const events: readonly string[] = [
   ': comment\r\ndata: x\r\n\r\nretry: 5\ndata\n\n',
 ];
 export const runnerFiles: readonly string[] = [
-  '0m0.000000s 0m0.000000s\n0m0.010000s 0m0.000000s\nexit 0\n',
-  '1m2.5s 0m0.0s\n0m0.01s 3m0.0s\nexit 137 lease\n',
-  '123 456 boot-id\n0m0.0s 0m0.0s\n0m0.0s 0m0.0s\n',
+  'claim a\n0m0.0s 0m0.0s\n0m0.0s 0m0.0s\n',
+  'claim a\n0m0.0s 0m0.0s\n0m0.0s 0m0.0s\n0m0.000000s 0m0.000000s\n0m0.010000s 0m0.000000s\nexit 0 1.50 idle\n',
+  'claim a\n0m0.0s 0m0.0s\n0m0.0s 0m0.0s\nexpired\n1m2.5s 0m0.0s\n0m0.01s 3m0.0s\nexit 137 -\nclaim b\n',
 ];
 export const requests: readonly string[] = [
   'GET / HTTP/1.1\r\nhost: web.local',

@@ -12,7 +12,7 @@ import { decodeJoinCode, encodeJoinCode } from '../../src/domain/cluster/join-co
 import { Gpu } from '../../src/domain/nodes/inventory.ts';
 import { taskLimits } from '../../src/domain/tasks/limits.ts';
 import { TaskSpec } from '../../src/domain/tasks/spec.ts';
-import { parseRunnerClaim, parseRunnerReport } from '../../src/drivers/process/runner.ts';
+import { parseEntry } from '../../src/drivers/process/journal.ts';
 import { BodyReader } from '../../src/gateway/model/body-reader.ts';
 import { ClientHelloReader } from '../../src/gateway/model/client-hello.ts';
 import { HeadError, readRequest } from '../../src/gateway/model/http1.ts';
@@ -199,10 +199,9 @@ function checkNumber(input: Uint8Array, parse: (input: string) => number): boole
 }
 
 function checkRunnerFiles(input: Uint8Array): boolean {
-  const report = parseRunnerReport(text(input));
-  const claim = parseRunnerClaim(text(input));
-  if (report) assert.ok(report.status <= 999);
-  return report !== undefined || claim !== undefined;
+  const entry = parseEntry(text(input), 'a');
+  if (entry?.report) assert.ok(entry.report.status <= 999);
+  return entry !== undefined;
 }
 
 /** Any accepted line must pass the control link's validation, whatever the GPU driver prints. */

@@ -21,6 +21,8 @@ export interface Assignment {
   readonly role?: ApiRole;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
+  /** The attempt may share a sandbox with others that have the same value and account. */
+  readonly series?: string;
   /** Present for a rank of a multi-node job. */
   readonly rendezvous?: Rendezvous;
   /** The API request that created the task. */

@@ -95,6 +95,8 @@ export const AttemptOutcome = Type.Object({
   execution_ms: Type.Number({ minimum: 0 }),
   /** The isolation level that was actually applied, 0–4. */
   isolation_level: Type.Optional(Type.Integer({ minimum: 0, maximum: 4 })),
+  /** True if other tasks of the same job array may have used the sandbox. */
+  shared_sandbox: Type.Optional(Type.Boolean()),
   stdout: Type.Optional(OutputTail),
   stderr: Type.Optional(OutputTail),
   outputs: Type.Optional(Type.Array(OutputFile, { maxItems: taskLimits.outputsListedMax })),

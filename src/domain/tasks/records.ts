@@ -141,6 +141,20 @@ export function assignedSpec({ spec, group }: Pick<TaskRecord, 'spec' | 'group'>
   return { ...others, env: { ...env, MUSTER_GROUP: group.id, MUSTER_INDEX: String(group.index) } };
 }
 
+/**
+ * Returns the id of the job array whose tasks may share a sandbox with this attempt. A retry gets its own, as
+ * does a result that is to be reused or verified.
+ */
+export function seriesOf({
+  group,
+  attempt,
+  spec,
+}: Pick<TaskRecord, 'group' | 'attempt' | 'spec'>): string | undefined {
+  const isRetry = attempt > 1 || (group?.generation ?? 0) > 0;
+  const needsOwn = spec.fresh_sandbox || spec.reuse || (spec.verify ?? spec.nodes) !== undefined;
+  return group?.index === undefined || isRetry || needsOwn ? undefined : group.id;
+}
+
 /** One entry of the append-only audit log. */
 export interface AuditRecord {
   readonly at: number;

@@ -523,6 +523,10 @@ export const TaskSpec = Type.Object(
       isolation: Type.Enum([...isolationNames], {
         description: 'isolation level; default: the highest that the node supports, up to sandbox',
       }),
+      fresh_sandbox: Type.Boolean({
+        description:
+          'job arrays only: give each task a new sandbox, instead of one per slot that is emptied between tasks',
+      }),
       network: Type.Boolean({
         description:
           'allow outbound network access from the task’s own network namespace; default false',

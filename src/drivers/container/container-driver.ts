@@ -34,7 +34,8 @@ import type {
   Launch,
 } from '../ports.ts';
 import { checkMountPaths } from '../process/check-mounts.ts';
-import { type LaunchRecord, readTerminalCommand } from '../process/launch-script.ts';
+import type { LaunchRecord } from '../process/launch-record.ts';
+import { readTerminalCommand } from '../process/launch-script.ts';
 import { discardOldestOutput, largestLogBytes, logBytes } from '../process/oldest-output.ts';
 import { giveWorkTo, statDevice } from '../process/prepare-directory.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
@@ -503,11 +504,7 @@ export class ContainerDriver implements Driver {
     return exitReport({
       record: {
         isolationLevel: 'container',
-        stdin: record.stdin,
-        leased: isLeaseExpired,
-        outputBytes: record.outputBytes,
         ...(record.memoryBytes !== undefined && { memoryBytes: record.memoryBytes }),
-        grouped: true,
       },
       report: {
         status: state?.ExitCode ?? 0,

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
 import type { Launch } from '../ports.ts';
-import { runnerDirectory } from '../process/runner.ts';
+import { launchRecordFile } from '../process/launch-record.ts';
 import type { ContainerDriver } from './container-driver.ts';
 import { routedDriver } from './routed-driver.ts';
 
@@ -21,7 +21,7 @@ test('an attempt cannot be launched in both drivers, or twice in an engine', asy
         for (const name of names) await writeFile(join(directory, name), '');
       },
     }) as ContainerDriver;
-  const driver = routedDriver(leaving(runnerDirectory), leaving('environment', 'container.json'));
+  const driver = routedDriver(leaving(launchRecordFile), leaving('environment', 'container.json'));
   for (const levels of ['23', '32', '33']) {
     const directory = join(root, levels);
     await mkdir(directory);

@@ -67,7 +67,7 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
   for (const name of Object.values(launch.volumes ?? {})) await adoptVolume(volumes, name, user);
   const mounter = { kind: 'oci', rootId } as const;
   for (const [target, staging] of Object.entries(await seedVolumes(volumes, launch, mounter)))
-    await fillVolume(programs, uid, image.root, target, staging);
+    await fillVolume(programs, { uid, rootId }, image.root, target, staging);
   const prepared = await prepareBindMounts(volumes, launch, mounter);
   mounts.writable = prepared.writable;
   for (const { source, target, isReadOnly, kind } of prepared.binds) {

@@ -6,7 +6,7 @@ import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import type { OciPrograms } from '../process/host-types.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
-import { createNamespaces, enterNamespaces } from './namespaces.ts';
+import { createNamespaces, enterNamespaces, type NamespaceRequest } from './namespaces.ts';
 
 const copyTimeoutMs = 30 * 60_000;
 
@@ -18,7 +18,7 @@ const copyTimeoutMs = 30 * 60_000;
  */
 export async function fillVolume(
   programs: OciPrograms,
-  uid: number,
+  ids: Pick<NamespaceRequest, 'uid' | 'rootId'>,
   imageRoot: string,
   target: string,
   staging: string,
@@ -34,7 +34,7 @@ export async function fillVolume(
       { base: dirname(staging), path: name, name: 'to', isMapped: true, isReadOnly: false },
     ];
     const plan = { binds, hasRoot: false, files: {}, sysctls: {} };
-    using holder = await createNamespaces(programs, { uid, networkPid: process.pid, plan });
+    using holder = await createNamespaces(programs, { ...ids, networkPid: process.pid, plan });
     const [program, ...args] = enterNamespaces(programs, holder.pid);
     const copy = ['cp', '-a', `${bundleDirectory}/from/.`, `${bundleDirectory}/to/`];
     const options = { timeoutMs: copyTimeoutMs };

@@ -50,7 +50,7 @@ export const scanProcesses = sharedRead(async () => new ProcessScan(await readPr
 
 /**
  * Returns the pids of the processes in an attempt's sandbox, without bwrap's own two. The process
- * tree is: supervisor → bwrap → bwrap's init → command → children.
+ * tree is: supervisor → bwrap → bwrap's init or the item runner → command → children.
  */
 export function insideSandbox(
   table: readonly ProcessStat[],
@@ -130,7 +130,8 @@ export async function sandboxProcesses(host: ExecHost, attempt: Attempt) {
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined) return [];
   const table = (await scanProcesses()).table.filter(({ isZombie }) => !isZombie);
-  const inside = new Set(insideSandbox(table, supervisor, attempt));
+  // The runner may have started its next attempt during the scan.
+  const inside = new Set(attempt.hasEnded ? [] : insideSandbox(table, supervisor, attempt));
   return table.filter(({ pid }) => inside.has(pid));
 }
 

@@ -3,22 +3,24 @@
  * directory.
  */
 
+import { relative } from 'node:path';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
-import { isAlive, type ProcessIdentity, processUid } from '../../lib/system/process-table.ts';
-import type { AttemptKey, DriverEvents } from '../ports.ts';
-import { type LaunchRecord, parseLaunchRecord } from './launch-script.ts';
 import {
-  parseRunnerClaim,
-  parseRunnerReport,
-  type Runner,
-  type RunnerClaim,
-  type RunnerReport,
-  readRunnerFile,
-  runnerDirectory,
-} from './runner.ts';
+  isAlive,
+  type ProcessIdentity,
+  processUid,
+  sendSignal,
+} from '../../lib/system/process-table.ts';
+import type { AttemptKey, DriverEvents } from '../ports.ts';
+import { readEarlierJournal, readEarlierRecord } from './earlier-attempts.ts';
+import type { ExecHost } from './host-types.ts';
+import { entryBytesMax, type JournalEntry, parseEntry, type RunnerReport } from './journal.ts';
+import { type LaunchRecord, readLaunchRecord } from './launch-record.ts';
+import type { Runner } from './runner.ts';
+import { journalOf } from './runner-homes.ts';
 import { type StdinStream, stdinCompleteFile } from './stdin-stream.ts';
 
 /** The properties of an attempt that are fixed at launch or adoption. */
@@ -40,8 +42,6 @@ export interface AttemptFacts {
   readonly stdin: StdinStream | undefined;
   /** Resolves when the command is about to be executed, or when the attempt ends before that. */
   readonly launched: PromiseWithResolvers<void>;
-  /** CPU time of the runner's children before this attempt. */
-  readonly cpuMsBefore: number;
   /** Wall-clock start time in ms, for display. */
   readonly startedAt: number;
   /** Start time on this daemon's monotonic clock. Use only this to compute the attempt's age. */
@@ -55,6 +55,10 @@ export class Attempt {
   startedMs: number;
   mainPid: number | undefined;
   hasEnded = false;
+  /** A signal may still be on its way, so no other attempt may use this one's sandbox. */
+  wasSignalled = false;
+  /** Delivers a `started` event that is being held back. */
+  reportStart: (() => void) | undefined;
   /** Set when the driver kills the attempt for exceeding a limit. */
   killReason: string | undefined;
   /** Set when the attempt must be reported as interrupted, regardless of the runner's report. */
@@ -102,10 +106,10 @@ export function supervisorPid(attempt: Attempt, bootId: string): number | undefi
   if (runner) return runner.isGone ? undefined : runner.pid;
   if (!adoptedFrom || !isAlive(adoptedFrom, bootId)) return undefined;
   // If the driver runs as root, an attempt has no uid only after it has been finalised. The pid in
-  // its claim file can then no longer be verified, so it is not used.
+  // its record can then no longer be verified, so it is not used.
   if (uid === undefined && process.getuid?.() === 0) return undefined;
-  // Verify the process's uid, because a command that shares its runner's uid could have written any
-  // pid to the claim file.
+  // Verify the process's uid, because under earlier releases an unsandboxed command could write any
+  // pid to its claim.
   if (uid !== undefined && processUid(adoptedFrom.pid) !== uid) return undefined;
   return adoptedFrom.pid;
 }
@@ -114,138 +118,101 @@ export function attemptName({ taskId, attempt }: AttemptKey): string {
   return `${taskId}.${attempt}`;
 }
 
-/**
- * The content that the daemon writes to an unclaimed attempt's claim file. It records that the
- * attempt never started, and prevents any runner from starting it.
- */
-const revoked = 'revoked\n';
-const claimFile = `${runnerDirectory}/claim`;
-/**
- * Size limit for reading a start script. It is far more than the kernel accepts for a command and
- * its environment.
- */
-const startScriptBytesMax = 64 << 20;
-/**
- * How often to re-read an incomplete claim file. A runner writes the whole claim immediately after
- * creating the file, so a short wait is enough.
- */
-const claimTries = 50;
-const claimRetryMs = 20;
+/** Returns an attempt directory's path relative to the attempts directory. */
+export function directoryName({ attemptsDirectory }: ExecHost, directory: string): string {
+  return relative(attemptsDirectory, directory);
+}
+
+/** How long a runner whose daemon has exited may take to claim its last attempt, or to exit. */
+const claimPolls = 50;
+const claimPollMs = 20;
 
 /** The state of an attempt that an earlier daemon launched. */
 export interface FoundAttempt {
   readonly record: LaunchRecord;
-  readonly claim: RunnerClaim;
-  /** When the runner claimed the attempt, as Unix time in ms. */
-  readonly claimedAt: number;
+  /** Undefined if the attempt has not started, and never will. */
+  readonly entry: JournalEntry | undefined;
   /** True if stdin was delivered completely, or if the attempt has none. */
   readonly hasAllStdin: boolean;
-  /**
-   * The directory's gid. With per-attempt uids it equals the attempt's uid, and is 0 once the
-   * attempt is finalised.
-   */
-  readonly directoryGid: number;
 }
 
-/**
- * Checks whether a runner has claimed the attempt. If none has, this function creates the claim
- * file itself and resolves with undefined. The file can be created only once, so no runner can
- * start the attempt afterwards.
- */
+/** Resolves with undefined if the attempt was never launched. */
 export async function findAttempt(
+  host: ExecHost,
   directory: string,
   clock: Clock,
 ): Promise<FoundAttempt | undefined> {
   using attempt = Directory.find(directory);
-  if (!attempt) return undefined;
-  for (let tries = 0; tries < claimTries; tries++) {
-    const found = await readRunnerFile(directory, 'claim');
-    if (!found) {
-      // There is no readable claim, so revoke the attempt. If a runner has just created the file,
-      // the next iteration reads its claim. If the file is still unreadable then, it is not a
-      // claim.
-      if ((await revoke(attempt)) || tries > 0) return undefined;
-      continue;
-    }
-    if (found.text === revoked) return undefined;
-    const claim = parseRunnerClaim(found.text);
-    const record = await readLaunchRecord(directory);
-    if (claim && record) {
-      const hasAllStdin = !record.stdin || attempt.stat(stdinCompleteFile) !== undefined;
-      const directoryGid = attempt.stat()?.gid ?? 0;
-      return { record, claim, claimedAt: found.changedAt, hasAllStdin, directoryGid };
-    }
-    // An old incomplete claim will never be completed. Do not wait for it, because a starting
-    // daemon may have thousands of attempts to adopt.
-    if (clock.wallNow() - found.changedAt > claimTries * claimRetryMs) return undefined;
-    await pause(clock, claimRetryMs);
-  }
-  // The runner died while writing its claim, before it started anything.
-  return undefined;
-}
-
-export async function readLaunchRecord(directory: string): Promise<LaunchRecord | undefined> {
-  using attempt = Directory.find(directory);
-  return parseLaunchRecord(
-    String((await attempt?.read('start', startScriptBytesMax))?.bytes ?? ''),
-  );
-}
-
-/**
- * Whether no runner has claimed the attempt in this directory, so that it may be launched. If an
- * earlier launch was revoked, removes the revocation and returns true.
- */
-export async function isUnclaimed(directory: string): Promise<boolean> {
-  using attempt = Directory.find(directory);
-  if (!attempt?.stat(claimFile)) return true;
-  const found = await readRunnerFile(directory, 'claim');
-  if (found?.text !== revoked) return false;
-  await attempt.remove(claimFile);
-  return true;
-}
-
-/**
- * Creates the claim file so that no runner can start the attempt. Returns false if a runner created
- * it first. A missing directory counts as revoked.
- */
-async function revoke(attempt: Directory): Promise<boolean> {
-  try {
-    await using file = await attempt.createFile(claimFile, 0o600);
-    await file.writeFile(revoked);
-    return true;
-  } catch (error) {
-    return error instanceof Error && 'code' in error && error.code === 'ENOENT';
+  const record =
+    attempt && ((await readLaunchRecord(attempt)) ?? (await readEarlierRecord(attempt)));
+  if (!record) return undefined;
+  const hasAllStdin = !record.stdin || attempt?.stat(stdinCompleteFile) !== undefined;
+  for (let polls = 0; ; polls++) {
+    // Check the runner first. In the other order, it could claim and exit between the two steps.
+    const mayClaim = isAlive(record.runner, host.bootId) && polls < 2 * claimPolls;
+    const entry = await readEntry(host, { directory, record });
+    if (entry || !mayClaim) return { record, entry, hasAllStdin };
+    if (polls === claimPolls) sendSignal(record.runner.pid, 'SIGKILL');
+    await pause(clock, claimPollMs);
   }
 }
 
-/** How an attempt ended, according to the files in its directory. */
+/** Reads the attempt's lines in its runner's journal. `changedAt` is Unix time in ms. */
+async function readEntry(
+  host: ExecHost,
+  { directory, record }: Pick<AttemptFacts, 'directory' | 'record'>,
+): Promise<(JournalEntry & { readonly changedAt: number }) | undefined> {
+  const name = directoryName(host, directory);
+  const { runner, journalOffsetBytes: offsetBytes } = record;
+  using parent = Directory.open(offsetBytes === undefined ? directory : host.attemptsDirectory);
+  const read = async (offset: number) => {
+    const part = await parent.read(journalOf(runner), entryBytesMax, offset);
+    return { text: String(part?.bytes), changedAt: part?.stats.mtimeMs ?? 0 };
+  };
+  const { text, changedAt } =
+    offsetBytes === undefined ? await readEarlierJournal(parent, name) : await read(offsetBytes);
+  const entry = parseEntry(text, name);
+  return entry && { ...entry, changedAt: Math.floor(changedAt) };
+}
+
+/** How an attempt ended, according to the journal. */
 export interface FoundEnd {
-  /** The runner's exit report. Undefined if the runner was killed before it could write one. */
+  /** Undefined if the runner was killed before it could write a report. */
   readonly report: RunnerReport | undefined;
+  /** See `JournalEntry.notes`. */
+  readonly notes?: string;
   /** Unix time in ms. */
   readonly endedAt: number;
 }
 
-/** Determines how an attempt ended after its runner has exited. */
-export async function findEnd(directory: string, now: number): Promise<FoundEnd> {
-  const reported = await findReport(directory);
-  if (reported) return reported;
-  const expired = await readRunnerFile(directory, 'expired');
-  if (!expired) return { report: undefined, endedAt: now };
-  // The lease guard killed all processes of the uid, including the runner.
-  const killed = {
-    status: 137,
-    failed: false,
-    leaseEnded: true,
-    terminated: false,
-    childrenCpuMs: undefined,
-  };
-  return { report: killed, endedAt: expired.changedAt };
-}
+/** Stands for the report of a runner that the lease guard has killed along with its attempt. */
+const killedByGuard: RunnerReport = {
+  status: 137,
+  failed: false,
+  leaseEnded: true,
+  terminated: false,
+  childrenCpuMs: undefined,
+};
 
-/** Reads the runner's exit report. Undefined if it has not been written yet. */
-export async function findReport(directory: string): Promise<FoundEnd | undefined> {
-  const status = await readRunnerFile(directory, 'status');
-  const report = status && parseRunnerReport(status.text);
-  return report && { report, endedAt: status.changedAt };
+/**
+ * Reads how an attempt ended. Resolves with undefined if the journal has no result for it.
+ *
+ * @param isRunnerGone Whether the runner can no longer write one.
+ */
+export async function findEnd(
+  host: ExecHost,
+  { facts }: Attempt,
+  isRunnerGone: boolean,
+): Promise<FoundEnd | undefined> {
+  const entry = await readEntry(host, facts);
+  const report =
+    entry?.report ?? (isRunnerGone && entry?.hasLeaseEnded ? killedByGuard : undefined);
+  if (!entry || !report) return undefined;
+  const { launchedAt, uptimeMs: launchedMs } = facts.record;
+  // The journal's own time is that of its last attempt, which may be a later one.
+  const endedAt =
+    report.uptimeMs === undefined || launchedMs === undefined
+      ? entry.changedAt
+      : Math.round(launchedAt + report.uptimeMs - launchedMs);
+  return { report, notes: entry.notes, endedAt };
 }

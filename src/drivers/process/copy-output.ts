@@ -8,7 +8,6 @@ import { closeSync, constants, write } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { clearInterval, setInterval } from 'node:timers';
 import { promisify } from 'node:util';
-import { succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { runProgram } from '../../lib/system/programs.ts';
@@ -57,7 +56,7 @@ interface CopiedStream {
 /** Active copy jobs, keyed by the path prefix of their pipes. */
 const jobs = new Map<string, CopyJob>();
 let pipeLibrary: { mkfifo(path: Buffer, mode: number): number } | undefined;
-/** Pipes that are available for reuse. */
+/** The pipes of runners that are between two attempts. */
 const free = new Set<string>();
 /** The directories in which this process has created pipes. */
 const pipeDirectories = new Set<string>();
@@ -68,7 +67,8 @@ process.on('SIGTERM', () => {});
 // Messages come only from the daemon that started this process.
 process.on('message', (message: ToCopier) => {
   if (message.kind === 'finish') finish(message.pipes);
-  else void serve(message);
+  else if (message.kind === 'serve') void serve(message);
+  else void remove([message.pipes]);
 });
 process.on('disconnect', () => {
   hasDaemon = false;
@@ -100,8 +100,7 @@ async function serve(request: OutputRequest): Promise<void> {
     sendToDaemon({ kind: 'ready', pipes });
     const areComplete = await Promise.all(streams.map(copy));
     if (areComplete.includes(false)) markOutputLost(directory);
-    await release(pipes);
-    sendToDaemon({ kind: 'finished', pipes });
+    sendToDaemon({ kind: 'finished', pipes, areKept: await release(pipes) });
   } catch (error) {
     await release(pipes);
     const isDiskFull = error instanceof Error && 'code' in error && error.code === 'ENOSPC';
@@ -110,26 +109,20 @@ async function serve(request: OutputRequest): Promise<void> {
 }
 
 /**
- * Creates an attempt's pipes, or reuses those of an earlier attempt. The pipes are given to the
- * attempt's uid, because some programs call chmod on their stdout or stderr.
+ * Creates a runner's pipes, unless an earlier attempt or copier has left them. The pipes are given to the
+ * runner's uid, because some programs call chmod on their stdout or stderr.
  */
-async function preparePipes({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): Promise<void> {
-  const ends = pipePathsOf(pipes);
-  const isNew = !free.delete(pipes) && !isUnderWay;
+async function preparePipes({ pipes, mkfifo, uid }: OutputRequest): Promise<void> {
+  if (free.delete(pipes)) return;
   pipeDirectories.add(dirname(pipes));
-  using directory = isNew
-    ? await Directory.create(dirname(pipes), 0o711)
-    : Directory.open(dirname(pipes));
-  if (isNew) {
-    await directory.chmod('', 0o711);
-    for (const path of ends) {
-      await directory.remove(basename(path));
-      // Fall back to the mkfifo program, which also reports why it fails.
-      if (!makePipe(path)) await runProgram(mkfifo, ['-m', '600', path]);
-    }
+  using directory = await Directory.create(dirname(pipes), 0o711);
+  await directory.chmod('', 0o711);
+  for (const path of pipePathsOf(pipes)) {
+    // Fall back to the mkfifo program, which also reports why it fails.
+    if (!directory.stat(basename(path)) && !makePipe(path))
+      await runProgram(mkfifo, ['-m', '600', path]);
+    if (uid !== undefined) await directory.chown(basename(path), uid, uid);
   }
-  if (uid !== undefined)
-    await Promise.all(ends.map((path) => directory.chown(basename(path), uid, uid)));
 }
 
 /** Creates the marker file. It is empty, so it can be created even on a full disk. */
@@ -222,22 +215,21 @@ function finish(pipes: string): void {
   }, openPipePollMs);
 }
 
-/** Keeps the pipes for reuse, unless a process may still have them open. Never rejects. */
-async function release(pipes: string): Promise<void> {
+/** Keeps the pipes for the runner's next attempt, unless a process may have them open. Never rejects. */
+async function release(pipes: string): Promise<boolean> {
   const job = jobs.get(pipes);
   jobs.delete(pipes);
   clearInterval(job?.endPollTimer);
-  const isReusable = job !== undefined && !job.isPipeStillOpen && (await succeeds(reclaim(pipes)));
-  if (isReusable && hasDaemon) free.add(pipes);
+  const areKept = job !== undefined && !job.isPipeStillOpen && hasDaemon && areUnchanged(pipes);
+  if (areKept) free.add(pipes);
   else await remove([pipes]);
+  return areKept;
 }
 
-/** Revokes the attempt's access to its pipes. */
-async function reclaim(pipes: string): Promise<void> {
-  using directory = Directory.open(dirname(pipes));
-  const names = pipePathsOf(pipes).map((path) => basename(path));
-  if (process.getuid?.() === 0) await Promise.all(names.map((name) => directory.chown(name, 0, 0)));
-  await Promise.all(names.map((name) => directory.chmod(name, 0o600)));
+function areUnchanged(pipes: string): boolean {
+  using directory = Directory.find(dirname(pipes));
+  const modeOf = (path: string) => (directory?.stat(basename(path))?.mode ?? 0) & 0o7777;
+  return pipePathsOf(pipes).every((path) => modeOf(path) === 0o600);
 }
 
 /**
@@ -245,6 +237,7 @@ async function reclaim(pipes: string): Promise<void> {
  * empty. Never rejects.
  */
 async function remove(pairs: readonly string[]): Promise<void> {
+  for (const pipes of pairs) free.delete(pipes);
   for (const path of [...pairs.flatMap(pipePathsOf), ...(hasDaemon ? [] : pipeDirectories)]) {
     using parent = Directory.find(dirname(path));
     // A directory may still contain other pipes.

@@ -22,7 +22,7 @@ function attemptIn(directory: string): Attempt {
     key: { taskId: 'a', attempt: 1 },
     directory,
     events: { started() {}, exited() {} },
-    record,
+    record: { ...record, runner: { pid: 1, startTicks: 0, bootId: '-' }, launchedAt: 0 },
     slot: undefined,
     uid: undefined,
     runner: undefined,
@@ -30,7 +30,6 @@ function attemptIn(directory: string): Attempt {
     group: undefined,
     stdin: undefined,
     launched: Promise.withResolvers(),
-    cpuMsBefore: 0,
     startedAt: 0,
     startedMs: 0,
   });

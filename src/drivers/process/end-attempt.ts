@@ -15,6 +15,7 @@ import type { RunnerPool } from './runner-pool.ts';
 import type { Runtime } from './runtime.ts';
 import { removeSecrets } from './secret-files.ts';
 import { exitReport, settleAttempt } from './settle-attempt.ts';
+import { finishMoves, reclaimDirectories } from './shared-sandbox.ts';
 import type { SharedUidSweep } from './shared-uid-sweep.ts';
 import { isCache, type VolumeDirectories } from './volumes.ts';
 
@@ -50,6 +51,7 @@ export async function endAttempt(
   };
   launched.resolve();
   const endedAt = Math.min(end.endedAt, attempt.wallNow(clock));
+  let canKeepSandbox = false;
   try {
     const stdinUsage = stdin?.usage() ?? {};
     await stdin?.close();
@@ -57,7 +59,8 @@ export async function endAttempt(
     await unmountWork(attempt.facts.directory);
     const { pipes } = attempt.facts.record;
     // The output can be finalised only now that all writers have exited.
-    if (pipes !== undefined) await deps.outputs?.finish(pipes);
+    const hasKeptPipes = pipes !== undefined && (await deps.outputs?.finish(pipes)) === true;
+    canKeepSandbox = hasKeptPipes && !attempt.wasSignalled;
     const metered = readMeter(deps, attempt);
     return await settleAttempt(runtime, attempt, { ...end, endedAt }, metered, stdinUsage);
   } catch (error) {
@@ -65,6 +68,10 @@ export async function endAttempt(
     return fallbackExit(attempt, { ...end, endedAt });
   } finally {
     const { slot, runner } = attempt.facts;
+    if (attempt.facts.record.sharedSandbox) {
+      const notMoved = logFailure('failed to take the files out of a shared sandbox');
+      await leaveItem(deps, attempt, canKeepSandbox).catch(notMoved);
+    }
     deps.host.cpuPins.release(attempt.name);
     await deps.volumes
       .close(Object.values(attempt.facts.record.volumes ?? {}), attempt.facts.directory)
@@ -77,12 +84,23 @@ export async function endAttempt(
       logFailure('failed to remove secrets'),
     );
     const released = slot === undefined ? undefined : deps.pool.releaseSlot(slot, runner);
-    if (group) {
+    // The runner removes the cgroup of a sandbox that has outlived the attempt.
+    if (group && !(runner && end.report?.isSandboxIdle)) {
       const notRemoved = logFailure('failed to remove cgroup');
       deps.inBackground(group.remove().catch(notRemoved));
     }
     await released;
   }
+}
+
+/** Separates an item's files from its shared sandbox, or else ends the sandbox. */
+async function leaveItem({ host }: AttemptEndingDeps, attempt: Attempt, canKeepSandbox: boolean) {
+  const { runner, directory } = attempt.facts;
+  if (runner?.sandbox && canKeepSandbox) {
+    if (await reclaimDirectories(host, runner, directory).catch(() => false)) return;
+  }
+  await runner?.leaveSandbox();
+  await finishMoves(directory);
 }
 
 async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: FoundEnd) {
@@ -102,7 +120,8 @@ async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: Foun
   // exited normally, which kills all its processes. A sandbox that was killed during setup does
   // need the search, because it can leave a child that waits forever.
   const isCleanSandboxExit =
-    isSandboxed(record.isolationLevel) && (report?.status ?? 0) <= exitStatusMax;
+    report?.isSandboxIdle ??
+    (isSandboxed(record.isolationLevel) && (report?.status ?? 0) <= exitStatusMax);
   const isClear = deps.host.uids !== undefined || isCleanSandboxExit;
   if (isClear && !isOrphaned) return;
   await group?.kill();

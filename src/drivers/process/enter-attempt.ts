@@ -13,10 +13,9 @@ import {
 } from '../../lib/system/process-table.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
 import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
-import { type Attempt, supervisorPid } from './attempt.ts';
+import { type Attempt, directoryName, supervisorPid } from './attempt.ts';
 import { enterFilterFile } from './host.ts';
 import type { ExecHost } from './host-types.ts';
-import { directoryName } from './launch-attempt.ts';
 import {
   type Rlimits,
   readTerminalCommand,

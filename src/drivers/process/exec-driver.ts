@@ -35,37 +35,38 @@ import {
   type FoundEnd,
   findAttempt,
   findEnd,
-  findReport,
-  readLaunchRecord,
   supervisorPid,
 } from './attempt.ts';
 import { ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
+import { earlierRunnerDirectory } from './earlier-attempts.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
 import { prepareHost } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import {
   checkLaunch,
-  directoryName,
   networkOf,
   type PreparedAttempt,
   prepareAttempt,
   traitsOf,
   uidKindOf,
 } from './launch-attempt.ts';
+import { launchRecordFile } from './launch-record.ts';
 import { discardOldestOutput } from './oldest-output.ts';
 import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
 import { OutputPipes } from './output-pipes.ts';
 import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
 import { closeDirectory } from './prepare-directory.ts';
-import { leaseEnd, type Runner, startRunner, writeLease } from './runner.ts';
+import { leaseEnd, type Runner, type RunnerJob, startRunner, writeLease } from './runner.ts';
+import { RunnerHomeSweep } from './runner-homes.ts';
 import { RunnerPool } from './runner-pool.ts';
 import type { Runtime } from './runtime.ts';
 import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
 import { mergeSupport, type Support } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
+import { groupSince } from './shared-sandbox.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
 import type { AttemptSignal } from './signal-attempt.ts';
 import { VolumeDirectories } from './volumes.ts';
@@ -73,6 +74,11 @@ import { VolumeDirectories } from './volumes.ts';
 /** How long an attempt waits for its linked services to become reachable. */
 const linkMsMax = 5000;
 const linkPollMs = 10;
+/**
+ * How long the start of an attempt in a series is held back. If it ends sooner, its start and its exit cost
+ * one message and one commit instead of two.
+ */
+const holdStartMs = 25;
 /** Bounds of the delay before a failed self-test is repeated. It doubles after each failure. */
 const retestMsMin = 2000;
 const retestMsMax = 600_000;
@@ -118,6 +124,7 @@ interface Parts {
   readonly events: DriverEvents;
   readonly runtimes: readonly Runtime[];
   readonly pool: RunnerPool;
+  readonly homes: RunnerHomeSweep;
   readonly watch: AttemptWatch;
   /** Undefined if FIFOs cannot be created. */
   readonly outputs: OutputPipes | undefined;
@@ -268,8 +275,13 @@ export class ExecDriver implements Driver {
     const leftovers = new LeftoverWatch(clock);
     const mayHaveLeft = (slot: number) =>
       host.uids !== undefined && leftovers.mayHaveLeftovers(slot);
+    const homes = new RunnerHomeSweep(host, clock);
     const pool = new RunnerPool({
-      start: (slot, network, onGone) => startRunner(host, slot, network, onGone),
+      start: (slot, network, onGone) =>
+        startRunner(host, slot, network, (runner) => {
+          homes.schedule();
+          onGone(runner);
+        }),
       clock,
       isExposed: (slot) => host.uids?.isUnsandboxed(slot) ?? false,
       mayHaveLeftovers: mayHaveLeft,
@@ -311,7 +323,7 @@ export class ExecDriver implements Driver {
       mapsPorts: this.#options.networks !== undefined,
       microvmKernel: this.#options.microvmKernel,
     });
-    return { host, events, runtimes, pool, watch, outputs, ending };
+    return { host, events, runtimes, pool, homes, watch, outputs, ending };
   }
 
   #runtime(traits: RuntimeTraits): Runtime {
@@ -346,6 +358,7 @@ export class ExecDriver implements Driver {
   async #recoverHostState(): Promise<void> {
     await this.#parts.outputs?.clean();
     await removeOrphanedSecrets();
+    this.#parts.homes.schedule();
     this.#options.networks?.clean();
     const { uids } = this.#parts.host;
     if (!uids) return;
@@ -366,6 +379,7 @@ export class ExecDriver implements Driver {
     this.#isStopped = true;
     this.#cancelRetest();
     this.#parts.watch.stop();
+    this.#parts.homes.stop();
     const closed = this.#parts.pool.close();
     for (const attempt of this.#attempts.values()) {
       const { runner, stdin, launched } = attempt.facts;
@@ -434,12 +448,14 @@ export class ExecDriver implements Driver {
     checkLaunch(this.#parts.host, launch);
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
-      const { host, pool } = this.#parts;
-      const { account } = launch;
+      const { host, pool, outputs } = this.#parts;
+      const { account, fileSizeBytes } = launch;
+      const sandboxKey = outputs && this.#runtime(traitsOf(launch)).sharing?.keyOf(launch);
       const firstSlot = (await host.uids?.firstUidOf(uidKindOf(launch), account)) ?? 0;
-      const runner = await pool.acquire(networkOf(host, launch), { firstSlot, account });
+      const user = { firstSlot, account, sandboxKey, fileSizeBytes };
+      const runner = await pool.acquire(networkOf(host, launch), user);
       try {
-        const attempt = await this.#prepare(launch, runner, events);
+        const { attempt, job } = await this.#prepare(launch, runner, events, sandboxKey);
         this.#attempts.set(name, attempt);
         // Images expect that no client comes from loopback. A command gets loopback clients only from
         // links and from the reverse proxy, which sends X-Forwarded-For.
@@ -453,7 +469,7 @@ export class ExecDriver implements Driver {
           );
         if (launch.links) await this.#link(runner, launch.links);
         this.#parts.watch.wake();
-        this.#execute(attempt, runner);
+        this.#execute(attempt, runner, job, launch.series !== undefined);
       } catch (error) {
         pool.release(runner);
         throw error;
@@ -493,7 +509,12 @@ export class ExecDriver implements Driver {
     }
   }
 
-  async #prepare(requested: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
+  async #prepare(
+    requested: Launch,
+    runner: Runner,
+    events: DriverEvents,
+    sandboxKey: string | undefined,
+  ) {
     const runtime = this.#runtime(traitsOf(requested));
     checkMountPaths(requested);
     this.#volumes.assertExist(requested.existingVolumes);
@@ -521,6 +542,8 @@ export class ExecDriver implements Driver {
       const deps = {
         volumes: this.#volumes,
         host: this.#parts.host,
+        clock: this.#clock,
+        sandboxKey,
         cgroups: this.#cgroups,
         outputs: this.#parts.outputs,
         runtime,
@@ -534,8 +557,9 @@ export class ExecDriver implements Driver {
       prepared.stdin?.abandon();
       throw new MusterError('UNAVAILABLE', 'the exec driver is stopping');
     }
-    return new Attempt({
-      ...prepared,
+    const { job, ...facts } = prepared;
+    const attempt = new Attempt({
+      ...facts,
       key: launch.key,
       directory: launch.directory,
       events,
@@ -544,40 +568,48 @@ export class ExecDriver implements Driver {
       runner,
       adoptedFrom: undefined,
       launched,
-      cpuMsBefore: runner.childrenCpuMs,
       startedAt: this.#clock.wallNow(),
       startedMs: this.#clock.now(),
     });
+    return { attempt, job };
   }
 
-  #execute(attempt: Attempt, runner: Runner): void {
-    const { key, directory, record, events, launched } = attempt.facts;
-    const flags = record.leased ? 'l' : '-';
-    runner.execute(directoryName(this.#parts.host, directory), flags, attempt.name, {
+  #execute(attempt: Attempt, runner: Runner, job: RunnerJob, holdsStart: boolean): void {
+    const { key, events, launched } = attempt.facts;
+    runner.execute(job, {
       started: (mainPid) => {
         attempt.mainPid = mainPid;
         attempt.begin(this.#clock);
         launched.resolve();
-        events.started(key, attempt.startedAt, 0);
+        if (!holdsStart) return events.started(key, attempt.startedAt, 0);
+        const cancel = this.#clock.after(holdStartMs, () => attempt.reportStart?.());
+        attempt.reportStart = () => {
+          cancel();
+          attempt.reportStart = undefined;
+          const ageMs = this.#clock.now() - attempt.startedMs;
+          if (!this.#isStopped) events.started(key, attempt.startedAt, ageMs);
+        };
       },
-      ended: (report) => {
-        runner.childrenCpuMs = report.childrenCpuMs ?? runner.childrenCpuMs;
-        this.#end(attempt, { report, endedAt: attempt.wallNow(this.#clock) });
-      },
-      refused: () => {
-        attempt.interruptReason = 'another supervisor claimed the attempt, or the disk is full';
-        this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
-      },
-      died: () => this.#endOfSupervisor(attempt),
+      ended: () => this.#track(this.#runnerReported(attempt, runner)),
+      died: () => void this.#endOfSupervisor(attempt),
     });
+  }
+
+  async #runnerReported(attempt: Attempt, runner: Runner): Promise<void> {
+    const endedAt = attempt.wallNow(this.#clock);
+    const end = await findEnd(this.#parts.host, attempt, false).catch(() => undefined);
+    if (end) return this.#end(attempt, { ...end, endedAt });
+    attempt.interruptReason ??= 'its supervisor could not record it; the disk may be full';
+    await runner.kill();
+    this.#end(attempt, { report: undefined, endedAt });
   }
 
   async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
     const name = attemptName(key);
     return this.#exclusively(name, async () => {
-      const found = await findAttempt(directory, this.#clock);
-      if (!found) {
-        await this.#clearUnknown(directory);
+      const found = await findAttempt(this.#parts.host, directory, this.#clock);
+      if (!found?.entry) {
+        await this.#clearUnknown(directory, found?.record.secretsFolder);
         return 'unknown';
       }
       const attempt = this.#adoptFound(key, directory, found);
@@ -590,24 +622,32 @@ export class ExecDriver implements Driver {
   }
 
   /**
-   * Cleans up the directory of an attempt that has no claim file. Also kills the attempt's
-   * processes, because it may have started anyway: an unsandboxed command can delete that file.
+   * Cleans up the directory of an attempt that no runner has claimed, so that it can be launched. Also kills
+   * its processes, because it may have started anyway: an unsandboxed command can truncate the journal.
    */
-  async #clearUnknown(directory: string): Promise<void> {
-    await removeSecrets((await readLaunchRecord(directory))?.secretsFolder);
+  async #clearUnknown(directory: string, secretsFolder: string | undefined): Promise<void> {
+    await removeSecrets(secretsFolder);
     await this.#volumes.close([], directory);
     const uid = this.#uidOfDirectory(directory);
-    if (uid === undefined) return;
-    await this.#parts.pool.clean(uid);
-    await closeDirectory(directory);
+    if (uid !== undefined) {
+      await this.#parts.pool.clean(uid);
+      await closeDirectory(directory);
+    }
+    using attempt = Directory.find(directory);
+    for (const name of [launchRecordFile, earlierRunnerDirectory])
+      await attempt?.removeTreeSafely(name);
   }
 
   #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Attempt {
-    const { record, claim } = found;
+    const { record, entry } = found;
+    const { groupName = attemptName(key), usageBefore } = record.sharedSandbox ?? {};
     const uid = this.#uidOfDirectory(directory);
     if (uid !== undefined) this.#parts.pool.reserve(uid);
     if (record.cpuIds) this.#parts.host.cpuPins.keep(attemptName(key), record.cpuIds);
     this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
+    // The cgroup of a shared sandbox belongs to its latest item.
+    const hasGroup = record.grouped && !(record.sharedSandbox && entry?.hasSuccessor);
+    const group = hasGroup ? this.#parts.host.cgroups?.open(groupName, uid) : undefined;
     const launched = Promise.withResolvers<void>();
     launched.resolve();
     return new Attempt({
@@ -618,12 +658,11 @@ export class ExecDriver implements Driver {
       slot: uid,
       uid,
       runner: undefined,
-      adoptedFrom: claim.identity,
-      group: record.grouped ? this.#parts.host.cgroups?.open(attemptName(key), uid) : undefined,
+      adoptedFrom: record.runner,
+      group: group && groupSince(group, usageBefore),
       stdin: undefined,
       launched,
-      cpuMsBefore: claim.childrenCpuMs,
-      startedAt: found.claimedAt,
+      startedAt: record.launchedAt,
       startedMs: this.#clock.now() - this.#ageMs(found),
     });
   }
@@ -632,13 +671,13 @@ export class ExecDriver implements Driver {
    * Computes the age from the system uptime. Falls back to the wall clock for an attempt from an
    * earlier boot.
    */
-  #ageMs({ claim, claimedAt, record }: FoundAttempt): number {
+  #ageMs({ record }: FoundAttempt): number {
     const uptimeMs = readUptimeMs();
-    const isOfThisBoot = claim.identity.bootId === this.#parts.host.bootId;
+    const isOfThisBoot = record.runner.bootId === this.#parts.host.bootId;
     if (isOfThisBoot && uptimeMs !== undefined && record.uptimeMs !== undefined) {
       return Math.max(0, uptimeMs - record.uptimeMs);
     }
-    return Math.max(0, this.#clock.wallNow() - claimedAt);
+    return Math.max(0, this.#clock.wallNow() - record.launchedAt);
   }
 
   #takeOver(attempt: Attempt, { hasAllStdin }: FoundAttempt): void {
@@ -659,9 +698,9 @@ export class ExecDriver implements Driver {
     const runnerPid = supervisorPid(attempt, this.#parts.host.bootId);
     const { directory, uid, record } = attempt.facts;
     // Treat an unreadable report as missing, which leaves the exit status unknown.
-    const reported = await findReport(directory).catch(() => undefined);
+    const reported = await findEnd(this.#parts.host, attempt, false).catch(() => undefined);
     if (reported) return this.#end(attempt, reported);
-    if (runnerPid === undefined) return this.#endOfSupervisor(attempt);
+    if (runnerPid === undefined) return await this.#endOfSupervisor(attempt);
     if (record.pipes !== undefined && !attempt.hasEnded && !this.#isStopped)
       this.#parts.outputs?.reattach(record.pipes, { directory, uid, runnerPid });
   }
@@ -676,16 +715,13 @@ export class ExecDriver implements Driver {
 
   /**
    * Ends an attempt whose runner has died. The runner may have written an exit report first, or the
-   * lease guard may have killed it.
+   * lease guard may have killed it. Never rejects.
    */
-  #endOfSupervisor(attempt: Attempt): void {
+  async #endOfSupervisor(attempt: Attempt): Promise<void> {
     const endedAt = attempt.wallNow(this.#clock);
-    void findEnd(attempt.facts.directory, endedAt)
-      .catch((): FoundEnd => ({ report: undefined, endedAt }))
-      .then((end) => {
-        if (!end.report) attempt.interruptReason ??= this.#lossReason(attempt);
-        this.#end(attempt, end);
-      });
+    const end = await findEnd(this.#parts.host, attempt, true).catch(() => undefined);
+    if (!end) attempt.interruptReason ??= this.#lossReason(attempt);
+    this.#end(attempt, end ?? { report: undefined, endedAt });
   }
 
   #lossReason(attempt: Attempt): string {
@@ -726,6 +762,8 @@ export class ExecDriver implements Driver {
     const effective = endAttempt(this.#parts.ending, this.#runtimeOf(attempt), attempt, end).then(
       (exit) => {
         this.#attempts.delete(attempt.name);
+        if (!attempt.facts.runner) this.#parts.homes.schedule();
+        attempt.reportStart?.();
         // If the driver has stopped, the next daemon finds the same exit and reports it.
         if (!this.#isStopped) attempt.facts.events.exited(attempt.facts.key, exit);
       },
@@ -765,6 +803,7 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
+    attempt.wasSignalled = true;
     await this.#runtimeOf(attempt).signal(attempt, signal);
   }
 

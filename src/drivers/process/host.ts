@@ -1,6 +1,6 @@
 /** Inspects the host for the exec driver, and installs the files that runners and sandboxes need. */
 
-import { chmod, mkdir, realpath, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
 import { dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
@@ -12,6 +12,7 @@ import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
 import { projectResolver } from '../network/projects/model/topology.ts';
 import { findOciRuntime } from '../oci/support.ts';
+import itemRunnerScript from '../sandbox/item-runner.sh' with { type: 'text' };
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
 import { CpuPins, usableCpus } from './cpu-pins.ts';
@@ -29,6 +30,12 @@ export const driverDirectoryName = '.exec';
 
 /** The seccomp filter for commands that enter a sandbox, relative to the attempts directory. */
 export const enterFilterFile = `${driverDirectoryName}/seccomp-enter`;
+
+/** The item runner of shared sandboxes, relative to the attempts directory. */
+export const itemRunnerFiles = {
+  shell: `${driverDirectoryName}/item-shell`,
+  script: `${driverDirectoryName}/item-runner.sh`,
+} as const;
 
 /** The image store, relative to the attempts directory. */
 export const imagesDirectory = `${driverDirectoryName}/images`;
@@ -134,10 +141,14 @@ async function makeDirectory(path: string): Promise<void> {
 }
 
 /** Replaces a file with a new inode, so that running processes keep the old content. */
-async function replaceFile(path: string, content: string | Uint8Array): Promise<void> {
+async function replaceFile(
+  path: string,
+  content: string | Uint8Array,
+  mode = 0o644,
+): Promise<void> {
   await rm(path, { force: true });
   await writeFile(path, content);
-  await chmod(path, 0o644);
+  await chmod(path, mode);
 }
 
 type RunnerSettings = Pick<ExecHost, 'programs' | 'attemptsDirectory'> & { readonly sh: string };
@@ -200,6 +211,12 @@ async function prepareSandbox(
     join(driverDirectory, 'project-resolv.conf'),
     `nameserver ${projectResolver}\n`,
   );
+  await replaceFile(join(attemptsDirectory, itemRunnerFiles.script), itemRunnerScript);
+  // The kernel lets no process trace a program that it cannot read. Without the copy, the self-test turns
+  // sharing off.
+  await readFile(programs.sh ?? '')
+    .then((shell) => replaceFile(join(attemptsDirectory, itemRunnerFiles.shell), shell, 0o111))
+    .catch(() => undefined);
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const processCountWrapper = await findProcessCountWrapper(programs);

@@ -1,11 +1,12 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 
-import { isAbsolute, join, relative } from 'node:path';
+import { isAbsolute, join } from 'node:path';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import { threadsByUid } from '../../lib/system/process-table.ts';
 import { isPrivileged } from '../container/launch-options.ts';
@@ -17,16 +18,27 @@ import { writesToHost } from '../mounts/bind-mounts.ts';
 import { mountWork, unmountWork } from '../mounts/work-overlay.ts';
 import { missingFeature } from '../oci/prepare-container.ts';
 import type { Launch } from '../ports.ts';
-import { attemptName, isUnclaimed } from './attempt.ts';
+import { attemptName, directoryName } from './attempt.ts';
 import { diskBytesDefault } from './disk-usage.ts';
+import { earlierRunnerDirectory } from './earlier-attempts.ts';
 import type { ExecHost } from './host-types.ts';
-import type { LaunchRecord, Rlimits } from './launch-script.ts';
+import { type LaunchRecord, launchRecordFile, writeLaunchRecord } from './launch-record.ts';
+import type { Rlimits } from './launch-script.ts';
 import { logBytes } from './oldest-output.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory, openDirectory, writeStartFiles } from './prepare-directory.ts';
-import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.ts';
+import {
+  leaseEnd,
+  type Runner,
+  type RunnerJob,
+  type RunnerNetwork,
+  type SharedSandbox,
+  writeLease,
+} from './runner.ts';
+import { homeOf, prepareJournal, writeScript } from './runner-homes.ts';
 import type { Invocation, Runtime } from './runtime.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
+import { groupSince, hasMovableInputs, lendDirectories } from './shared-sandbox.ts';
 import { StdinStream } from './stdin-stream.ts';
 import type { UidKind } from './uid-range.ts';
 import type { VolumeDirectories } from './volumes.ts';
@@ -39,14 +51,18 @@ export interface PreparedAttempt {
   readonly record: LaunchRecord;
   readonly group: AttemptGroup | undefined;
   readonly stdin: StdinStream | undefined;
+  readonly job: RunnerJob;
 }
 
 export interface PrepareDeps {
   readonly host: ExecHost;
+  readonly clock: Clock;
   readonly cgroups: Cgroups | undefined;
   readonly outputs: OutputPipes | undefined;
   readonly volumes: VolumeDirectories;
   readonly runtime: Runtime;
+  /** Set if the attempt runs in a shared sandbox. See `SandboxSharing.keyOf`. */
+  readonly sandboxKey: string | undefined;
 }
 
 /**
@@ -57,19 +73,21 @@ export interface PrepareDeps {
  * @throws A system error, or CONFLICT if the directory has already been launched.
  */
 export async function prepareAttempt(
-  { host, cgroups, outputs, volumes, runtime }: PrepareDeps,
+  deps: PrepareDeps,
   launch: Launch,
   runner: Runner,
   launched: Promise<void>,
 ): Promise<PreparedAttempt> {
-  const { uid } = runner;
+  const { host, cgroups, outputs, volumes, runtime, sandboxKey } = deps;
+  const { uid, sandbox: existing } = runner;
   const { directory } = launch;
-  if (!(await isUnclaimed(directory))) {
-    throw new MusterError('CONFLICT', 'this attempt has already been started', {
-      details: directory,
-      suggestion: 'adopt the existing attempt, or use a new directory',
-    });
-  }
+  assertNotLaunched(directory);
+  const canJoin =
+    runner.canShare(sandboxKey) &&
+    existing?.pipes === outputs?.nameFor(runner) &&
+    hasMovableInputs(directory);
+  if (existing && canJoin) return await prepareItem(deps, launch, runner, existing);
+  await runner.leaveSandbox();
   let group: AttemptGroup | undefined;
   let stdin: StdinStream | undefined;
   let secretsFolder: string | undefined;
@@ -79,29 +97,43 @@ export async function prepareAttempt(
   try {
     const cgroupLimits = cgroups && groupLimits(limited);
     if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
-    await openDirectory(directory, uid, outputs !== undefined);
+    await openDirectory(directory, uid, { hasPipes: outputs !== undefined, hasTemporary: true });
     // A runtime with its own users mounts the trees itself.
     if (launch.trees && uid !== undefined && !runtime.traits.hasOwnUsers)
       await mountWork(host.attemptsDirectory, launch, uid);
-    output = outputs?.open(directory, runner, uid);
+    output = outputs?.open(directory, runner);
     const secretsOwner = runtime.traits.hasOwnUsers ? undefined : uid;
     if (launch.secrets)
       secretsFolder = await writeSecrets(launch, runtime.secretFormat, secretsOwner);
     const name = directoryName(host, directory);
     const visibleDirectory = join(host.visibleDirectory, name);
     const place = { volumes, runner, uid, group, name, visibleDirectory, secretsFolder };
-    invocation = await runtime.prepare(place, launch);
+    const base = await recordOf(deps, launch, runner, group !== undefined, output?.name);
+    const groupName = attemptName(launch.key);
+    const sandbox =
+      sandboxKey === undefined || !output
+        ? undefined
+        : { key: sandboxKey, pipes: output.name, group, groupName };
+    const sharing = sandbox && runtime.sharing;
+    invocation = await (sandbox && sharing
+      ? sharing.prepareSandbox(place, launch, sandbox.pipes)
+      : runtime.prepare(place, launch));
     const record = {
-      ...recordOf(host, launch, runner, group !== undefined, output?.name),
+      ...base,
       ...invocation.record,
+      ...(sandbox && { sharedSandbox: { groupName } }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
-    const rlimits = await processLimits(host, limited, group !== undefined, uid);
+    const limits = await processLimits(host, limited, group !== undefined, uid);
+    // An item sets its own file size limit, which must not apply to the item runner's journal.
+    const rlimits = sandbox ? { ...limits, fileSizeBytes: undefined } : limits;
+    if (sharing) writeScript(host, runner, 'item', sharing.itemScript(launch, record));
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
     await writeStartFiles(host, place, launch, { ...invocation, record, rlimits });
     await output?.ready;
-    return { record, group, stdin };
+    await writeLaunchRecord(directory, record);
+    return { record, group, stdin, job: { ...jobOf(host, launch, runner), sandbox } };
   } catch (error) {
     invocation?.abandon?.();
     stdin?.abandon();
@@ -113,6 +145,57 @@ export async function prepareAttempt(
     if (uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;
   }
+}
+
+/** Like `prepareAttempt`, for an item in the runner's idle sandbox. A failure ends the runner. */
+async function prepareItem(
+  deps: PrepareDeps,
+  launch: Launch,
+  runner: Runner,
+  sandbox: SharedSandbox,
+): Promise<PreparedAttempt> {
+  const { host, outputs, runtime } = deps;
+  const { directory } = launch;
+  const { group, groupName, pipes } = sandbox;
+  const output = outputs?.open(directory, runner);
+  try {
+    await openDirectory(directory, runner.uid, { hasPipes: true, hasTemporary: false });
+    await lendDirectories(host, runner, directory);
+    const usageBefore = group?.usage();
+    const record = {
+      ...(await recordOf(deps, launch, runner, group !== undefined, pipes)),
+      sharedSandbox: { groupName, ...(usageBefore && { usageBefore }) },
+    };
+    writeScript(host, runner, 'item', runtime.sharing?.itemScript(launch, record) ?? 'exit 126');
+    await output?.ready;
+    await writeLaunchRecord(directory, record);
+    const job = { ...jobOf(host, launch, runner), sandbox, isItem: true };
+    return { record, group: group && groupSince(group, usageBefore), stdin: undefined, job };
+  } catch (error) {
+    await runner.kill();
+    if (output) await outputs?.finish(output.name);
+    host.cpuPins.release(attemptName(launch.key));
+    if (runner.uid !== undefined) await closeDirectory(directory).catch(() => undefined);
+    throw error;
+  }
+}
+
+function assertNotLaunched(directory: string): void {
+  using attempt = Directory.find(directory);
+  if (![launchRecordFile, earlierRunnerDirectory].some((name) => attempt?.stat(name))) return;
+  throw new MusterError('CONFLICT', 'this attempt has already been started', {
+    details: directory,
+    suggestion: 'adopt the existing attempt, or use a new directory',
+  });
+}
+
+function jobOf(host: ExecHost, { directory, key, leased }: Launch, runner: Runner): RunnerJob {
+  return {
+    directory: directoryName(host, directory),
+    home: homeOf(runner.identity),
+    marker: attemptName(key),
+    isLeased: leased,
+  };
 }
 
 /** The declaration of the runtime that runs the launch. */
@@ -159,13 +242,14 @@ function readMeter({ cgroups }: ExecHost, { uid, metered }: Runner) {
   return uid === undefined ? undefined : (metered ?? cgroups?.meterOfUid(uid));
 }
 
-function recordOf(
-  host: ExecHost,
+async function recordOf(
+  { host, clock }: PrepareDeps,
   launch: Launch,
   runner: Runner,
   grouped: boolean,
   pipes: string | undefined,
-): LaunchRecord {
+): Promise<LaunchRecord> {
+  const journalOffsetBytes = await prepareJournal(host, runner);
   const { isolationLevel, stdin, leased, outputBytes, memoryBytes, pids, fileSizeBytes } = launch;
   const meteredBefore = readMeter(host, runner);
   const uptimeMs = readUptimeMs();
@@ -174,6 +258,9 @@ function recordOf(
   using attempt = Directory.open(launch.directory);
   const stderrOffsetBytes = logBytes(attempt, 'stderr');
   return {
+    runner: runner.identity,
+    journalOffsetBytes,
+    launchedAt: clock.wallNow(),
     isolationLevel,
     stdin,
     leased,
@@ -192,11 +279,6 @@ function recordOf(
     ...(uptimeMs === undefined ? {} : { uptimeMs }),
     ...(meteredBefore === undefined ? {} : { meteredBefore }),
   };
-}
-
-/** Returns an attempt directory's path relative to the attempts directory. */
-export function directoryName({ attemptsDirectory }: ExecHost, directory: string): string {
-  return relative(attemptsDirectory, directory);
 }
 
 /**

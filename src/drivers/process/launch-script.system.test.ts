@@ -1,13 +1,13 @@
 /** Tests that run the start script in each supported shell. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { type TestShell, testShells } from '../testing/shells.ts';
-import { type LaunchSettings, parseLaunchRecord, renderLaunchScript } from './launch-script.ts';
+import { type LaunchSettings, renderLaunchScript } from './launch-script.ts';
 import { shellQuote } from './runner.ts';
 
 const text = fc
@@ -19,21 +19,16 @@ const wellFormed = text.map((value) => value.toWellFormed());
 function makeDirectory(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), "muster-it's-"));
   mkdirSync(join(directory, 'work'));
-  mkdirSync(join(directory, 'runner'));
+  writeFileSync(join(directory, 'journal'), '');
   t.after(() => rmSync(directory, { recursive: true }));
   return directory;
 }
 
 function settingsOf(directory: string, extra: Partial<LaunchSettings>): LaunchSettings {
   return {
-    record: {
-      isolationLevel: 'none' as const,
-      stdin: false,
-      leased: false,
-      outputBytes: 1,
-      grouped: false,
-    },
+    record: { stdin: false, leased: false },
     directory,
+    journal: `${directory}/journal`,
     outputs: [`${directory}/stdout`, `${directory}/stderr`],
     command: ['true'],
     env: {},
@@ -111,7 +106,7 @@ for (const shell of testShells) {
       const { shellOutput } = source(shell, directory, settings);
       assert.doesNotMatch(shellOutput, /status 0/);
       if (extra.directory) continue;
-      const isMarked = existsSync(join(directory, 'runner', 'failed'));
+      const isMarked = readFileSync(join(directory, 'journal'), 'utf8') === 'failed\n';
       const stderr = readFileSync(join(directory, 'stderr'), 'utf8');
       // For a program that is not executable, bash prints the script name but creates no marker.
       assert.ok(isMarked || (name === 'bash' && /^\S+\/start: line/.test(stderr)), stderr);
@@ -138,22 +133,6 @@ for (const shell of testShells) {
   });
 }
 
-test('the launch record can be parsed from the script’s first line', () => {
-  const record = {
-    isolationLevel: 'sandbox' as const,
-    stdin: true,
-    leased: true,
-    outputBytes: 5,
-    memoryBytes: 1 << 20,
-    grouped: true,
-  };
-  const script = renderLaunchScript(settingsOf('/x', { record }));
-  assert.deepEqual(parseLaunchRecord(script), record);
-  assert.equal(parseLaunchRecord(script.slice(0, 20)), undefined);
-  assert.equal(parseLaunchRecord('# something else\n'), undefined);
-  assert.equal(parseLaunchRecord(''), undefined);
-});
-
 test('a sandboxed command’s variables appear on no command line', () => {
   const script = renderLaunchScript(
     settingsOf('/x', {
@@ -164,18 +143,10 @@ test('a sandboxed command’s variables appear on no command line', () => {
   );
   assert.doesNotMatch(script, /secret/);
   const execute = "exec '/usr/bin/bwrap' '--args' '9' '--' 'a b' 'it'\\''s'";
-  assert.ok(script.includes(`${execute} 7>'/x/runner/sandbox' 8<'/s' 9<'/x/sandbox-options'\n`));
+  assert.ok(script.includes(`${execute} 7>>'/x/journal' 8<'/s' 9<'/x/sandbox-options'\n`));
 });
 
 test('shellQuote produces a single word', () => {
   assert.equal(shellQuote("a'b"), "'a'\\''b'");
   assert.equal(shellQuote(''), "''");
-});
-
-test('the launch record stores the isolation level as a number, as earlier releases did', () => {
-  const stored = { isolationLevel: 2, stdin: false, leased: false, outputBytes: 1, grouped: false };
-  const line = `# muster ${JSON.stringify(stored)}\n`;
-  const record = { ...stored, isolationLevel: 'sandbox' } as const;
-  assert.deepEqual(parseLaunchRecord(line), record);
-  assert.ok(renderLaunchScript(settingsOf('/x', { record })).startsWith(line));
 });

@@ -1,27 +1,22 @@
-/**
- * Renders the shell script that starts an attempt, and the launch record that is embedded in it.
- */
+/** Renders the shell scripts that start an attempt. */
 
 import { readFile } from 'node:fs/promises';
-import type { ImageCheck } from '../../domain/runtimes/image-check.ts';
-import {
-  type IsolationLevel,
-  levelNumber,
-  levelOfNumber,
-} from '../../domain/runtimes/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { UidMeter } from '../../lib/linux/cgroups.ts';
-import { attemptVariable, type ProcessIdentity } from '../../lib/system/process-table.ts';
-import type { StopSignal } from '../images/model/documents.ts';
+import { attemptVariable } from '../../lib/system/process-table.ts';
 import type { SandboxHost } from './host-types.ts';
-import { runnerDirectory, shellQuote } from './runner.ts';
+import type { LaunchRecord } from './launch-record.ts';
+import { shellQuote } from './runner.ts';
 
 /** The inputs for an attempt's start script. Paths are as the runner sees them. */
 export interface LaunchSettings {
-  readonly record: LaunchRecord;
+  readonly record: Pick<LaunchRecord, 'stdin' | 'leased' | 'cpuIds'>;
   readonly directory: string;
-  /** Files or pipes for stdout and stderr. */
-  readonly outputs: readonly [string, string];
+  readonly journal: string;
+  /**
+   * Files or pipes for stdout and stderr. Undefined for a shared sandbox, which keeps the runner's stdin and
+   * stdout and gets the journal as descriptor 4.
+   */
+  readonly outputs: readonly [string, string] | undefined;
   readonly command: readonly string[];
   /** The command's complete environment. In a sandbox, bwrap's options set it instead. */
   readonly env: Readonly<Record<string, string>>;
@@ -44,7 +39,7 @@ export interface LaunchSettings {
 
 /** Per-process limits, for resources that no cgroup limits. */
 export interface Rlimits {
-  readonly fileSizeBytes?: number;
+  readonly fileSizeBytes?: number | undefined;
   /**
    * Limit on writable private memory. The address space is not limited, because runtimes such as V8
    * reserve far more than they use.
@@ -91,12 +86,12 @@ function openFifo(path: string): string[] {
  * Renders a check that the lease is still valid before the command starts. The lease guard runs
  * concurrently, so on its own it would kill the command only after it had begun.
  */
-function checkLease(file: (name: string) => string): string[] {
+function checkLease(file: (name: string) => string, journal: string): string[] {
   return [
     `read -r lease <${file('lease')}`,
     'read -r uptime idle </proc/uptime',
     // As in the guard, an unreadable lease counts as expired.
-    `[ $((\${lease:-0} - \${uptime%.*}\${uptime#*.})) -gt 0 ] || { echo lease >${file(`${runnerDirectory}/expired`)}; exit 1; }`,
+    `[ $((\${lease:-0} - \${uptime%.*}\${uptime#*.})) -gt 0 ] || { echo expired >>${journal}; exit 1; }`,
   ];
 }
 
@@ -115,35 +110,61 @@ const reportPidScript = [
 
 /**
  * Renders the script that a runner sources in a subshell. It opens the standard streams, joins the
- * cgroup, sets limits and environment, and executes the command. A failure before the exec creates
- * the file `failed`, so that it is not mistaken for the command's exit status.
+ * cgroup, sets limits and environment, and executes the command. A failure before the exec adds
+ * `failed` to the journal, so that it is not mistaken for the command's exit status.
  */
 export function renderLaunchScript(settings: LaunchSettings): string {
   const { directory, record, sandbox, outputs, rlimits, secretsFile } = settings;
-  const [stdout, stderr] = outputs;
+  const [stdout, stderr] = outputs?.map(shellQuote) ?? [];
+  const journal = shellQuote(settings.journal);
   const file = (name: string) => shellQuote(`${directory}/${name}`);
-  const shellEnv = sandbox ? {} : settings.env;
+  const stdin = record.stdin ? openFifo(file('stdin')) : ['exec </dev/null'];
   return [
-    renderLaunchRecord(record).trimEnd(),
-    `trap ${shellQuote(`echo "$?" >${file(`${runnerDirectory}/failed`)}`)} EXIT`,
-    ...(record.stdin ? openFifo(file('stdin')) : ['exec </dev/null']),
-    `exec 3>&1 >>${shellQuote(stdout)}`,
+    `trap ${shellQuote(`echo failed >>${journal}`)} EXIT`,
+    ...(outputs ? [...stdin, `exec 3>&1 >>${stdout}`] : [`exec 3>&1 4>>${journal}`]),
     ...reportPidScript,
-    ...pinned(settings),
-    `exec 3>&- 2>>${shellQuote(stderr)}`,
+    ...(outputs ? pinned(settings) : []),
+    `exec 3>&- 2>>${stderr ?? journal}`,
     ...settings.joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`),
     ...renderUlimits(sandbox?.processCountWrapper ? { ...rlimits, processes: undefined } : rlimits),
     `cd ${file('work')} || exit`,
-    ...(record.leased ? checkLease(file) : []),
-    'unset PWD OLDPWD SHLVL',
-    ...Object.entries(shellEnv)
-      .filter(([name]) => !shellVariable.test(name))
-      .map(([name, value]) => `export ${name}=${shellQuote(value)}`),
-    `export ${attemptVariable}=${shellQuote(settings.marker)}`,
+    ...(record.leased ? checkLease(file, journal) : []),
+    ...renderEnvironment({ ...(!sandbox && settings.env), [attemptVariable]: settings.marker }),
     ...(secretsFile === undefined || sandbox ? [] : [`. ${shellQuote(secretsFile)}`]),
     `exec ${executed(settings).map(shellQuote).join(' ')}${sandbox ? sandboxRedirects(settings, sandbox.seccompFile) : ''}`,
     '',
   ].join('\n');
+}
+
+/** The inputs for the script of an item in a shared sandbox. Paths are as the sandbox sees them. */
+export interface ItemSettings
+  extends Pick<LaunchSettings, 'record' | 'command' | 'env' | 'taskset'> {
+  readonly outputs: readonly [string, string];
+  readonly workdir: string;
+  readonly fileSizeBytes: number | undefined;
+}
+
+/** Renders the script that an item runner sources in a subshell. The other limits are the sandbox's. */
+export function renderItemScript(settings: ItemSettings): string {
+  const { outputs, workdir, fileSizeBytes, env, command } = settings;
+  const [stdout, stderr] = outputs.map(shellQuote);
+  const pinning = pinned(settings);
+  return [
+    ...(pinning.length > 0 ? ['cd -P /proc/self', ...pinning] : []),
+    `exec </dev/null >>${stdout} 2>>${stderr}`,
+    ...(fileSizeBytes === undefined ? [] : renderUlimits({ fileSizeBytes })),
+    `cd ${shellQuote(workdir)} || exit 126`,
+    ...renderEnvironment(env),
+    `exec ${command.map(shellQuote).join(' ')}`,
+    '',
+  ].join('\n');
+}
+
+function renderEnvironment(env: Readonly<Record<string, string>>): string[] {
+  const exports = Object.entries(env)
+    .filter(([name]) => !shellVariable.test(name))
+    .map(([name, value]) => `export ${name}=${shellQuote(value)}`);
+  return ['unset PWD OLDPWD SHLVL', ...exports];
 }
 
 /**
@@ -151,7 +172,10 @@ export function renderLaunchScript(settings: LaunchSettings): string {
  * directory, /proc/PID, which `reportPidScript` entered. If pinning fails, the attempt may use all
  * CPUs.
  */
-function pinned({ record: { cpuIds }, taskset }: LaunchSettings): string[] {
+function pinned({
+  record: { cpuIds },
+  taskset,
+}: Pick<LaunchSettings, 'record' | 'taskset'>): string[] {
   if (cpuIds === undefined || taskset === undefined) return [];
   return [`${shellQuote(taskset)} -cp ${cpuIds.join()} "\${PWD#/proc/}" >/dev/null`];
 }
@@ -186,7 +210,7 @@ function executed({ sandbox, command, wrapper, secretsFile, rlimits }: LaunchSet
 }
 
 function sandboxRedirects(
-  { directory, command, secretsFile }: LaunchSettings,
+  { directory, journal, command, secretsFile }: LaunchSettings,
   seccompFile: string,
 ): string {
   const { status, seccomp, options } = sandboxFds;
@@ -194,82 +218,7 @@ function sandboxRedirects(
     secretsFile === undefined ? '' : ` ${sandboxFds.secrets}<${shellQuote(secretsFile)}`;
   const path = (name: string) => shellQuote(`${directory}/${name}`);
   const long = command.length > sandboxArgsMax ? ` ${commandFd}<${path('command')}` : '';
-  return `${long}${secrets} ${status}>${path(`${runnerDirectory}/sandbox`)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
-}
-
-/**
- * The state that a later daemon needs to adopt an attempt. Stored as a comment on the start
- * script's first line.
- */
-export interface LaunchRecord {
-  readonly isolationLevel: IsolationLevel;
-  readonly stdin: boolean;
-  readonly leased: boolean;
-  readonly outputBytes: number;
-  readonly losesOldest?: boolean;
-  /** The size of stderr at launch, if an earlier run of the attempt has written to it. */
-  readonly stderrOffsetBytes?: number;
-  /** Disk usage limit for the attempt directory. Absent: unlimited. */
-  readonly diskBytes?: number;
-  readonly memoryBytes?: number;
-  readonly pids?: number;
-  readonly fileSizeBytes?: number;
-  /** Name of the program that executes the command, e.g. setsid; absent when the shell itself does. */
-  readonly wrapper?: string;
-  /** See `Launch.terminal`. */
-  readonly terminal?: boolean;
-  /**
-   * Set if the attempt is an OCI container. `launcher` runs it if it is privileged. Otherwise `rootId` is
-   * the host id of its root, which earlier releases derived from the attempt's uid.
-   */
-  readonly container?: { readonly launcher?: ProcessIdentity; readonly rootId?: number };
-  /** The stop signal that the image or the task specifies. */
-  readonly stopSignal?: StopSignal;
-  /** See `Driver.imageCheck`. */
-  readonly imageCheck?: ImageCheck | null;
-  /**
-   * Name of the attempt's `OutputPipes`, relative to the attempts directory. Absent: it writes
-   * directly to files.
-   */
-  readonly pipes?: string;
-  /** The directory that holds the attempt's secrets until it ends. Absent: it has none. */
-  readonly secretsFolder?: string;
-  /** Mount path → volume name. */
-  readonly volumes?: Readonly<Record<string, string>>;
-  /** See `PreparedMounts`. */
-  readonly writable?: readonly string[];
-  /** The processors that the attempt is pinned to. Absent: not pinned. */
-  readonly cpuIds?: readonly number[];
-  /** Whether a cgroup was created for the attempt. */
-  readonly grouped: boolean;
-  /** Launch time in ms since boot, if available. */
-  readonly uptimeMs?: number;
-  /** The cgroup counters of the attempt's uid before the launch, if the uid has any. */
-  readonly meteredBefore?: UidMeter;
-}
-
-const prefix = '# muster ';
-
-type StoredRecord = Omit<LaunchRecord, 'isolationLevel'> & {
-  readonly isolationLevel: number;
-};
-
-function renderLaunchRecord(record: LaunchRecord): string {
-  const stored: StoredRecord = { ...record, isolationLevel: levelNumber(record.isolationLevel) };
-  return `${prefix}${JSON.stringify(stored)}\n`;
-}
-
-/** Parses the record from a start script. Undefined if it is truncated or missing. */
-export function parseLaunchRecord(script: string): LaunchRecord | undefined {
-  const end = script.indexOf('\n');
-  if (end < 0 || !script.startsWith(prefix)) return undefined;
-  try {
-    // Written by `renderLaunchRecord` into a file that only the daemon's user can write.
-    const stored = JSON.parse(script.slice(prefix.length, end)) as StoredRecord;
-    return { ...stored, isolationLevel: levelOfNumber(stored.isolationLevel) };
-  } catch {
-    return undefined;
-  }
+  return `${long}${secrets} ${status}>>${shellQuote(journal)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
 }
 
 /**

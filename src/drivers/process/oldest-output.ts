@@ -31,14 +31,16 @@ function fallocate(fd: number, mode: number, bytes: number): boolean {
   }
 }
 
-/**
- * Opens a log for appending. Reserves disk blocks for its start if the file system allows that, so that
- * short output can still be written after the disk has filled up.
- */
+/** Reserves disk blocks for the first `bytes` of a file, if the file system allows that. */
+export function reserveSpace(fd: number, bytes: number): void {
+  fallocate(fd, FALLOC_FL_KEEP_SIZE, bytes);
+}
+
+/** Opens a log for appending. Short output can still be written after the disk has filled up. */
 export function openLog(attempt: Directory, stream: OutputStream): number {
   const flags = constants.O_CREAT | constants.O_WRONLY | constants.O_APPEND;
   const fd = attempt.openDescriptor(stream, 'file', flags);
-  fallocate(fd, FALLOC_FL_KEEP_SIZE, driverLimits.logReserveBytes);
+  reserveSpace(fd, driverLimits.logReserveBytes);
   return fd;
 }
 

@@ -39,7 +39,8 @@ type PipeWriter = Pick<OutputRequest, 'directory' | 'uid' | 'runnerPid'>;
 interface PipePair {
   readonly request: OutputRequest;
   readonly ready: PromiseWithResolvers<void>;
-  readonly finished: PromiseWithResolvers<void>;
+  /** Resolves with whether the pipes still exist. */
+  readonly finished: PromiseWithResolvers<boolean>;
   state: 'requested' | 'ready' | 'finishing' | 'finished';
   /** Read descriptors that keep the pipes open until a replacement copier takes over. */
   readonly readers: number[];
@@ -57,8 +58,10 @@ interface Copier {
  * program that opens /dev/stdout for writing would truncate that file. A single copier process
  * serves all attempts and outlives the daemon; see `copy-output.ts`.
  *
- * A pair of pipes goes through the states requested → ready → finishing → finished. It skips to
- * `finished` when all writers close it or the copier fails.
+ * Each runner has its own pair of pipes, so a descriptor that an attempt has passed on never receives the
+ * output of another account. For each attempt, the pair goes through the states
+ * requested → ready → finishing → finished. It skips to `finished` when all writers close it or the
+ * copier fails.
  */
 export class OutputPipes {
   readonly #host: ExecHost;
@@ -68,6 +71,8 @@ export class OutputPipes {
   readonly #onLost: (directory: string) => void;
   /** Keyed by `OutputRequest.pipes`. */
   readonly #pairs = new Map<string, PipePair>();
+  /** Whether the runner of a pair has exited, with the same keys. */
+  readonly #hasRunnerExited = new Map<string, boolean>();
   #copier: Copier | undefined;
 
   /** @param onLost Called with the directory of an attempt whose pipes will never be read again. */
@@ -103,16 +108,32 @@ export class OutputPipes {
    * @returns Their name relative to the attempts directory, and `ready`, which resolves when they
    *   can be opened.
    */
-  open(directory: string, runner: Runner, uid: number | undefined) {
-    this.#copier ??= this.#start();
-    const { directory: pipesDirectory } = this.#copier;
-    // Take the lowest free number, so that the pipes of ended attempts are reused.
-    let number = 0;
-    while (this.#pairs.has(this.#pathOf(join(pipesDirectory, String(number))))) number += 1;
-    const name = join(pipesDirectory, String(number));
-    const pair = this.#addPair(name, { directory, uid, runnerPid: runner.pid }, 'requested');
+  open(directory: string, runner: Runner) {
+    const name = this.nameFor(runner);
+    const pipes = this.#pathOf(name);
+    if (!this.#hasRunnerExited.has(pipes)) {
+      this.#hasRunnerExited.set(pipes, false);
+      void runner.gone.then(() => {
+        this.#hasRunnerExited.set(pipes, true);
+        this.#discardIfUnused(pipes);
+      });
+    }
+    const writer = { directory, uid: runner.uid, runnerPid: runner.pid };
+    const pair = this.#addPair(name, writer, 'requested');
     this.#send(pair.request);
     return { name, ready: pair.ready.promise };
+  }
+
+  /** The name of a runner's pipes. It changes when the copier is replaced. */
+  nameFor({ identity: { pid, startTicks } }: Runner): string {
+    this.#copier ??= this.#start();
+    return join(this.#copier.directory, `${pid}-${startTicks}`);
+  }
+
+  #discardIfUnused(pipes: string): void {
+    if (!this.#hasRunnerExited.get(pipes) || this.#pairs.has(pipes)) return;
+    this.#hasRunnerExited.delete(pipes);
+    this.#send({ kind: 'discard', pipes });
   }
 
   /**
@@ -125,13 +146,14 @@ export class OutputPipes {
     // An earlier daemon may already have replaced the copier that created the pipes.
     if (!pipePathsOf(pipes).every((pipe) => readerOf(pipe) === 'none')) return;
     this.#log.error('attempt output may be incomplete', { problem: copierKilled });
+    this.#hasRunnerExited.set(pipes, true);
     this.#handOver(this.#addPair(name, writer, 'ready'));
   }
 
   #addPair(name: string, writer: PipeWriter, state: PipePair['state']): PipePair {
     const pipes = this.#pathOf(name);
     const pair: PipePair = {
-      request: { kind: 'serve', pipes, ...writer, mkfifo: this.#mkfifo, isUnderWay: false },
+      request: { kind: 'serve', pipes, ...writer, mkfifo: this.#mkfifo },
       ready: Promise.withResolvers(),
       finished: Promise.withResolvers(),
       state,
@@ -145,19 +167,21 @@ export class OutputPipes {
 
   /**
    * Resolves when all of the attempt's output is in its files. The attempt's processes must have
-   * exited.
+   * exited. The result is whether the runner's next attempt gets the same pipes.
    */
-  async finish(name: string): Promise<void> {
+  async finish(name: string): Promise<boolean> {
     const pipes = this.#pathOf(name);
     const pair = this.#pairs.get(pipes);
-    if (!pair) return this.#untilGone(pipes);
+    if (!pair) return await this.#untilGone(pipes).then(() => false);
     await pair.ready.promise.catch(() => undefined);
     if (pair.state !== 'finished') {
       pair.state = 'finishing';
       this.#send({ kind: 'finish', pipes });
-      await pair.finished.promise;
     }
+    const areKept = await pair.finished.promise;
     this.#pairs.delete(pipes);
+    this.#discardIfUnused(pipes);
+    return areKept;
   }
 
   /**
@@ -238,7 +262,7 @@ export class OutputPipes {
       return pair.ready.resolve();
     }
     pair.state = 'finished';
-    pair.finished.resolve();
+    pair.finished.resolve(message.areKept);
   }
 
   #fail(pair: PipePair, problem: string, isDiskFull = false): void {
@@ -260,7 +284,7 @@ export class OutputPipes {
       ),
     );
     pair.state = 'finished';
-    pair.finished.resolve();
+    pair.finished.resolve(false);
   }
 
   /**
@@ -279,12 +303,11 @@ export class OutputPipes {
 
   /** Passes the pipes of a dead copier to the current one. */
   #handOver({ request, state, readers }: PipePair): void {
-    const isUnderWay = state !== 'requested';
     // Hold the pipes open until the new copier takes over. Without a reader, SIGPIPE would kill
     // the writers.
-    if (isUnderWay) readers.push(...pipePathsOf(request.pipes).flatMap(openReader));
+    if (state !== 'requested') readers.push(...pipePathsOf(request.pipes).flatMap(openReader));
     this.#copier ??= this.#start();
-    this.#send({ ...request, isUnderWay });
+    this.#send(request);
     if (state === 'finishing') this.#send({ kind: 'finish', pipes: request.pipes });
   }
 

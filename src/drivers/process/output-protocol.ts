@@ -14,22 +14,24 @@ export interface OutputRequest {
   readonly runnerPid: number;
   /** Path of the mkfifo executable. */
   readonly mkfifo: string;
-  /** Whether the pipes are taken over from a copier that died. */
-  readonly isUnderWay: boolean;
 }
 
 /**
  * A message from the daemon to the copier. `finish` means that the attempt has ended, so the copier
- * should drain the pipes and not wait for any writer that remains.
+ * should drain the pipes and not wait for any writer that remains. `discard` means that the runner has
+ * exited, so the pipes will not be used again.
  */
-export type ToCopier = OutputRequest | { readonly kind: 'finish'; readonly pipes: string };
+export type ToCopier =
+  | OutputRequest
+  | { readonly kind: 'finish' | 'discard'; readonly pipes: string };
 
 /**
  * A message from the copier to the daemon. `finished` means that all output is in the files, unless
- * the copier has created `unwrittenFile`.
+ * the copier has created `unwrittenFile`. The pipes still exist if `areKept`.
  */
 export type FromCopier =
-  | { readonly kind: 'ready' | 'finished'; readonly pipes: string }
+  | { readonly kind: 'ready'; readonly pipes: string }
+  | { readonly kind: 'finished'; readonly pipes: string; readonly areKept: boolean }
   | {
       readonly kind: 'failed';
       readonly pipes: string;

@@ -8,30 +8,32 @@ import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
-import { type LaunchSettings, renderLaunchScript } from './launch-script.ts';
+import type { LaunchRecord } from './launch-record.ts';
+import { type Rlimits, renderLaunchScript } from './launch-script.ts';
 import { pipePathsOf } from './output-protocol.ts';
-import { runnerDirectory } from './runner.ts';
+import { journalOf, writeScript } from './runner-homes.ts';
 import type { Invocation, Place } from './runtime.ts';
 
 /** The PATH for tasks that do not set one. */
 const defaultPath = '/usr/local/bin:/usr/bin:/bin';
 
 /**
- * Creates the paths that the attempt and its runner write to: the temporary directory, the runner's
- * state directory, and the output files unless pipes are used. The attempt's uid gets read access
+ * Creates the paths that the attempt writes to: the temporary directory, and the output files unless
+ * pipes are used. The attempt's uid gets read access
  * to the attempt directory through its group. It cannot add, replace or remove entries there,
  * because the more privileged daemon opens them by name.
  *
  * @param uid Undefined if the attempt shares the daemon's uid.
+ * @param options `hasTemporary` is false if a shared sandbox brings its own temporary directory.
  */
 export async function openDirectory(
   directory: string,
   uid: number | undefined,
-  hasPipes: boolean,
+  { hasPipes, hasTemporary }: { readonly hasPipes: boolean; readonly hasTemporary: boolean },
 ): Promise<void> {
   using attempt = Directory.open(directory);
   const outputs = hasPipes ? [] : ['stdout', 'stderr'];
-  const directories = [runnerDirectory, 'tmp'];
+  const directories = hasTemporary ? ['tmp'] : [];
   await Promise.all([
     ...directories.map((name) => attempt.makeDirectory(name, 0o700)),
     ...outputs.map((name) => attempt.writeFile(name, '', 0o600)),
@@ -88,28 +90,32 @@ export function commandEnvironment(
 /** Writes the files that the runner and the runtime read. Call `openDirectory` first. */
 export async function writeStartFiles(
   host: ExecHost,
-  { visibleDirectory, group }: Place,
+  { visibleDirectory, group, runner }: Place,
   launch: Launch,
-  { files, ...settings }: Omit<Invocation, 'record'> & Pick<LaunchSettings, 'record' | 'rlimits'>,
+  {
+    files,
+    ...settings
+  }: Omit<Invocation, 'record'> & { readonly record: LaunchRecord; readonly rlimits: Rlimits },
 ): Promise<void> {
-  const { pipes } = settings.record;
+  const { pipes, sharedSandbox } = settings.record;
+  const outputs =
+    pipes === undefined
+      ? ([join(visibleDirectory, 'stdout'), join(visibleDirectory, 'stderr')] as const)
+      : pipePathsOf(join(host.visibleDirectory, pipes));
   const start = renderLaunchScript({
     ...settings,
     directory: visibleDirectory,
-    outputs:
-      pipes === undefined
-        ? [join(visibleDirectory, 'stdout'), join(visibleDirectory, 'stderr')]
-        : pipePathsOf(join(host.visibleDirectory, pipes)),
+    journal: join(host.visibleDirectory, journalOf(runner.identity)),
+    outputs: sharedSandbox ? undefined : outputs,
     marker: attemptName(launch.key),
     joinFiles: group?.joinFiles ?? [],
     taskset: host.programs.taskset,
   });
+  writeScript(host, runner, 'start', start);
   using attempt = Directory.open(launch.directory);
   await Promise.all([
     // Only this process and the attempt's group can read these files.
-    ...Object.entries({ start, ...files }).map(([file, text]) =>
-      attempt.writeFile(file, text, 0o640),
-    ),
+    ...Object.entries(files ?? {}).map(([file, text]) => attempt.writeFile(file, text, 0o640)),
     ...(launch.links ? [attempt.writeFile('hosts', renderHosts(launch.links), 0o644)] : []),
   ]);
 }

@@ -29,7 +29,7 @@ function makePool(
     start: async (slot, network, onGone) => {
       const command = [join(import.meta.dirname, 'runner.sh'), ''];
       const child = spawn('sh', command, { env: {}, stdio: ['pipe', 'pipe', 'ignore'] });
-      const runner = new Runner(child, { slot, uid: undefined, network }, onGone);
+      const runner = new Runner(child, { slot, uid: undefined, network, bootId: '-' }, onGone);
       started.push(runner);
       return runner;
     },

@@ -10,11 +10,12 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
 import { isNetworkIdle } from '../network/isolated-network.ts';
-import type { Runner, RunnerNetwork } from './runner.ts';
+import { entryBytesMax } from './journal.ts';
+import { journalBytesMax, type Runner, type RunnerNetwork } from './runner.ts';
 
 /** Number of idle runners to keep indefinitely, so that an occasional task starts immediately. */
 const warmRunners = 2;
-/** Idle timeout for the other runners. */
+/** Idle timeout for the other runners, and for shared sandboxes. */
 const idleMs = 10_000;
 /** How long a new runner may take to kill the processes of an attempt whose runner was killed. */
 const cleanMsMax = 10_000;
@@ -58,6 +59,10 @@ interface RunnerUser {
   /** The first of the `taskLimits.attemptsPerNodeMax` slots that the attempt may use. */
   readonly firstSlot: number;
   readonly account?: string | undefined;
+  /** A runner that is idle in a sandbox with this key is preferred. */
+  readonly sandboxKey?: string | undefined;
+  /** The attempt's limit, which also applies when it appends to the runner's journal. */
+  readonly fileSizeBytes?: number | undefined;
 }
 
 interface IdleRunner {
@@ -158,14 +163,25 @@ export class RunnerPool {
     return runner;
   }
 
-  async #take(network: RunnerNetwork, { firstSlot: first, account }: RunnerUser): Promise<Runner> {
+  async #take(network: RunnerNetwork, user: RunnerUser): Promise<Runner> {
+    const { firstSlot: first, account, sandboxKey, fileSizeBytes = Infinity } = user;
     const isInRange = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
-    const at = this.#idle.findLastIndex(
-      (idle) =>
-        idle.runner.network === network &&
-        isInRange(idle) &&
-        this.#accounts.get(idle.runner) === account,
-    );
+    const isUsable = ({ runner }: IdleRunner) =>
+      runner.network === network &&
+      isAmong(runner.slot, first) &&
+      this.#accounts.get(runner) === account &&
+      runner.journalBytes + 2 * entryBytesMax <= fileSizeBytes;
+    const preferences = [
+      (runner: Runner) => runner.canShare(sandboxKey),
+      (runner: Runner) => runner.sandbox === undefined,
+      () => true,
+    ];
+    const at =
+      preferences
+        .map((prefers) =>
+          this.#idle.findLastIndex((idle) => isUsable(idle) && prefers(idle.runner)),
+        )
+        .find((index) => index >= 0) ?? -1;
     const [idle] = at < 0 ? [] : this.#idle.splice(at, 1);
     if (idle) return idle.runner;
     let slot = this.#freeSlot(first);
@@ -212,7 +228,8 @@ export class RunnerPool {
     const isSpent =
       this.#deps.isExposed(slot) &&
       (!this.#accounts.has(runner) || this.#deps.mayHaveLeftovers(slot));
-    if (isSpent || !isNetworkClean) return this.#retire(runner);
+    if (isSpent || !isNetworkClean || runner.journalBytes > journalBytesMax)
+      return this.#retire(runner);
     this.#idle.push({ runner, since: this.#deps.clock.now() });
     this.#arm();
   }
@@ -288,13 +305,15 @@ export class RunnerPool {
   }
 
   #arm(): void {
-    if (this.#cancelTimer || this.#idle.length <= warmRunners) return;
+    const hasSandboxes = this.#idle.some(({ runner }) => runner.sandbox);
+    if (this.#cancelTimer || (this.#idle.length <= warmRunners && !hasSandboxes)) return;
     this.#cancelTimer = this.#deps.clock.after(idleMs, () => {
       this.#cancelTimer = null;
       const old = this.#deps.clock.now() - idleMs;
       while (this.#idle.length > warmRunners && (this.#idle[0]?.since ?? Infinity) <= old) {
         this.#retire(this.#idle.shift()?.runner);
       }
+      for (const { runner, since } of this.#idle) if (since <= old) void runner.leaveSandbox();
       this.#arm();
     });
   }

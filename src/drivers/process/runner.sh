@@ -4,14 +4,12 @@
 #   sh runner.sh UID     all processes of this UID belong to its attempts and are killed when they end
 #   sh runner.sh ''      attempts share the daemon's uid, so other processes of that uid are left alone
 #
-# The runner can read an attempt's directory, but can write only to its `runner/` subdirectory.
-#
 # Its working directory is the attempts directory. stdin has one line per attempt:
-# `DIRECTORY FLAGS MARKER`. FLAGS is `l` for a leased attempt and `-` otherwise. stdout:
-#   ready                  no process of an earlier attempt is left on this uid
-#   refused                another runner has claimed the attempt, or the disk is full
-#   started PID            (printed by the start script) the command is about to be executed
-#   exit STATUS WORDS      follows two lines from `times`: the attempt and all its processes have ended
+# `FLAGS DIRECTORY MARKER HOME`. FLAGS is `l` for a leased attempt and `-` otherwise. The runner sources
+# `HOME/start` and appends to `HOME/journal` (see journal.ts). stdout:
+#   ready         no process of an earlier attempt is left on this uid
+#   started PID   (printed by the start script) the command is about to be executed
+#   ended         the attempt and all its processes have ended
 #
 # Use only builtins on the per-attempt path. One extra process per attempt cuts throughput by a third.
 
@@ -61,7 +59,7 @@ guard_lease() {
     read -r uptime idle </proc/uptime
     left=$((${deadline:-0} - ${uptime%.*}${uptime#*.}))
     if [ $left -le 0 ]; then
-      echo lease >"$1/runner/expired"
+      echo expired >>"$journal"
       break
     fi
     if [ $left -ge 100 ]; then
@@ -75,45 +73,29 @@ guard_lease() {
   end_marked "$2"
 }
 
-# The process that creates `claim` owns the attempt, because noclobber opens it with O_EXCL. Space for
-# `status` is reserved now, so that the exit status can be recorded even if the disk fills up.
-claim() {
-  set -C
-  { echo "$identity" && times; } >"$1/runner/claim" && echo "$blank" >"$1/runner/status"
-  claimed=$?
-  set +C
-  return $claimed
-}
-
 execute() {
-  if ! claim "$1"; then
-    echo refused
-    return
-  fi
+  journal=$home/journal
+  { echo "claim $directory" && times; } >>"$journal" || return
   guard=
-  case $2 in *l*)
-    guard_lease "$1" "$3" </dev/null >/dev/null &
+  case $flags in l)
+    guard_lease "$directory" "$marker" </dev/null >/dev/null &
     guard=$!
     ;;
   esac
   terminated=
 # Run in the foreground, because the shell ignores SIGINT in background commands.
-  (. "./$1/start")
-  words=$?
+  (. "./$home/start")
+  status=$?
   if [ "$guard" ]; then
     kill -s KILL "$guard"
     wait "$guard"
 # Finish the guard's work in case it was about to kill the processes. There may be no daemon to do so.
-    [ "$uid" ] || end_marked "$3"
+    [ "$uid" ] || end_marked "$marker"
   fi
   end_leftovers
-  [ -e "$1/runner/failed" ] && words="$words failed"
-  [ -e "$1/runner/expired" ] && words="$words lease"
-  [ "$terminated" ] && words="$words terminated"
-# Overwrite in place. On a full disk, a truncated file could not be written again.
-  { times && echo "exit $words"; } 1<>"$1/runner/status"
-  times
-  echo "exit $words"
+  uptime=
+  read -r uptime idle </proc/uptime
+  { times && echo "exit $status ${uptime:--}${terminated:+ terminated}"; } >>"$journal"
 }
 
 # Verify that this process really has the expected uid before killing anything.
@@ -124,18 +106,10 @@ if [ "$uid" ]; then
   [ "$real $effective $saved $filesystem" = "$uid $uid $uid $uid" ] && [ "$uid" -gt 0 ] || exit 1
   end_leftovers
 fi
-# Field 22 of stat is the start time. Count from the end of the name, which may contain any character.
-read -r stat </proc/self/stat
-set -- ${stat##*) }
-start_ticks=${20}
-boot=-
-read -r boot </proc/sys/kernel/random/boot_id
-identity="$$ $start_ticks ${boot:--}"
-# Padding as long as the longest status: two lines from `times` and all the words.
-blank='          '
-blank=$blank$blank$blank$blank
-blank=$blank$blank$blank$blank
 echo ready
-while read -r directory flags marker; do
-  execute "$directory" "$flags" "$marker"
+while read -r flags directory marker home; do
+# These lines were meant for a shared sandbox that has just died.
+  case $flags in item | leave) continue ;; esac
+  execute
+  echo ended
 done

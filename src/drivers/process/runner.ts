@@ -1,13 +1,13 @@
-/** Starts and communicates with `runner.sh` processes, and reads the files that they write. */
+/** Starts and communicates with `runner.sh` processes. */
 
 import type { ChildProcess } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { uptime } from 'node:os';
 import type { Readable, Writable } from 'node:stream';
-import type { UidMeter } from '../../lib/linux/cgroups.ts';
+import type { AttemptGroup, UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
-import type { ProcessIdentity } from '../../lib/system/process-table.ts';
+import { type ProcessIdentity, readProcessStat } from '../../lib/system/process-table.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import {
   type ExitPipe,
@@ -21,14 +21,10 @@ import type { ExecHost } from './host-types.ts';
 
 /** Receives a runner's events for the attempt that it is executing. */
 interface RunnerListener {
-  /** The command is about to be executed with this pid. */
-  started(mainPid: number): void;
-  /** The attempt has ended. */
-  ended(report: RunnerReport): void;
-  /**
-   * The runner could not claim the attempt, for example because an earlier daemon's runner has it.
-   */
-  refused(): void;
+  /** The command is about to be executed. An item in an existing shared sandbox has no `mainPid`. */
+  started(mainPid?: number): void;
+  /** The attempt has ended, and the journal has its result unless the runner could not write it. */
+  ended(): void;
   /** The runner exited without reporting the attempt's result. */
   died(): void;
 }
@@ -43,11 +39,33 @@ interface RunnerListener {
  */
 export type RunnerNetwork = 'host' | 'empty' | 'own' | 'online' | JoinedNetwork;
 
-/**
- * Upper bound on a runner's output for one attempt. Anything more comes from an unsandboxed
- * command, which can write to the runner's stdout.
- */
-const outputBytesMax = 4096;
+/** A sandbox in which a runner executes several attempts. See `item-runner.sh`. */
+export interface SharedSandbox {
+  /** Equal for the attempts that may run in it. */
+  readonly key: string;
+  /** The name of the `OutputPipes` that it has mounted. */
+  readonly pipes: string;
+  readonly group: AttemptGroup | undefined;
+  readonly groupName: string;
+}
+
+/** An attempt for a runner. Paths are relative to the attempts directory. */
+export interface RunnerJob {
+  readonly directory: string;
+  /** The runner's directory, which has the start script. */
+  readonly home: string;
+  /** The value of `attemptVariable`. */
+  readonly marker: string;
+  readonly isLeased: boolean;
+  /** The sandbox that the start script creates, or with `isItem` the one that already exists. */
+  readonly sandbox?: SharedSandbox | undefined;
+  readonly isItem?: boolean;
+}
+
+/** A longer line comes from an unsandboxed command, which can write to the runner's stdout. */
+const lineBytesMax = 64;
+/** A runner is replaced once its journal has this size, after about 1,000 attempts. */
+export const journalBytesMax = 128 << 10;
 
 /** One `runner.sh` process. Executes one attempt at a time, and outlives the daemon. */
 export class Runner {
@@ -56,6 +74,7 @@ export class Runner {
   readonly uid: number | undefined;
   readonly network: RunnerNetwork;
   readonly pid: number;
+  readonly identity: ProcessIdentity;
   /**
    * Resolves when no process of an earlier attempt remains on its uid. Rejects if the runner dies
    * first.
@@ -63,8 +82,8 @@ export class Runner {
   readonly ready: Promise<void>;
   /** Resolves when the process has exited. */
   readonly gone: Promise<void>;
-  /** CPU time of all its children when its last attempt ended. */
-  childrenCpuMs = 0;
+  /** The size of its journal when its last attempt was launched. */
+  journalBytes = 0;
   /**
    * The cgroup counters of its uid when its last attempt ended. Undefined if they were not read.
    */
@@ -78,12 +97,19 @@ export class Runner {
   #hasStarted = false;
   #isGone = false;
   #pending = '';
-  #reportLines = '';
+  #sandbox: SharedSandbox | undefined;
+  /** Resolves when the sandbox that `leaveSandbox` is ending has gone. */
+  #leaving: PromiseWithResolvers<void> | undefined;
 
   /** @param onGone Called when the process exits, whether busy or idle. */
   constructor(
     child: ChildProcess,
-    { slot, uid, network }: Pick<Runner, 'slot' | 'uid' | 'network'>,
+    {
+      slot,
+      uid,
+      network,
+      bootId,
+    }: Pick<Runner, 'slot' | 'uid' | 'network'> & Pick<ExecHost, 'bootId'>,
     onGone: (runner: Runner) => void,
   ) {
     const { stdin, stdout } = child;
@@ -92,6 +118,11 @@ export class Runner {
     this.uid = uid;
     this.network = network;
     this.pid = child.pid ?? 0;
+    this.identity = {
+      pid: this.pid,
+      startTicks: readProcessStat(this.pid)?.startTicks ?? 0,
+      bootId,
+    };
     this.ready = this.#ready.promise;
     this.gone = this.#gone.promise;
     // Avoid an unhandled rejection. Most callers do not await `ready`, and see a failure as their
@@ -112,10 +143,9 @@ export class Runner {
       stdout.destroy();
       this.#ready.reject(new Error('the runner died'));
       this.#gone.resolve();
+      this.#sandboxEnded();
       onGone(this);
-      const listener = this.#listener;
-      this.#listener = null;
-      listener?.died();
+      this.#take()?.died();
     };
     child.on('exit', gone).on('error', gone);
   }
@@ -124,13 +154,43 @@ export class Runner {
     return this.#isGone;
   }
 
-  /** Executes the attempt in `directory`, which is relative to the attempts directory. */
-  execute(directory: string, flags: string, marker: string, listener: RunnerListener): void {
+  /** The sandbox that the runner is in, whether it is busy or idle. */
+  get sandbox(): SharedSandbox | undefined {
+    return this.#sandbox;
+  }
+
+  execute(job: RunnerJob, listener: RunnerListener): void {
+    const { directory, home, marker, isLeased, sandbox, isItem = false } = job;
     if (this.#isGone) return listener.died();
+    if (isItem && this.#sandbox !== sandbox) return listener.ended();
     this.#listener = listener;
-    this.#hasStarted = false;
-    this.#reportLines = '';
-    this.#stdin.write(`${directory} ${flags} ${marker}\n`);
+    this.#sandbox = sandbox;
+    this.#hasStarted = isItem;
+    const flags = isLeased ? 'l' : '-';
+    this.#stdin.write(isItem ? `item ${directory}\n` : `${flags} ${directory} ${marker} ${home}\n`);
+    if (isItem) listener.started();
+  }
+
+  /** Ends the sandbox of an idle runner, if it has one. Never rejects. */
+  async leaveSandbox(): Promise<void> {
+    if (!this.#sandbox) return;
+    if (!this.#leaving) this.#stdin.write('leave\n');
+    this.#leaving ??= Promise.withResolvers();
+    await this.#leaving.promise;
+  }
+
+  /** Whether the runner is idle in a sandbox that an attempt with this key may use. */
+  canShare(key: string | undefined): boolean {
+    return key !== undefined && this.#sandbox?.key === key && !this.#leaving;
+  }
+
+  /** If an attempt is running, its end removes the cgroup, after reading the counters. */
+  #sandboxEnded(): void {
+    // The next daemon removes a cgroup that remains.
+    if (!this.#listener) void this.#sandbox?.group?.remove().catch(() => undefined);
+    this.#sandbox = undefined;
+    this.#leaving?.resolve();
+    this.#leaving = undefined;
   }
 
   /** Kills the runner, even if it is busy. */
@@ -144,6 +204,7 @@ export class Runner {
    * events are delivered.
    */
   retire(): void {
+    this.#sandboxEnded();
     this.#listener = null;
     this.#stdin.destroy();
     this.#stdout.destroy();
@@ -159,21 +220,16 @@ export class Runner {
       this.#pending = this.#pending.slice(end + 1);
       this.#handle(line);
     }
-    const bufferedBytes = this.#pending.length + this.#reportLines.length;
-    if (bufferedBytes > outputBytesMax) this.#child.kill('SIGKILL');
+    if (this.#pending.length > lineBytesMax) this.#child.kill('SIGKILL');
   }
 
   #handle(line: string): void {
     if (line === 'ready') return this.#ready.resolve();
-    if (line === 'refused') return this.#take()?.refused();
-    if (line.startsWith('started ') && !this.#hasStarted) {
-      this.#hasStarted = true;
-      return this.#listener?.started(Number(line.slice(8)));
-    }
-    this.#reportLines += `${line}\n`;
-    if (!line.startsWith('exit ')) return;
-    const report = parseRunnerReport(this.#reportLines);
-    if (report) this.#take()?.ended(report);
+    if (line === 'ended') this.#sandboxEnded();
+    if (line === 'ended' || line === 'item ended') return this.#take()?.ended();
+    if (!line.startsWith('started ') || this.#hasStarted) return void this.#child.kill('SIGKILL');
+    this.#hasStarted = true;
+    this.#listener?.started(Number(line.slice(8)));
   }
 
   #take(): RunnerListener | null {
@@ -181,91 +237,6 @@ export class Runner {
     this.#listener = null;
     return listener;
   }
-}
-
-/** A runner's report of how an attempt ended. */
-export interface RunnerReport {
-  /** The shell's exit status: 0–255, or 128 + n after signal n. */
-  readonly status: number;
-  /** The command was never executed. */
-  readonly failed: boolean;
-  /** The guard killed the attempt because its lease expired. */
-  readonly leaseEnded: boolean;
-  /** The runner itself received SIGTERM during the attempt. */
-  readonly terminated: boolean;
-  /**
-   * Cumulative CPU time of the runner's children, in ms. Undefined if the runner itself was killed.
-   */
-  readonly childrenCpuMs: number | undefined;
-}
-
-/** A runner's claim on an attempt, written before the attempt starts. */
-export interface RunnerClaim {
-  readonly identity: ProcessIdentity;
-  readonly childrenCpuMs: number;
-}
-
-/** Size limit for reading a runner's files, which normally have three short lines. */
-const fileBytesMax = 4096;
-
-/**
- * Parses the two `times` lines and the `exit` line, from the runner's stdout or from the
- * space-padded `status` file. Undefined if the last line is incomplete.
- */
-export function parseRunnerReport(text: string): RunnerReport | undefined {
-  const match = /^(\d+m[\d.]+s .*\n)(\d+m[\d.]+s .*\n)exit (\d{1,3})((?: \w+)*)\n *\n?$/.exec(text);
-  if (!match) return undefined;
-  const [, , children = '', status, words = ''] = match;
-  return {
-    status: Number(status),
-    failed: words.includes(' failed'),
-    leaseEnded: words.includes(' lease'),
-    terminated: words.includes(' terminated'),
-    childrenCpuMs: parseTimes(children),
-  };
-}
-
-/** Parses a claim. Undefined if it is incomplete. */
-export function parseRunnerClaim(text: string): RunnerClaim | undefined {
-  const match = /^(\d+) (\d+) (\S+)\n\d+m[\d.]+s .*\n(\d+m[\d.]+s .*)\n$/.exec(text);
-  if (!match) return undefined;
-  const [, pid, startTicks, bootId = '-', children = ''] = match;
-  return {
-    identity: { pid: Number(pid), startTicks: Number(startTicks), bootId },
-    childrenCpuMs: parseTimes(children),
-  };
-}
-
-/** Converts `0m1.25s 0m0.50s` (user and system time) to a total in ms. */
-function parseTimes(line: string): number {
-  let ms = 0;
-  for (const [, minutes, seconds] of line.matchAll(/(\d+)m([\d.]+)s/g)) {
-    ms += Number(minutes) * 60_000 + Number(seconds) * 1000;
-  }
-  return ms;
-}
-
-interface RunnerFile {
-  readonly text: string;
-  /** Modification time, in wall-clock ms. */
-  readonly changedAt: number;
-}
-
-/** The subdirectory for the runner's files. An unsandboxed command can also write there. */
-export const runnerDirectory = 'runner';
-
-/**
- * Reads a file in `runnerDirectory`. The attempt could have replaced it with anything, so only a
- * small regular file is accepted. Undefined otherwise.
- */
-export async function readRunnerFile(
-  directory: string,
-  name: 'claim' | 'status' | 'expired',
-): Promise<RunnerFile | undefined> {
-  using attempt = Directory.find(directory);
-  const found = await attempt?.read(`${runnerDirectory}/${name}`, fileBytesMax);
-  if (!found || found.stats.size > fileBytesMax) return undefined;
-  return { text: found.bytes.toString('latin1'), changedAt: Math.floor(found.stats.mtimeMs) };
 }
 
 /**
@@ -322,7 +293,7 @@ export async function startRunner(
       namespace ? [...namespace.enter, ...command] : command,
       exitPipe,
     );
-    runner = new Runner(child, { slot, uid, network }, onGone);
+    runner = new Runner(child, { slot, uid, network, bootId: host.bootId }, onGone);
   } catch (error) {
     // Release the namespace, or its placeholder process would keep this process from exiting.
     release();

@@ -18,7 +18,8 @@ import type { Launch } from '../ports.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import type { Attempt } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
-import type { LaunchRecord, LaunchSettings } from './launch-script.ts';
+import type { LaunchRecord } from './launch-record.ts';
+import type { LaunchSettings } from './launch-script.ts';
 import type { Runner } from './runner.ts';
 import type { SecretFormat } from './secret-files.ts';
 import type { DriverUnderTest, Support } from './self-test.ts';
@@ -45,6 +46,8 @@ export interface Runtime {
   readonly requires?: IsolationLevel;
   /** Absent: the runtime uses the host's image store. */
   readonly images?: ImageStore | undefined;
+  /** Absent: every attempt gets a new sandbox. */
+  readonly sharing?: SandboxSharing;
   /** Finds out what works on this machine. A test that continues in the background calls `changed`. */
   test(changed: (support: Support) => void): Promise<Support>;
   /** Waits for a test in the background. Rejects if it has failed. */
@@ -68,6 +71,19 @@ export interface Runtime {
   settle?(files: Directory): Promise<GuestResult | undefined>;
   /** Returns why the command was never executed, or undefined if it was. */
   startProblem(exited: Exited): Promise<string | undefined>;
+}
+
+/** How a runtime runs the attempts of one `Launch.series` in one sandbox. See shared-sandbox.ts. */
+export interface SandboxSharing {
+  /** Returns equal keys for launches that can use one sandbox, or undefined if this one needs its own. */
+  keyOf(launch: Launch): string | undefined;
+  /**
+   * Like `Runtime.prepare`, for a sandbox that runs the runner's `item` script on request.
+   *
+   * @param pipes The name of the runner's `OutputPipes`.
+   */
+  prepareSandbox(place: Place, launch: Launch, pipes: string): Promise<Invocation>;
+  itemScript(launch: Launch, record: LaunchRecord): string;
 }
 
 /** What the driver has set up for an attempt. */
@@ -104,6 +120,8 @@ export interface Exited {
   readonly record: LaunchRecord;
   /** The exit status that the runner saw. */
   readonly status: number;
+  /** See `JournalEntry.notes`. */
+  readonly notes: string;
   /** Some output could not be written because the disk was full. */
   readonly isOutputLost: boolean;
 }

@@ -33,6 +33,8 @@ interface Probe {
 export interface ProbeOptions {
   readonly network?: NetworkMode;
   readonly memoryBytes?: number;
+  /** See `Launch.series`. */
+  readonly series?: string;
   readonly timeoutMs?: number;
   /** Kills the probe. */
   readonly abort?: AbortSignal;
@@ -101,7 +103,7 @@ export async function runProbe(
   options: ProbeOptions = {},
 ): Promise<Probe> {
   const { driver, host, clock } = deps;
-  const { timeoutMs = probeMsMax, network = 'none', memoryBytes, abort } = options;
+  const { timeoutMs = probeMsMax, network = 'none', memoryBytes, series, abort } = options;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
   const directory = join(host.attemptsDirectory, driverDirectoryName, key.taskId);
   const launch: Launch = {
@@ -113,6 +115,7 @@ export async function runProbe(
     isolationLevel: level,
     network,
     ...(memoryBytes !== undefined && { memoryBytes }),
+    ...(series !== undefined && { series }),
     outputBytes: 1 << 20,
     leased: false,
   };

@@ -1,7 +1,7 @@
 /** Tests for exit reports. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import type { RunnerReport } from './runner.ts';
+import type { RunnerReport } from './journal.ts';
 import { type AttemptFindings, exitReport } from './settle-attempt.ts';
 
 const record = {

@@ -9,9 +9,9 @@ import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Attempt, FoundEnd } from './attempt.ts';
-import type { LaunchRecord } from './launch-script.ts';
+import type { RunnerReport } from './journal.ts';
+import type { LaunchRecord } from './launch-record.ts';
 import { unwrittenFile } from './output-protocol.ts';
-import type { RunnerReport } from './runner.ts';
 import type { Runtime } from './runtime.ts';
 import { scriptError } from './start-errors.ts';
 import type { StdinUsage } from './stdin-stream.ts';
@@ -31,7 +31,7 @@ const nodeFaultPattern =
 export async function settleAttempt(
   runtime: Runtime,
   attempt: Attempt,
-  { report, endedAt }: FoundEnd,
+  { report, notes = '', endedAt }: FoundEnd,
   metered: UidMeter | undefined,
   stdinUsage: StdinUsage,
 ): Promise<DriverExit> {
@@ -46,7 +46,7 @@ export async function settleAttempt(
   const isOutputLost = files.stat(unwrittenFile) !== undefined;
   const hostOomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
   const oomKills = hostOomKills + (guest?.oomKills ?? 0);
-  const exited = report && { files, record, status: report.status, isOutputLost };
+  const exited = report && { files, record, status: report.status, notes, isOutputLost };
   const [isExceeded, problem] = await Promise.all([
     truncateOutputs(files, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
     exited && (report.failed ? scriptError(exited) : runtime.startProblem(exited)),
@@ -107,10 +107,8 @@ export function outputReason(outputBytes: number): string {
  * whose processes `times` misses, returns the sampled value instead.
  */
 function countedCpuMs(attempt: Attempt, report: RunnerReport | undefined): number | undefined {
-  const total = report?.childrenCpuMs;
-  if (total === undefined || isSandboxed(attempt.facts.record.isolationLevel))
-    return attempt.sampledCpuMs;
-  return total - attempt.facts.cpuMsBefore;
+  const isCounted = !isSandboxed(attempt.facts.record.isolationLevel);
+  return (isCounted ? report?.childrenCpuMs : undefined) ?? attempt.sampledCpuMs;
 }
 
 function finalUsage(
@@ -151,7 +149,10 @@ async function truncateOutputs(files: Directory, outputBytes: number): Promise<b
 
 /** Everything that is known about an attempt after it has ended. */
 export interface AttemptFindings {
-  readonly record: LaunchRecord;
+  readonly record: Pick<
+    LaunchRecord,
+    'isolationLevel' | 'memoryBytes' | 'pids' | 'fileSizeBytes' | 'sharedSandbox'
+  >;
   /** The runner's exit report. Undefined if the runner died before it could write one. */
   readonly report: RunnerReport | undefined;
   /** Why the driver killed the attempt, e.g. `output limit of 5 bytes exceeded`. */
@@ -179,7 +180,9 @@ const signalNames = new Map(
  */
 export function exitReport(end: AttemptFindings): DriverExit {
   const { report, startedAt, endedAt, usage } = end;
-  const base = { startedAt, endedAt, usage, isolationLevel: end.record.isolationLevel };
+  const { isolationLevel, sharedSandbox } = end.record;
+  const shared = sharedSandbox && { isSandboxShared: true };
+  const base = { startedAt, endedAt, usage, isolationLevel, ...shared };
   const retryReason = leaseReason(end) ?? end.interruptReason;
   if (retryReason !== undefined) {
     return { ...base, exitCode: null, reason: retryReason, interrupted: true };
@@ -232,7 +235,7 @@ function oomSummary({ report, oomKills }: AttemptFindings): string {
   return `OOM killed ${oomKills === 1 ? 'one of its processes' : `${oomKills} of its processes`}`;
 }
 
-function oomCause({ memoryBytes }: LaunchRecord): string {
+function oomCause({ memoryBytes }: AttemptFindings['record']): string {
   if (memoryBytes === undefined) return 'the machine had no memory left';
   return `the attempt used more than its ${formatSize(memoryBytes)} of memory`;
 }

@@ -65,7 +65,7 @@ export async function signalAttempt(
   select: Selector = (_table, inside) => inside,
 ): Promise<void> {
   const supervisor = supervisorPid(attempt, host.bootId);
-  if (supervisor === undefined) return;
+  if (supervisor === undefined || attempt.hasEnded) return;
   if (signal === 'SIGKILL') return killAttempt(attempt, supervisor);
   if (isSandboxed(attempt.facts.record.isolationLevel))
     return signalSandbox(clock, attempt, supervisor, signal, select);
@@ -83,9 +83,10 @@ async function killAttempt(attempt: Attempt, supervisor: number): Promise<void> 
   sendSignal(supervisor, 'SIGCONT');
   const main = attempt.mainPid === undefined ? undefined : readProcessStat(attempt.mainPid);
   if (main?.parentPid === supervisor) return sendSignal(main.pid, 'SIGKILL');
-  for (const { pid, parentPid } of (await scanProcesses()).table) {
-    if (parentPid === supervisor) sendSignal(pid, 'SIGKILL');
-  }
+  const { table } = await scanProcesses();
+  // The runner may have started its next attempt during the scan.
+  if (attempt.hasEnded) return;
+  for (const { pid, parentPid } of table) if (parentPid === supervisor) sendSignal(pid, 'SIGKILL');
 }
 
 /**
@@ -100,7 +101,7 @@ async function signalSandbox(
 ): Promise<void> {
   for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
     const { table } = await scanProcesses();
-    const inside = insideSandbox(table, supervisor, attempt);
+    const inside = attempt.hasEnded ? [] : insideSandbox(table, supervisor, attempt);
     for (const pid of select(table, inside)) sendSignal(pid, signalNumber(signal));
     if (inside.length > 0) return;
     await pause(clock, sandboxRetryMs);

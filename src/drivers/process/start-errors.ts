@@ -31,6 +31,6 @@ export async function execError(exited: Exited): Promise<string | undefined> {
 }
 
 /** Reads the first bytes after an offset in a regular file. Returns '' if there is no such file. */
-export async function readHead(files: Directory, path: string, offsetBytes = 0): Promise<string> {
+async function readHead(files: Directory, path: string, offsetBytes = 0): Promise<string> {
   return String((await files.read(path, errorBytesMax, offsetBytes))?.bytes ?? '');
 }

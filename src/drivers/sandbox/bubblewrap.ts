@@ -51,6 +51,8 @@ export interface SandboxSettings {
   readonly supportsTmpfsSize: boolean;
   /** Size limit for each tmpfs. Undefined: the kernel's default of half the memory. */
   readonly memoryBytes: number | undefined;
+  /** Options for the command that is process 1 of a shared sandbox, instead of bwrap's own init. */
+  readonly itemRunner?: { readonly messageQueuesPath: string } | undefined;
   /** The command's working directory. */
   readonly workdir: string;
   /** Host directories that must stay hidden even if they are inside a mounted one. */
@@ -102,6 +104,9 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
       source,
       target,
     ]),
+    ...(settings.itemRunner
+      ? ['--as-pid-1', '--mqueue', settings.itemRunner.messageQueuesPath]
+      : []),
     ...(settings.supportsTmpfsSize ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],

@@ -4,17 +4,15 @@ import { basename, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
-import type { BindMount } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
 import { deviceNumbers } from '../process/device-numbers.ts';
 import type { ExecHost } from '../process/host-types.ts';
 import { renderLongCommand, sandboxFds, terminalPlaceholder } from '../process/launch-script.ts';
 import { commandEnvironment, statDevice } from '../process/prepare-directory.ts';
-import { runnerDirectory } from '../process/runner.ts';
 import type { Exited, Invocation, Place } from '../process/runtime.ts';
 import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
-import { execError, readError, readHead } from '../process/start-errors.ts';
-import { bubblewrapArguments, commandRan } from './bubblewrap.ts';
+import { execError, readError } from '../process/start-errors.ts';
+import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblewrap.ts';
 import type { PreparedImage } from './prepare-image.ts';
 import { sandboxUser } from './system-view.ts';
 
@@ -22,7 +20,8 @@ import { sandboxUser } from './system-view.ts';
 export interface SandboxContents {
   /** Undefined: the host's system directories. */
   readonly image?: PreparedImage | undefined;
-  readonly binds: readonly BindMount[];
+  readonly binds: SandboxSettings['binds'];
+  readonly itemRunner?: SandboxSettings['itemRunner'];
   /** The ids in a sandbox without an image. Undefined: `sandboxUid`. */
   readonly user?: { readonly uid: number; readonly gid: number };
 }
@@ -31,7 +30,7 @@ export async function invokeSandbox(
   host: ExecHost,
   { runner, group, visibleDirectory, secretsFolder }: Place,
   launch: Launch,
-  { image, binds, user }: SandboxContents,
+  { image, binds, user, itemRunner }: SandboxContents,
 ): Promise<Omit<Invocation, 'record'>> {
   const { sandbox } = host;
   if (!sandbox) throw new MusterError('UNSATISFIABLE', 'this node has no sandbox');
@@ -67,6 +66,7 @@ export async function invokeSandbox(
     binds: visibleBinds(host, binds),
     supportsTmpfsSize: sandbox.supportsTmpfsSize,
     memoryBytes: launch.memoryBytes,
+    itemRunner,
     workdir: work,
     hiddenDirectories: sandbox.hiddenDirectories,
     seccompFd: sandboxFds.seccomp,
@@ -87,12 +87,14 @@ export async function invokeSandbox(
 
 /** bwrap fails with a status that the command could also return, so this looks for other evidence. */
 export async function sandboxStartProblem(exited: Exited): Promise<string | undefined> {
-  if (exited.status !== 1 && !exited.isOutputLost) return await execError(exited);
-  const sandboxStatus = await readHead(exited.files, `${runnerDirectory}/sandbox`);
-  if (commandRan(sandboxStatus)) return undefined;
+  const { status, isOutputLost, notes, record } = exited;
+  // The errors of a shared sandbox are in the journal, and those of its items come from a shell.
+  if (record.sharedSandbox) return /^bwrap: .*/m.exec(notes)?.[0] ?? (await execError(exited));
+  if (status !== 1 && !isOutputLost) return await execError(exited);
+  if (commandRan(notes)) return undefined;
   const text = await readError(exited);
-  // If the command filled the disk, bwrap could not write the rest of its status.
-  return sandboxStatus !== '' && !text.startsWith('bwrap: ') ? undefined : text;
+  // If the command filled the disk, bwrap may have been unable to write the rest of its status.
+  return notes !== '' && !text.startsWith('bwrap: ') ? undefined : text;
 }
 
 /**
@@ -140,7 +142,7 @@ async function openDevices(
 }
 
 /** Returns the mounts with the paths at which the runner sees their sources. */
-function visibleBinds(host: ExecHost, binds: readonly BindMount[]): readonly BindMount[] {
+function visibleBinds(host: ExecHost, binds: SandboxSettings['binds']): SandboxSettings['binds'] {
   const { attemptsDirectory, visibleDirectory } = host;
   return binds.map((bind) =>
     bind.source.startsWith(`${attemptsDirectory}/`)

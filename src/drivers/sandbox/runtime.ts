@@ -20,6 +20,7 @@ import { signalGracefully } from '../process/signal-attempt.ts';
 import { invokeSandbox, sandboxStartProblem } from './invocation.ts';
 import { bubblewrapTraits } from './model/traits.ts';
 import { prepareImage } from './prepare-image.ts';
+import { bubblewrapSharing } from './sharing.ts';
 
 const listDevices =
   'while read -r name rest; do case $name in *:) echo "device $name" ;; esac; done </proc/net/dev';
@@ -39,10 +40,23 @@ const expectedSandboxOutput = 'NoNewPrivs:1\nSeccomp:2\ndevice lo:\npid 2\n';
 export function bubblewrapRuntime(context: RuntimeContext): Runtime {
   const { host, clock } = context;
   const processes = (attempt: Attempt) => sandboxProcesses(host, attempt);
+  // With an older bwrap, /dev is writable, and an item could leave files there.
+  const mayShare = host.sandbox?.supportsTmpfsSize ?? false;
+  let canShare = false;
   return {
     traits: bubblewrapTraits,
     secretFormat: 'bubblewrap',
-    test: () => testSandboxes(context),
+    sharing: bubblewrapSharing(host, () => canShare),
+    async test() {
+      const isTested = mayShare && isSandboxed(context.levelMax);
+      canShare = isTested;
+      const [support, works] = await Promise.all([
+        testSandboxes(context),
+        isTested && testSharing(context),
+      ]);
+      canShare = works;
+      return support;
+    },
     async prepare(place, launch) {
       const { volumes, runner, uid, name, secretsFolder } = place;
       const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
@@ -95,6 +109,13 @@ async function testSandbox(context: RuntimeContext): Promise<string | null> {
   if (exit.exitCode !== 0)
     return `sandbox: bubblewrap does not work here: ${explain(exit, stderr)}`;
   return `sandbox: isolation check failed: ${JSON.stringify(stdout + stderr.slice(0, stderrLengthMax))}`;
+}
+
+/** Tests that an item cannot inspect its item runner. The file in /dev/shm then ends the sandbox. */
+async function testSharing(context: RuntimeContext): Promise<boolean> {
+  const command = ['sh', '-c', ': >/dev/shm/probe; ! true </proc/1/environ'];
+  const { exit } = await runProbe(context, 'sandbox', command, { series: 'self-test' });
+  return exit.exitCode === 0 && exit.isSandboxShared === true;
 }
 
 async function testOutbound(context: RuntimeContext): Promise<string | null> {

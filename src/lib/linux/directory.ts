@@ -7,6 +7,9 @@
  * then acts on a single name in it. To open or chmod an entry, it first opens the entry with O_PATH
  * and checks its type, so a FIFO or a device is never opened by accident.
  *
+ * Operations on one entry and on small files are synchronous, because the thread pool would cost several
+ * times as much as the system call.
+ *
  * Hard links are not detected. If a task can create the entry, the caller must check its owner or
  * link count. This module needs /proc, so it does not work inside a confined process.
  */
@@ -14,11 +17,14 @@
 import { randomUUID } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as promises from 'node:fs/promises';
+import { promisify } from 'node:util';
 import { MusterError } from '../errors.ts';
 import { startProgram } from '../system/programs.ts';
 import { entryPath, pathOnly, type Resolver, resolveBeneath } from './open-beneath.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = fs.constants;
+
+const readAt = promisify(fs.read);
 
 /**
  * A relative path without `..`. The empty path is the directory itself. Strings are used literally, so
@@ -37,6 +43,10 @@ export interface FilePart {
  * paths are never deeper.
  */
 export const treeDepthMax = 512;
+/** Up to this size, files are read and written synchronously. */
+const smallFileBytesMax = 64 << 10;
+/** The size of a directory with at most a few hundred entries. */
+const smallDirectoryBytesMax = 4096;
 const removalDepthMax = 64;
 /** A walk of a tree yields to the event loop after this many entries. */
 const entriesPerTick = 256;
@@ -177,12 +187,16 @@ export class Directory implements Disposable {
     bytesMax: number,
     part: number | 'end' = 0,
   ): Promise<FilePart | undefined> {
-    await using file = await this.openFile(path).catch(() => undefined);
-    if (file === undefined) return undefined;
-    const stats = fs.fstatSync(file.fd);
+    const fd = unlessFailed(() => this.openDescriptor(path, 'file', O_RDONLY));
+    if (fd === undefined) return undefined;
+    using _ = closing(fd);
+    const stats = fs.fstatSync(fd);
     const bytes = Buffer.alloc(Math.min(stats.size, bytesMax));
     const position = part === 'end' ? stats.size - bytes.length : part;
-    const { bytesRead } = await file.read(bytes, 0, bytes.length, position);
+    const bytesRead =
+      bytes.length <= smallFileBytesMax
+        ? fs.readSync(fd, bytes, 0, bytes.length, position)
+        : (await readAt(fd, bytes, 0, bytes.length, position)).bytesRead;
     return { bytes: bytes.subarray(0, bytesRead), stats };
   }
 
@@ -230,8 +244,15 @@ export class Directory implements Disposable {
   async writeFile(path: RelativePath, content: string | Uint8Array, mode: number): Promise<void> {
     using handle = this.#descend([]);
     if (handle.stat(path) !== undefined) await handle.remove(path);
-    await using file = await handle.createFile(path, mode);
-    await file.writeFile(content);
+    if (content.length > smallFileBytesMax) {
+      await using file = await handle.createFile(path, mode);
+      return await file.writeFile(content);
+    }
+    using entry = handle.#entry(path);
+    const fd = fs.openSync(entry.path, O_WRONLY | O_CREAT | O_EXCL, mode);
+    using _ = closing(fd);
+    unlessFailed(() => fs.fchmodSync(fd, mode));
+    fs.writeFileSync(fd, content);
   }
 
   /** Like `writeFile`, but atomic: a reader or a crash sees either the old or the new content. */
@@ -245,10 +266,12 @@ export class Directory implements Disposable {
   async makeDirectory(path: RelativePath, mode: number): Promise<void> {
     const [name, ...rest] = namesOf(path);
     if (name === undefined) return;
-    using parent = this.#descend([]);
-    if (parent.stat(name) === undefined)
-      await promises.mkdir(entryPath(parent.fd, name), mode).catch(ignore('EEXIST'));
-    using child = parent.#descend([name]);
+    try {
+      if (this.stat(name) === undefined) fs.mkdirSync(entryPath(this.fd, name), mode);
+    } catch (error) {
+      ignore('EEXIST')(error);
+    }
+    using child = this.#descend([name]);
     await child.makeDirectory(joinNames(rest), mode);
   }
 
@@ -256,7 +279,7 @@ export class Directory implements Disposable {
   async rename(from: RelativePath, to: RelativePath, toDirectory: Directory = this): Promise<void> {
     using source = this.#entry(from);
     using target = toDirectory.#entry(to);
-    await promises.rename(source.path, target.path);
+    fs.renameSync(source.path, target.path);
   }
 
   /** Removes a file, a link or an empty directory. Does nothing if its parent has no such entry. */
@@ -319,13 +342,13 @@ export class Directory implements Disposable {
   /** Like lchown(2). */
   async chown(path: RelativePath, uid: number, gid: number): Promise<void> {
     using entry = this.#entry(path);
-    await promises.lchown(entry.path, uid, gid);
+    fs.lchownSync(entry.path, uid, gid);
   }
 
   async chmod(path: RelativePath, mode: number): Promise<void> {
     using held = this.#hold(path);
     if (held.stats.isSymbolicLink()) throw wrongType(path, 'a file or a directory');
-    await promises.chmod(held.path, mode);
+    fs.chmodSync(held.path, mode);
   }
 
   /**
@@ -342,7 +365,11 @@ export class Directory implements Disposable {
       if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
       if (fromUid !== undefined && held.stats.uid !== fromUid) return;
       const isEntered = held.stats.isDirectory() && depth < treeDepthMax;
-      for (const name of isEntered ? await promises.readdir(held.path, 'buffer') : []) {
+      // Only the top is listed synchronously, so that the walk of a large tree yields to the event loop.
+      const isSmall = depth === 0 && held.stats.size <= smallDirectoryBytesMax;
+      const list = async () =>
+        isSmall ? fs.readdirSync(held.path, 'buffer') : await promises.readdir(held.path, 'buffer');
+      for (const name of isEntered ? await list() : []) {
         using child = holdIfPresent(entryPath(held.fd, name));
         if (child) await change(child, depth + 1);
       }
@@ -389,6 +416,10 @@ interface HeldEntry extends Disposable {
   readonly fd: number;
   readonly path: string;
   readonly stats: fs.Stats;
+}
+
+function closing(fd: number): Disposable {
+  return { [Symbol.dispose]: () => fs.closeSync(fd) };
 }
 
 function hold(path: Buffer): HeldEntry {

@@ -163,6 +163,7 @@ export function defineArrayFlags(command: MusterCommand): void {
       max: taskLimits.arrayElementsMax,
     })
     .option('-k, --keep-order', 'print output in index order instead of completion order')
+    .option('--fresh-sandbox', 'give each task a new sandbox instead of an emptied one')
     .option('--fail-fast', 'cancel all tasks when one fails');
 }
 

@@ -36,6 +36,7 @@ export interface RunOptions extends ContainerFlags {
   readonly image?: string;
   readonly entrypoint?: string;
   readonly isolation?: IsolationLevel;
+  readonly freshSandbox?: boolean;
   readonly network?: boolean;
   readonly hostNetwork?: boolean;
   readonly port?: readonly string[];
@@ -312,6 +313,7 @@ export function taskSpec(
     container: containerOptionsOf(options),
     allow_privileged: options.allowPrivileged,
     isolation: options.isolation,
+    fresh_sandbox: options.freshSandbox,
     network: options.network,
     host_network: options.hostNetwork,
     nodes: options.nodes,

@@ -340,6 +340,7 @@ export class Executor {
       leaseMs: task.lease_ms,
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
       ...(task.account === undefined ? {} : { account: task.account }),
+      ...(task.series !== undefined && { series: task.series }),
       ...(task.role === undefined ? {} : { role: task.role }),
       ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
       ...(task.request_id !== undefined && { requestId: task.request_id }),

@@ -59,6 +59,7 @@ export async function readReport(
       exit_code: exit.exitCode,
       execution_ms: Math.max(0, exit.endedAt - exit.startedAt),
       isolation_level: levelNumber(exit.isolationLevel),
+      ...(exit.isSandboxShared && { shared_sandbox: true }),
       usage: exit.usage,
       stdout,
       stderr,

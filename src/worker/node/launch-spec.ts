@@ -31,12 +31,13 @@ interface LaunchRequest {
 /** Rejects if a shared directory is not available, or if the attempt's lease has expired. */
 export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
   const { assignment, isolationLevel } = request;
-  const { account = '' } = assignment;
+  const { account = '', series } = assignment;
   const { image, secrets, trees } = request.fetched;
   const mounts = await mountsOf(deps, assignment, isolationLevel);
   return {
     ...processSpecOf(deps, request, image),
     ...(account !== '' && { account }),
+    ...(series !== undefined && { series }),
     ...(secrets && { secrets }),
     ...(trees && { trees }),
     ...mounts,

@@ -42,7 +42,7 @@ const ignored: ReadonlySet<string> = new Set<keyof TaskSpec>([
   ...(['name', 'driver', 'notify', 'priority', 'placement', 'after', 'start_at'] as const),
   ...(['timeout_ms', 'grace_ms', 'max_retries', 'retry_on', 'retry_delay_ms'] as const),
   ...(['on_disconnect', 'replace_after_ms', 'queue_if_unsatisfiable', 'receipt', 'reuse'] as const),
-  'preemptible',
+  ...(['preemptible', 'fresh_sandbox'] as const),
 ]);
 
 /** Returns a cache key. A task may reuse the result of another task only if their keys are equal. */

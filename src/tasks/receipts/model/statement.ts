@@ -55,7 +55,7 @@ export function statementText(
           // The secret salt prevents a reader from guessing the values of environment variables.
           spec_hmac_sha256: hmacSha256(facts.salt, canonicalJson(spec)),
         },
-        internalParameters: { isolation_level },
+        internalParameters: { isolation_level, shared_sandbox: outcome.shared_sandbox },
         resolvedDependencies: [
           ...(spec.inputs ?? []).map(fileDescriptor),
           ...(spec.sync?.archives ?? []).map(({ sha256 }, at) => descriptor(`sync:${at}`, sha256)),

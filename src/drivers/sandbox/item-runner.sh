@@ -1,0 +1,60 @@
+# The item runner is process 1 of a shared sandbox. It executes the items of a job array one after another.
+#
+#   sh item-runner.sh private   the sandbox has its own network
+#   sh item-runner.sh host      it is in the host's network
+#
+# It has taken over stdin and stdout from its runner, and descriptor 4 is the runner's journal. The runner
+# has already claimed the first item. stdin then has the line `item DIRECTORY` for each further one, and
+# anything else ends the sandbox. stdout has the line `item ended` for each.
+#
+# If an item leaves anything behind, the item runner exits with the item's status. The kernel then destroys
+# the sandbox, and the runner reports the status as it does for a sandbox that is not shared.
+#
+# The kernel protects process 1 from signals for which it has no handler. The shell's executable is not
+# readable, so an item can neither trace this process nor reach its descriptors.
+
+exec 2>/dev/null
+trap : HUP INT QUIT TERM USR1 USR2 PIPE ALRM
+network=$1
+
+has_entries() {
+  for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+    if [ -e "$entry" ] || [ -L "$entry" ]; then return 0; fi
+  done
+  return 1
+}
+
+# A socket in TIME_WAIT would block its port for the next item.
+has_sockets() {
+  while read -r protocol name used name orphans name waiting others; do
+    if [ "$protocol" = TCP: ]; then
+      [ "$used $waiting" != '0 0' ]
+      return
+    fi
+  done </proc/net/sockstat
+  return 1
+}
+
+has_leftovers() {
+  kill -s 0 -- -1 && return
+  has_entries /dev/shm && return
+  has_entries /run/muster/mqueue && return
+  for kind in shm sem msg; do
+    { read -r titles && read -r object; } </proc/sysvipc/$kind && return
+  done
+  [ "$network" = private ] && has_sockets
+}
+
+while :; do
+  (
+    exec 4>&-
+    . /run/muster/start
+  )
+  status=$?
+  has_leftovers && exit $status
+  read -r uptime idle </proc/uptime
+  { times && echo "exit $status ${uptime:--} idle"; } >&4 || exit $status
+  echo item ended
+  read -r request directory && [ "$request" = item ] || exit 0
+  { echo "claim $directory" && times; } >&4 || exit 1
+done

@@ -1,0 +1,107 @@
+/** Runs the items of a job array in one bubblewrap sandbox per runner. See item-runner.sh. */
+
+import { join } from 'node:path';
+import type { Launch } from '../ports.ts';
+import { itemRunnerFiles } from '../process/host.ts';
+import type { ExecHost } from '../process/host-types.ts';
+import { renderItemScript, shellVariable } from '../process/launch-script.ts';
+import { pipePathsOf } from '../process/output-protocol.ts';
+import { commandEnvironment } from '../process/prepare-directory.ts';
+import { homeOf } from '../process/runner-homes.ts';
+import type { SandboxSharing } from '../process/runtime.ts';
+import { invokeSandbox } from './invocation.ts';
+import { sandboxUser } from './system-view.ts';
+
+/** The item runner's files in the sandbox. item-runner.sh also has some of these paths. */
+const inside = {
+  shell: '/run/muster/sh',
+  script: '/run/muster/item-runner.sh',
+  item: '/run/muster/start',
+  stdout: '/run/muster/stdout',
+  stderr: '/run/muster/stderr',
+  messageQueues: '/run/muster/mqueue',
+} as const;
+
+/** The fields that shape the sandbox. */
+const sandboxFields = [
+  'series',
+  'account',
+  'isolationLevel',
+  'network',
+  'memoryBytes',
+  'cpus',
+  'pids',
+] as const;
+/** The fields that can differ between the items in one sandbox. */
+const itemFields = [
+  'key',
+  'directory',
+  'command',
+  'env',
+  'fileSizeBytes',
+  'diskBytes',
+  'outputBytes',
+  'leaseMs',
+] as const;
+const supportedFields: ReadonlySet<string> = new Set<keyof Launch>([
+  ...sandboxFields,
+  ...itemFields,
+]);
+
+/**
+ * Returns equal keys for launches that can use the same sandbox. A launch that uses any other field gets its
+ * own, so a new field cannot be ignored by accident.
+ */
+function sandboxKeyOf(launch: Launch): string | undefined {
+  const isUsed = (value: unknown) => (Array.isArray(value) ? value.length > 0 : Boolean(value));
+  const needsOwn =
+    Object.entries(launch).some(([field, value]) => isUsed(value) && !supportedFields.has(field)) ||
+    // A runner with outbound access serves only one attempt.
+    launch.network === 'outbound' ||
+    // The item runner is a shell, which cannot pass these on unchanged.
+    Object.keys(launch.env).some((name) => shellVariable.test(name));
+  if (launch.series === undefined || needsOwn) return undefined;
+  return JSON.stringify(sandboxFields.map((field) => launch[field]));
+}
+
+/** @param works Whether shared sandboxes work on this machine. */
+export function bubblewrapSharing(host: ExecHost, works: () => boolean): SandboxSharing {
+  return {
+    keyOf: (launch) => (works() ? sandboxKeyOf(launch) : undefined),
+    async prepareSandbox(place, launch, pipes) {
+      const bind = (path: string, target: string, isReadOnly = true) => {
+        return { source: join(host.attemptsDirectory, path), target, isReadOnly };
+      };
+      const [stdout, stderr] = pipePathsOf(pipes);
+      const binds = [
+        bind(itemRunnerFiles.shell, inside.shell),
+        bind(itemRunnerFiles.script, inside.script),
+        bind(`${homeOf(place.runner.identity)}/item`, inside.item),
+        bind(stdout, inside.stdout, false),
+        bind(stderr, inside.stderr, false),
+      ];
+      const command = [inside.shell, inside.script, launch.network === 'host' ? 'host' : 'private'];
+      const contents = { binds, itemRunner: { messageQueuesPath: inside.messageQueues } };
+      const invocation = await invokeSandbox(
+        host,
+        place,
+        { ...launch, command, env: {} },
+        contents,
+      );
+      return { ...invocation, record: {} };
+    },
+    itemScript(launch, record) {
+      const work = '/work';
+      const defaults = { user: sandboxUser, home: work, temporary: '/tmp', work };
+      return renderItemScript({
+        record,
+        command: launch.command,
+        env: commandEnvironment(launch, defaults),
+        outputs: [inside.stdout, inside.stderr],
+        workdir: work,
+        fileSizeBytes: launch.fileSizeBytes,
+        taskset: host.programs.taskset,
+      });
+    },
+  };
+}

@@ -1,0 +1,179 @@
+/** Driver conformance tests for the items of a job array, which share a sandbox. */
+
+import assert from 'node:assert/strict';
+import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import test, { type TestContext } from 'node:test';
+import type { Launch } from '../../src/drivers/ports.ts';
+import { until } from '../support/until.ts';
+import { recordOf } from './driver-exec.ts';
+import { memoryEater } from './driver-limits.ts';
+import {
+  type DriverSubject,
+  DriverWorld,
+  makeWorld,
+  needsLevel,
+  uniqueSeconds,
+  untilNoneWith,
+} from './driver-world.ts';
+
+const item = { isolationLevel: 'sandbox', account: 'ada', series: 'g1' } as const;
+
+/** Identifies the sandbox of an attempt by the first item that ran in it. */
+async function sandboxOf({ directory }: { readonly directory: string }) {
+  return (await recordOf(directory)).sharedSandbox?.groupName;
+}
+
+export function sharingTests(subject: DriverSubject): void {
+  type Run = (script: string, extra?: Partial<Launch>) => ReturnType<DriverWorld['run']>;
+  const sharing = (
+    title: string,
+    body: (run: Run, world: DriverWorld, t: TestContext) => Promise<void>,
+  ) =>
+    test(`${subject.name}, shared sandbox: ${title}`, async (t) => {
+      const world = await makeWorld(t, subject);
+      if (!needsLevel(t, world, 'sandbox')) return;
+      await body(
+        (script, extra) => world.run(['sh', '-c', script], { ...item, ...extra }),
+        world,
+        t,
+      );
+    });
+
+  sharing('each item has its own files, variables, output and status', async (run, world) => {
+    const first = await run(
+      'echo a >.a; mkdir -p d/e; echo t >/tmp/t; echo out; echo err >&2; exit 3',
+      {
+        env: { FIRST: '1' },
+      },
+    );
+    const { key, directory } = await world.makeDirectory();
+    await writeFile(join(directory, 'work', 'input'), 'given');
+    const script = 'ls -A ~ /tmp; cat input; echo "$FIRST" >/dev/stdout; echo b >>input';
+    const second = await world.launchIn(key, directory, ['sh', '-c', script], item);
+    const { exitCode, isSandboxShared } = await second.exited;
+    assert.deepEqual([first.exit.exitCode, first.stdout, first.stderr], [3, 'out\n', 'err\n']);
+    assert.deepEqual([exitCode, isSandboxShared], [0, true]);
+    assert.equal(await second.stdout(), '/tmp:\n\n/work:\ninput\ngiven\n');
+    assert.deepEqual((await readdir(join(first.directory, 'work'))).toSorted(), ['.a', 'd']);
+    assert.equal(await readFile(join(directory, 'work', 'input'), 'utf8'), 'givenb\n');
+    assert.equal(await sandboxOf(second), await sandboxOf(first));
+  });
+
+  sharing('a script sees what it would see in a new sandbox', async (run, world) => {
+    const script = `pwd; id; umask; ulimit -a; env | sort | grep -v MUSTER_ATTEMPT; ls /proc/$$/fd; cat
+      stat -c '%a %u' . /tmp; grep -E '^(Sig(Blk|Ign)|Cap|NoNew|Seccomp)' /proc/self/status; echo $PPID`;
+    const launch = { env: { PATH: '/usr/bin:/bin', TEXT: "it's\n$x" }, fileSizeBytes: 1 << 20 };
+    const fresh = await world.run(['sh', '-c', script], { ...launch, isolationLevel: 'sandbox' });
+    assert.equal(fresh.exit.isSandboxShared, undefined);
+    for (const _ of ['first', 'later'])
+      assert.equal((await run(script, launch)).stdout, fresh.stdout);
+    for (const [program, status] of [
+      ['missing', 127],
+      ['/etc/passwd', 126],
+    ] as const) {
+      const { exit, stderr } = await world.run([program], item);
+      assert.deepEqual([exit.exitCode, exit.neverRan, stderr], [status, true, ''], exit.reason);
+    }
+    assert.equal((await run('kill -SEGV $$')).exit.signal, 'SIGSEGV');
+  });
+
+  sharing('whatever an item leaves behind ends the sandbox, and its result stays', async (run) => {
+    const seconds = uniqueSeconds();
+    const leftovers = [
+      `setsid sleep ${seconds} &`,
+      ': >/dev/shm/.file;',
+      'ipcmk -Q >/dev/null;',
+      'chmod 500 /tmp;',
+      'seq 200 | xargs touch;',
+      `python3 -c 'import socket as s; l = s.create_server(("", 5000)); c = s.create_connection(("127.0.0.1", 5000)); l.accept()[0].close()';`,
+    ];
+    for (const leftover of leftovers) {
+      const dirty = await run(`${leftover} echo kept >result; exit 5`);
+      assert.deepEqual([dirty.exit.exitCode, dirty.stderr], [5, ''], leftover);
+      assert.equal(await readFile(join(dirty.directory, 'work', 'result'), 'utf8'), 'kept\n');
+      assert.notEqual(await sandboxOf(await run('true')), await sandboxOf(dirty), leftover);
+    }
+    await untilNoneWith(seconds);
+  });
+
+  sharing('an item can neither kill nor impersonate the item runner', async (run) => {
+    const script = `kill -KILL 1; kill -STOP 1; kill -TERM 1; true >>/run/muster/start && echo script
+      for fd in 0 1 4; do true >>/proc/1/fd/$fd && echo $fd; done; true </proc/1/mem && echo memory; exit 9`;
+    const attack = await run(script);
+    assert.deepEqual([attack.exit.exitCode, attack.stdout], [9, '']);
+    assert.equal(await sandboxOf(await run('true')), await sandboxOf(attack));
+  });
+
+  sharing('other arrays, accounts and limits get other sandboxes', async (run) => {
+    const others = [{}, { series: 'g2' }, { account: 'ben' }, { pids: 50 }];
+    const sandboxes = new Set<string | undefined>();
+    for (const other of others) sandboxes.add(await sandboxOf(await run('true', other)));
+    assert.equal(sandboxes.size, others.length);
+    for (const own of [{ leased: true }, { secrets: { TOKEN: 'x' } }, { env: { OLDPWD: '/' } }])
+      assert.equal((await run('true', own)).exit.isSandboxShared, undefined, Object.keys(own)[0]);
+  });
+
+  sharing(
+    'each item has the whole memory limit, and only its own OOM kills',
+    async (run, world) => {
+      const limits = { memoryBytes: 32 << 20 };
+      await run('true', limits);
+      const greedy = await run(memoryEater, limits);
+      assert.notEqual(greedy.exit.exitCode, 0);
+      if (world.capabilities?.limits !== 'rlimit')
+        assert.match(greedy.exit.reason ?? '', /OOM killed/);
+      const { exit } = await run('true', limits);
+      assert.deepEqual(
+        [exit.exitCode, exit.reason, exit.usage.oom_kills],
+        [0, undefined, undefined],
+      );
+    },
+  );
+
+  sharing('a later item can be entered, terminated and killed', async (run, world) => {
+    for (const [signal, status] of [
+      ['SIGTERM', 8],
+      ['SIGKILL', null],
+    ] as const) {
+      await run('true');
+      const script =
+        "trap 'exit 8' TERM; echo ready >state; echo ready; while sleep 0.1; do :; done; sleep 600";
+      const { key, exited, stdout } = await world.launch(['sh', '-c', script], item);
+      await until('the item is ready', async () => (await stdout()) === 'ready\n');
+      assert.equal(await world.driver.check(key, ['grep', 'ready', 'state'], 60_000), null);
+      await world.driver.signal(key, signal);
+      const { exitCode, interrupted } = await exited;
+      assert.deepEqual([exitCode, interrupted], [status, false]);
+    }
+  });
+
+  sharing(
+    'the next daemon adopts running and ended items with their files',
+    async (run, world, t) => {
+      const ended = await run('echo 1 >one; echo 2 >two; exit 4');
+      const running = await world.launch(
+        ['sh', '-c', 'until [ -e go ]; do sleep 0.1; done; exit 6'],
+        item,
+      );
+      await running.started;
+      assert.equal(await sandboxOf(running), await sandboxOf(ended));
+      await world.driver.stop();
+      // Simulate a crash while the files of the ended item were being moved.
+      await mkdir(join(ended.directory, 'work.moved'));
+      await rename(
+        join(ended.directory, 'work', 'one'),
+        join(ended.directory, 'work.moved', 'one'),
+      );
+      const next = new DriverWorld(world.root, subject.create(world.root));
+      t.after(() => next.end());
+      await next.start();
+      for (const { key, directory } of [ended, running])
+        assert.equal(await next.driver.adopt(key, directory), 'running');
+      assert.equal((await next.attempt(ended.key, ended.directory).exited).exitCode, 4);
+      assert.deepEqual((await readdir(join(ended.directory, 'work'))).toSorted(), ['one', 'two']);
+      await writeFile(join(running.directory, 'work', 'go'), '');
+      assert.equal((await next.attempt(running.key, running.directory).exited).exitCode, 6);
+    },
+  );
+}
