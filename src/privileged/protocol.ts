@@ -15,7 +15,7 @@ import { isolationNames } from '../domain/runtimes/isolation.ts';
 import { networkModes } from '../domain/runtimes/network-mode.ts';
 import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
 import type { Assignment } from '../domain/tasks/assignment.ts';
-import type { OutputTail, Usage } from '../domain/tasks/outcome.ts';
+import type { Usage } from '../domain/tasks/outcome.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -34,6 +34,7 @@ import { secretFileSettings } from '../platform/config/secret-file.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import { evictionPressures } from '../storage/model/trees.ts';
 import type {
+  ExitSummary,
   FileProcessFacts,
   RetainedAttempt,
   UnfinishedAttempt,
@@ -261,7 +262,8 @@ export const privilegedOperations = {
   'files.evictTrees': operation(
     fields({ pressure: Type.Enum([...evictionPressures]), keep: Texts }),
   ).returns<void>(),
-  'files.tail': operation(fields({ directory, stream })).returns<OutputTail>(),
+  /** Only needed if `driver.exited` had no summary. */
+  'files.summarize': operation(fields({ directory })).returns<ExitSummary>(),
   /** With `follow`, the log stays open until the daemon calls `files.endLog` with that number. */
   'files.readLog': operation(
     fields({
@@ -274,7 +276,7 @@ export const privilegedOperations = {
   'files.endLog': operation(fields({ follow: Count })).returns<void>(),
   'files.clearWork': operation(fields({ directory })).returns<void>(),
   'files.retire': operation(
-    fields({ key, keep: fields({ output: Flag, work: Flag }) }),
+    fields({ keys: Type.Array(key), keep: fields({ output: Flag, work: Flag }) }),
   ).returns<void>(),
   'files.findRetained': operation(fields({ key })).returns<RetainedAttempt>(),
   'files.delete': operation(fields({ key })).returns<void>(),
@@ -304,6 +306,12 @@ export const privilegedOperations = {
 
 export type PrivilegedOperations = typeof privilegedOperations;
 
+/** See `DriverEvents.started`. */
+export interface AttemptStart {
+  readonly startedAt: number;
+  readonly ageMs: number;
+}
+
 /** The daemon trusts the privileged process, so these inputs have types but no validation. */
 const trusted = <Input>() => Type.Unsafe<Input>(Type.Unknown());
 
@@ -313,10 +321,16 @@ export const daemonOperations = {
   ).returns<void>(),
 
   // `DriverEvents`
-  'driver.started': operation(
-    trusted<{ key: AttemptKey; startedAt: number; ageMs: number }>(),
+  'driver.started': operation(trusted<{ key: AttemptKey } & AttemptStart>()).returns<void>(),
+  /** Has everything that the result needs, and the start if that has not been reported yet. */
+  'driver.exited': operation(
+    trusted<{
+      key: AttemptKey;
+      exit: DriverExit;
+      start?: AttemptStart | undefined;
+      summary?: ExitSummary | undefined;
+    }>(),
   ).returns<void>(),
-  'driver.exited': operation(trusted<{ key: AttemptKey; exit: DriverExit }>()).returns<void>(),
   'driver.changed': operation(trusted<DriverCapabilities>()).returns<void>(),
 
   // `ImageSource`

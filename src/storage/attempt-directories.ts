@@ -32,6 +32,7 @@ import type { HoldQuery } from './hold-files.ts';
 import { endsWithFiles, startsWithFiles } from './model/work-use.ts';
 import type {
   AttemptDirectories,
+  ExitSummary,
   FileProcessFacts,
   LogRange,
   LogStream,
@@ -352,6 +353,15 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await this.accounts.evictTrees(eviction, attempts, this.#clock.wallNow());
   }
 
+  async summarize(directory: string): Promise<ExitSummary> {
+    const [stdout, stderr] = await Promise.all([
+      this.tail(directory, 'stdout'),
+      this.tail(directory, 'stderr'),
+    ]);
+    return { stdout, stderr, hasRoom: await this.reclaimSpace() };
+  }
+
+  /** The size and the last bytes of an output stream. */
   async tail(directory: string, stream: OutputStream): Promise<OutputTail> {
     using attempt = this.#find(directory);
     const size = attempt ? logBytes(attempt, stream) : 0;

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { attemptHooks, type HookDeps } from '../../src/daemon/node/attempt-hooks.ts';
@@ -10,10 +11,18 @@ import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { FrameDecoder } from '../../src/lib/rpc/frames.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import type { RegionFiles } from '../../src/memory/ports.ts';
+import { readConfigFile } from '../../src/platform/config/config-file.ts';
+import { loadConfig } from '../../src/platform/config/model/config.ts';
 import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
+import { PrivilegedConnection } from '../../src/privileged/client/connection.ts';
+import { remoteWorkloads } from '../../src/privileged/client/remote-workloads.ts';
+import { privilegedSocketPath, runDirectory } from '../../src/privileged/paths.ts';
+import { type SessionSettings, startSession } from '../../src/privileged/server/session.ts';
+import type { Workloads } from '../../src/privileged/workloads.ts';
 import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
 import { replicaFilesIn } from '../../src/services/replica-files.ts';
 import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
@@ -43,7 +52,7 @@ class Rig {
   readonly #sent: OutgoingMessage[] = [];
 
   /** @param clockErrorMs How far the wall clock is ahead of the true time. */
-  constructor(root: string, clockErrorMs = 0) {
+  constructor(root: string, clockErrorMs = 0, remote?: Workloads) {
     this.root = root;
     const real = createSystemClock();
     const clock = { ...real, wallNow: () => real.wallNow() + clockErrorMs };
@@ -55,9 +64,9 @@ class Rig {
       this.isUnkillable ? undefined : signal(...signalArgs);
     const directories = new FileAttemptDirectories({ root, clock });
     const shared = {
-      driver: withWorkDirectories(driver, directories),
-      directories,
-      workFiles: new ProcessWorkFiles({ directories, clock }),
+      driver: remote?.driver ?? withWorkDirectories(driver, directories),
+      directories: remote?.directories ?? directories,
+      workFiles: new ProcessWorkFiles({ directories: remote?.directories ?? directories, clock }),
       // No task in these tests transfers files to or from a controller.
       files: {} as WorkerDeps['files'],
       clock,
@@ -114,7 +123,7 @@ class Rig {
     });
   }
 
-  assign(taskId: string, script: string, spec: Partial<TaskSpec> = {}): void {
+  assign(taskId: string, script: string, spec: Partial<TaskSpec> = {}, series?: string): void {
     this.worker.message({
       message_type: 'task_assign',
       message_id: `${taskId}/1/assign`,
@@ -132,8 +141,23 @@ class Rig {
           requirements: {},
           environment: spec.env ?? {},
           lease_ms: 30_000,
+          ...(series !== undefined && { series }),
         },
       },
+    });
+  }
+
+  acknowledge(taskId: string): void {
+    const result = this.#sent.find(
+      (it) => it.message_type === 'task_result' && it.data.task_id === taskId,
+    );
+    this.worker.message({
+      message_type: 'ack',
+      message_id: `${taskId}/1/ack`,
+      timestamp: '',
+      sender_id: 'controller',
+      target_id: 'node',
+      data: { original_message_id: result?.message_id ?? '' },
     });
   }
 
@@ -413,6 +437,69 @@ describe('a worker', () => {
     assert.deepEqual([status, result.exit_code], ['failed', 5]);
     assert.ok((seconds ?? 0) < 3600);
   });
+});
+
+test('a task makes at most three calls to the privileged process, and gets its result in one message', {
+  skip: process.getuid?.() !== 0 && 'only a node that runs as root has a privileged process',
+}, async (t) => {
+  const home = await makeRoot();
+  const attemptsDirectory = join(home, 'attempts');
+  await mkdir(runDirectory(home));
+  const clock = createSystemClock();
+  const configFile = await readConfigFile(home, undefined);
+  const env = { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
+  const config = loadConfig({ flags: {}, env, file: configFile });
+  const calls: string[] = [];
+  const server = createServer((socket) => {
+    const decoder = new FrameDecoder();
+    socket.on('data', (chunk: Buffer) => {
+      // The daemon's frames are RPC messages.
+      for (const { message } of decoder.push(chunk))
+        calls.push((message as { name?: string }).name ?? 'reply');
+    });
+    // The worker starts no server.
+    const servers = {} as SessionSettings['servers'];
+    startSession(socket, {
+      home,
+      attemptsDirectory,
+      config,
+      configFile,
+      clock,
+      servers,
+      daemonArguments: [],
+    });
+  });
+  await once(server.listen(privilegedSocketPath(home)), 'listening');
+  const connection = new PrivilegedConnection(home, clock);
+  const rig = new Rig(attemptsDirectory, 0, remoteWorkloads(connection, clock));
+  t.after(async () => {
+    await rig.worker.stop();
+    connection.close();
+    server.close();
+    await removeRoot(home);
+  });
+  await rig.worker.start();
+  const tasks = Array.from({ length: 20 }, (_, index) => `t${index}`);
+  calls.length = 0;
+  for (const id of tasks) rig.assign(id, `echo ${id}`, {}, 'g1');
+  for (const id of tasks)
+    assert.equal(atob((await rig.resultOf(id)).result.stdout?.tail_base64 ?? ''), `${id}\n`);
+  for (const id of tasks) rig.acknowledge(id);
+  await until(
+    'all are retired',
+    async () => (await readdir(join(attemptsDirectory, 'active'))).length === 0,
+  );
+  const { reply = [], ...counts } = Object.groupBy(calls, (name) => name);
+  assert.deepEqual(
+    Object.entries(counts).map(([name, each]) => [name, each?.length]),
+    [
+      ['files.create', tasks.length],
+      ['driver.launch', tasks.length],
+      ['files.retire', 1],
+    ],
+  );
+  // The daemon replies to each event. A task that is not short also has one for its start.
+  assert.ok(reply.length <= 2 * tasks.length, `${reply.length} events`);
 });
 
 const assignment = (taskId: string) =>

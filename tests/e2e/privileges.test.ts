@@ -434,7 +434,7 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     await assert.rejects(launch('second', { cpus: 0.2 }), { details: /free CPUs/ });
     await assert.rejects(launch('second', { memoryBytes: 200 << 20 }), { details: /free memory/ });
     await channel.call('files.retire', {
-      key: keyOf('first'),
+      keys: [keyOf('first')],
       keep: { output: false, work: false },
     });
     await until('the retired attempt is killed', async () => (await sleeper(601)) === undefined);

@@ -1,10 +1,32 @@
 /** The daemon's proxy for the attempt directories, which only the privileged process can access. */
-import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+
+import type { AttemptKey } from '../../drivers/ports.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { pause } from '../../lib/system/clock.ts';
+import type { AttemptDirectories, ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import { offerSocket } from '../socket-handover.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { keyOf } from './remote-driver.ts';
 
-export function remoteDirectories(connection: PrivilegedConnection): AttemptDirectories {
+/** How long attempts of which nothing is retained are collected, so that one call retires them all. */
+const retireDelayMs = 100;
+
+/** @param summaries The summaries that have arrived with the exits of attempts, by directory. */
+export function remoteDirectories(
+  connection: PrivilegedConnection,
+  clock: Clock,
+  summaries: Map<string, ExitSummary>,
+): AttemptDirectories {
+  /** The attempts that wait to be retired. */
+  let batch: { readonly keys: AttemptKey[]; readonly done: Promise<void> } | undefined;
+  const startBatch = () => {
+    const keys: AttemptKey[] = [];
+    const done = pause(clock, retireDelayMs).then(() => {
+      batch = undefined;
+      return connection.call('files.retire', { keys, keep: { output: false, work: false } });
+    });
+    return { keys, done };
+  };
   let isStarted = false;
   let isWritable = true;
   let lastFollow = 0;
@@ -17,7 +39,7 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
       isStarted = true;
     },
     // The privileged process stops its side when the connection closes.
-    stop() {},
+    stop: async () => await batch?.done.catch(() => {}),
     get isWritable() {
       return isWritable;
     },
@@ -27,11 +49,20 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
       return disk.hasRoom;
     },
     headroomBytes: async () => (await connection.call('files.headroomBytes', {})) ?? Infinity,
-    create: (assignment) =>
-      connection.call('files.create', { assignment }).catch((error: unknown) => {
-        isWritable = false;
-        throw error;
-      }),
+    async create(assignment) {
+      // A waiting retirement must not remove the new directory of the same attempt.
+      if (batch?.keys.some(({ taskId }) => taskId === assignment.taskId))
+        await batch.done.catch(() => {});
+      const directory = await connection
+        .call('files.create', { assignment })
+        .catch((error: unknown) => {
+          isWritable = false;
+          throw error;
+        });
+      // The exit of an init command can have left one.
+      summaries.delete(directory);
+      return directory;
+    },
     unfinished: () => connection.call('files.unfinished', {}),
     savePauses: (directory, pauses) => connection.call('files.savePauses', { directory, pauses }),
     saveEnding: (directory, ending) => connection.call('files.saveEnding', { directory, ending }),
@@ -52,7 +83,11 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
       await channel.call('files.startSnapshot', { directory, query, socket });
     },
     evictTrees: (eviction) => connection.call('files.evictTrees', eviction),
-    tail: (directory, stream) => connection.call('files.tail', { directory, stream }),
+    async summarize(directory) {
+      const summary = summaries.get(directory);
+      summaries.delete(directory);
+      return summary ?? (await connection.call('files.summarize', { directory }));
+    },
     async readLog(directory, stream, { offsetBytes, tailBytes, ended }) {
       const follow = ++lastFollow;
       const request = {
@@ -67,7 +102,16 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
       return log;
     },
     clearWork: (directory) => connection.call('files.clearWork', { directory }),
-    retire: (key, keep) => connection.call('files.retire', { key: keyOf(key), keep }),
+    retire(key, keep) {
+      for (const directory of summaries.keys())
+        if (directory.endsWith(`/${key.taskId}.${key.attempt}`)) summaries.delete(directory);
+      // Retained files must be found as soon as the task has ended.
+      if (keep.output || keep.work)
+        return connection.call('files.retire', { keys: [keyOf(key)], keep });
+      batch ??= startBatch();
+      batch.keys.push(keyOf(key));
+      return batch.done;
+    },
     findRetained: (key) => connection.call('files.findRetained', { key: keyOf(key) }),
     delete: (key) => connection.call('files.delete', { key: keyOf(key) }),
   };

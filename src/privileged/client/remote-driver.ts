@@ -20,6 +20,7 @@ import type {
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { HeldImage } from '../../platform/link/ports.ts';
+import type { ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
 
 /** An attempt whose exit has not been reported yet. */
@@ -56,7 +57,8 @@ export class RemoteDriver implements WorkerDriver {
   /** The node's transfer cap, which a shared download uses after the pull that started it has ended. */
   #pace: ImageSource['pace'];
 
-  constructor(connection: PrivilegedConnection, clock: Clock) {
+  /** @param summaries Receives the summary that comes with an exit, by the attempt's directory. */
+  constructor(connection: PrivilegedConnection, clock: Clock, summaries: Map<string, ExitSummary>) {
     this.#connection = connection;
     this.#clock = clock;
     connection.onReconnect((channel) => this.#restore(channel));
@@ -65,7 +67,13 @@ export class RemoteDriver implements WorkerDriver {
     connection.handle({
       'driver.started': ({ key, startedAt, ageMs }) =>
         void setImmediate(() => this.#started(key, startedAt, ageMs)),
-      'driver.exited': ({ key, exit }) => void setImmediate(() => this.#exited(key, exit)),
+      'driver.exited': ({ key, exit, start, summary }) =>
+        void setImmediate(() => {
+          const directory = this.#active.get(nameOf(key))?.directory;
+          if (summary && directory !== undefined) summaries.set(directory, summary);
+          if (start) this.#started(key, start.startedAt, start.ageMs);
+          this.#exited(key, exit);
+        }),
       'driver.changed': (capabilities) =>
         void setImmediate(() => this.#events?.changed?.(capabilities)),
       'image.progress': ({ pull, progress }) => this.#pulls.get(pull)?.onProgress(progress),

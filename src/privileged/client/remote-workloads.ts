@@ -6,6 +6,7 @@ import type { TerminalRequest, Terminals } from '../../drivers/ports.ts';
 import type { Pty, TerminalSize } from '../../drivers/pty/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import type { Workloads } from '../workloads.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { remoteDirectories } from './remote-directories.ts';
@@ -13,11 +14,12 @@ import { RemoteDriver } from './remote-driver.ts';
 
 export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock): Workloads {
   const terminals = new RemoteTerminals(connection);
+  const summaries = new Map<string, ExitSummary>();
   return {
     // Create `directories` before `driver`. After the privileged process restarts, they restore
     // their state in this order.
-    directories: remoteDirectories(connection),
-    driver: new RemoteDriver(connection, clock),
+    directories: remoteDirectories(connection, clock, summaries),
+    driver: new RemoteDriver(connection, clock, summaries),
     terminals,
     terminalNames: () => terminals.names,
     volumeJobs: {

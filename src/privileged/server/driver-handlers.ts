@@ -1,14 +1,17 @@
 /** The privileged process's handlers for the `driver.*` operations. */
 
+import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { Digest } from '../../drivers/images/model/documents.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
-import type { ImageSource } from '../../drivers/ports.ts';
+import type { AttemptKey, DriverEvents, ImageSource } from '../../drivers/ports.ts';
+import { attemptName } from '../../drivers/process/attempt.ts';
 import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { readApprovedRules } from '../approved-rules.ts';
+import type { AttemptStart } from '../protocol.ts';
 import { assertLaunchAllowed, assertOwnDirectory, assertPrivilegesAllowed } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
@@ -31,19 +34,44 @@ function invalidImage(): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'the daemon sent an invalid description of an image');
 }
 
+/** Sends the driver's events to the daemon. A start that is directly followed by the exit shares its message. */
+function relayEvents({
+  attemptsDirectory,
+  workloads,
+  admission,
+  notify,
+}: SessionContext): DriverEvents {
+  const starts = new Map<string, AttemptStart>();
+  const takeStart = (key: AttemptKey) => {
+    const start = starts.get(attemptName(key));
+    starts.delete(attemptName(key));
+    return start;
+  };
+  return {
+    started(key, startedAt, ageMs) {
+      starts.set(attemptName(key), { startedAt, ageMs });
+      setImmediate(() => {
+        const start = takeStart(key);
+        if (start) notify('driver.started', { key, ...start });
+      });
+    },
+    exited(key, exit) {
+      const start = takeStart(key);
+      void admission.release(key);
+      void workloads.directories
+        .summarize(join(attemptsDirectory, 'active', attemptName(key)))
+        .catch(() => undefined)
+        .then((summary) => notify('driver.exited', { key, exit, start, summary }));
+    },
+    changed: (capabilities) => notify('driver.changed', capabilities),
+  };
+}
+
 export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> {
   const { home, config, attemptsDirectory, clock, workloads, admission, daemon, notify } = context;
   const { driver, sharedDirectories } = workloads;
   return {
-    'driver.start': () =>
-      driver.start({
-        started: (key, startedAt, ageMs) => notify('driver.started', { key, startedAt, ageMs }),
-        exited(key, exit) {
-          void admission.release(key);
-          notify('driver.exited', { key, exit });
-        },
-        changed: (capabilities) => notify('driver.changed', capabilities),
-      }),
+    'driver.start': () => driver.start(relayEvents(context)),
     'driver.stop': () => driver.stop(),
     async 'driver.launch'(launch) {
       assertOwnDirectory(attemptsDirectory, launch);

@@ -61,7 +61,7 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
       await directories.startSnapshot(checked(directory), query, offered.fd);
     },
     'files.evictTrees': (eviction) => directories.evictTrees(eviction),
-    'files.tail': ({ directory, stream }) => directories.tail(checked(directory), stream),
+    'files.summarize': ({ directory }) => directories.summarize(checked(directory)),
     async 'files.readLog'({ directory, stream, follow, ...range }) {
       checked(directory);
       if (follow === undefined)
@@ -79,9 +79,11 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     },
     'files.endLog': ({ follow }) => followedLogs.get(follow)?.(),
     'files.clearWork': ({ directory }) => directories.clearWork(checked(directory)),
-    async 'files.retire'({ key, keep }) {
-      await endReservation(key);
-      await directories.retire(key, keep);
+    async 'files.retire'({ keys, keep }) {
+      for (const key of keys) {
+        await endReservation(key);
+        await directories.retire(key, keep);
+      }
     },
     'files.findRetained': ({ key }) => directories.findRetained(key),
     'files.delete': ({ key }) => directories.delete(key),

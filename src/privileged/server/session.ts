@@ -65,7 +65,7 @@ export function startSession(socket: Socket, settings: SessionSettings): Session
   });
   const ended = daemon.closed.then(async () => {
     await workloads.driver.stop().catch(() => {});
-    workloads.directories.stop();
+    await workloads.directories.stop();
   });
   return { log, ended, close: () => daemon.close() };
 }

@@ -25,6 +25,14 @@ export interface UnfinishedAttempt {
   readonly isInSetup: boolean;
 }
 
+/** What the result of an exited attempt needs from the disk. */
+export interface ExitSummary {
+  readonly stdout: OutputTail;
+  readonly stderr: OutputTail;
+  /** See `reclaimSpace`. */
+  readonly hasRoom: boolean;
+}
+
 /** The parts of a finished attempt to retain. */
 export interface RetainedParts {
   /** Whether to keep its logs, because the controller has only their tails. */
@@ -85,7 +93,7 @@ export interface AttemptDirectories {
   /** Creates the directory layout, and empties the trash left by previous daemons. */
   start(): Promise<void>;
   /** Cancels timers and starts emptying the trash immediately. */
-  stop(): void;
+  stop(): Promise<void> | void;
   /**
    * If disk space is low, evicts the files of finished attempts, oldest first. Resolves with
    * whether there is enough space.
@@ -127,8 +135,8 @@ export interface AttemptDirectories {
   startSnapshot(directory: string, query: SnapshotQuery, socket: number): Promise<void>;
   /** Deletes cached trees that no running or retained attempt uses. */
   evictTrees(eviction: TreeEviction): Promise<void>;
-  /** The size and the last bytes of an output stream. */
-  tail(directory: string, stream: 'stdout' | 'stderr'): Promise<OutputTail>;
+  /** Call this once after each exit. It also frees space, like `reclaimSpace`. */
+  summarize(directory: string): Promise<ExitSummary>;
   /** Deletes a finished attempt's working directory before its result is acknowledged. */
   clearWork(directory: string): Promise<void>;
   /**

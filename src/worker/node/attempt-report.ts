@@ -22,6 +22,8 @@ export interface AttemptReport {
   readonly isOutputComplete: boolean;
   /** Whether the working directory is retained, because some of its files could not be stored. */
   readonly keepsWork: boolean;
+  /** Whether the node's disk had enough free space after the exit. */
+  readonly hasRoom: boolean;
 }
 
 interface Exited {
@@ -38,12 +40,13 @@ export async function readReport(
 ): Promise<AttemptReport> {
   const { assignment, directory, exit, isUnfinished } = attempt;
   let readError: string | undefined;
-  const tail = (stream: 'stdout' | 'stderr') =>
-    directories.tail(directory, stream).catch((error: unknown): OutputTail => {
+  const { stdout, stderr, hasRoom } = await directories
+    .summarize(directory)
+    .catch((error: unknown) => {
       readError = `the output could not be read: ${toMusterError(error).message}`;
-      return { size_bytes: 0, tail_base64: '' };
+      const empty: OutputTail = { size_bytes: 0, tail_base64: '' };
+      return { stdout: empty, stderr: empty, hasRoom: true };
     });
-  const [stdout, stderr] = await Promise.all([tail('stdout'), tail('stderr')]);
   // With exit code 0, the driver reports a reason only if a child process was OOM-killed.
   const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
   const failure = ignoresOom
@@ -55,6 +58,7 @@ export async function readReport(
     isSuccess: exit.exitCode === 0 && failure === undefined && !isUnfinished,
     isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
     keepsWork: false,
+    hasRoom,
     outcome: {
       exit_code: exit.exitCode,
       execution_ms: Math.max(0, exit.endedAt - exit.startedAt),

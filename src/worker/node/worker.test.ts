@@ -77,8 +77,10 @@ async function startWorker(
       isWritable: true,
       unfinished: async () => unfinished,
       create: async () => record('create', '/t'),
-      tail: async () => ({ size_bytes: 0, tail_base64: '' }),
-      reclaimSpace: async () => true,
+      summarize: async () => {
+        const empty = { size_bytes: 0, tail_base64: '' };
+        return { stdout: empty, stderr: empty, hasRoom: true };
+      },
       retire: async (_key: unknown, parts: RetainedParts) => void retired.push(parts),
     },
     workFiles: { stop: ignore, explainStartFailure: async () => undefined },

@@ -159,7 +159,7 @@ export class Worker {
     await this.#saved.idle();
     await this.#deps.driver.stop();
     this.#deps.workFiles.stop();
-    this.#deps.directories.stop();
+    await this.#deps.directories.stop();
   }
 
   /**
@@ -666,14 +666,14 @@ export class Worker {
   async #ended(
     attempt: ActiveAttempt,
     directory: string,
-    { outcome, isOutputComplete, keepsWork }: AttemptReport,
+    { outcome, isOutputComplete, keepsWork, hasRoom }: AttemptReport,
     { interrupted }: DriverExit,
   ): Promise<void> {
     const { directories, clock, log } = this.#deps;
     const { assignment } = attempt;
     // If the disk is nearly full, delete the working directory now, because storing the result may
     // need space on the same disk.
-    if (outcome.outputs === undefined && !keepsWork && !(await directories.reclaimSpace()))
+    if (outcome.outputs === undefined && !keepsWork && !hasRoom)
       await directories.clearWork(directory);
     attempt.retained = { output: !isOutputComplete, work: keepsWork };
     this.#lastActivityAt = clock.wallNow();

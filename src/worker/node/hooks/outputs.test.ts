@@ -45,11 +45,16 @@ async function collect(
   return report;
 }
 
+function summaryOf(stderr: string) {
+  const tailOf = (text: string) => ({ size_bytes: text.length, tail_base64: btoa(text) });
+  return { stdout: tailOf(''), stderr: tailOf(stderr), hasRoom: true };
+}
+
 test('an output that cannot be stored is reported, and the others are still stored', async () => {
   const file = { source: 'work/file', sizeBytes: 1, mode: 0o644 };
   const deps = {
     directories: {
-      tail: async () => ({ size_bytes: 0, tail_base64: '' }),
+      summarize: async () => summaryOf(''),
       collect: async () => [
         { ...file, path: 'a\\b', problem: 'its name has a backslash' },
         { ...file, path: 'ok' },
@@ -73,10 +78,7 @@ test('an output that cannot be stored is reported, and the others are still stor
 test('a failure caused by missing network access suggests --network', async () => {
   const reasonFor = async (stderr: string, spec: object = {}, isolationLevel = 'sandbox') => {
     const directories = {
-      tail: async () => ({
-        size_bytes: stderr.length,
-        tail_base64: Buffer.from(stderr).toString('base64'),
-      }),
+      summarize: async () => summaryOf(stderr),
       collect: async () => [],
       missing: async () => [],
       explainStartFailure: async () => undefined,
@@ -107,7 +109,7 @@ test("an output upload is retried while the controller's disk is full", async ()
     },
     log: { warn() {} },
     directories: {
-      tail: async () => ({ size_bytes: 0, tail_base64: '' }),
+      summarize: async () => summaryOf(''),
       collect: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
       missing: async () => [],
     },
@@ -124,7 +126,7 @@ test('an upload that is being retried does not block daemon shutdown', async () 
     clock: createSystemClock(),
     log: { warn: () => events.dispatchEvent(new Event('waits')) },
     directories: {
-      tail: async () => ({ size_bytes: 0, tail_base64: '' }),
+      summarize: async () => summaryOf(''),
       collect: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
     },
     files: { storeFile: () => Promise.reject(new MusterError('UNAVAILABLE', 'it is away')) },
@@ -142,7 +144,7 @@ test('outputs that are too many to list are packed into one archive', async () =
     collect(
       {
         directories: {
-          tail: async () => ({ size_bytes: 0, tail_base64: '' }),
+          summarize: async () => summaryOf(''),
           collect: async () =>
             Array.from({ length: count }, (_, index) => ({ ...file, path: `${name}${index}` })),
           missing: async () => [],
