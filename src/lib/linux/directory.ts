@@ -121,11 +121,9 @@ export class Directory implements Disposable {
   /** Like lstat(2). Undefined if the entry does not exist or cannot be reached. */
   stat(path: RelativePath = ''): fs.Stats | undefined {
     return unlessFailed(() => {
-      const [name, ...rest] = namesOf(path);
-      if (name === undefined) return fs.fstatSync(this.fd);
-      // A path with a single name, which is the common case, needs no descriptor for its parent.
-      using entry = rest.length === 0 ? undefined : this.#entry(path);
-      return fs.lstatSync(entry?.path ?? entryPath(this.fd, name), { throwIfNoEntry: false });
+      if (path.length === 0) return fs.fstatSync(this.fd);
+      using entry = this.#entry(path);
+      return fs.lstatSync(entry.path, { throwIfNoEntry: false });
     });
   }
 
@@ -140,8 +138,8 @@ export class Directory implements Disposable {
    * size first.
    */
   listBytes(path: RelativePath = ''): Buffer[] {
-    using directory = this.openDirectory(path);
-    return fs.readdirSync(entryPath(directory.fd, '.'), 'buffer');
+    using directory = path.length === 0 ? undefined : this.openDirectory(path);
+    return fs.readdirSync(entryPath((directory ?? this).fd, '.'), 'buffer');
   }
 
   /** Returns the target of a symbolic link as raw bytes. */
@@ -232,7 +230,7 @@ export class Directory implements Disposable {
 
   /** Creates a file for writing, with exactly this mode. Rejects with EEXIST if the name exists. */
   async createFile(path: RelativePath, mode: number): Promise<promises.FileHandle> {
-    using entry = this.#entry(path);
+    using entry = this.#entry(path, 'async');
     const file = await promises.open(entry.path, O_WRONLY | O_CREAT | O_EXCL, mode);
     // Set the mode again to override the umask. Ignore a failure, because some file systems have no
     // modes.
@@ -284,7 +282,7 @@ export class Directory implements Disposable {
 
   /** Removes a file, a link or an empty directory. Does nothing if its parent has no such entry. */
   async remove(path: RelativePath): Promise<void> {
-    using entry = this.#entry(path);
+    using entry = this.#entry(path, 'async');
     const isDirectory = fs.lstatSync(entry.path, { throwIfNoEntry: false })?.isDirectory();
     await (isDirectory ? promises.rmdir : promises.unlink)(entry.path).catch(ignore('ENOENT'));
   }
@@ -321,7 +319,7 @@ export class Directory implements Disposable {
    * with ENOTEMPTY or another system error, and leave a part of the tree.
    */
   async removeTreeSafely(path: RelativePath): Promise<void> {
-    using entry = this.#entry(path);
+    using entry = this.#entry(path, 'async');
     await removeHeldTree(entry.path);
   }
 
@@ -392,9 +390,14 @@ export class Directory implements Disposable {
   /**
    * Opens an entry's parent, and returns a /proc path to the entry. Use that path only with calls
    * that do not follow a final symbolic link.
+   *
+   * @param use An `async` entry stays valid if this handle is closed.
    */
-  #entry(path: RelativePath): Disposable & { readonly path: Buffer } {
+  #entry(path: RelativePath, use?: 'async'): Disposable & { readonly path: Buffer } {
     const names = namesOf(path);
+    // A path with a single name, which is the common case, needs no descriptor for its parent.
+    if (names.length <= 1 && use !== 'async')
+      return { path: entryPath(this.fd, names[0] ?? '.'), [Symbol.dispose]() {} };
     const parent = this.#descend(names.slice(0, -1));
     return {
       path: entryPath(parent.fd, names.at(-1) ?? '.'),
