@@ -3,11 +3,15 @@
  * The daemon's own `lending.json` holds the rules in effect, which can only be stricter.
  */
 
+import { join } from 'node:path';
 import type { LendingRules } from '../domain/nodes/lending-rules.ts';
+import { Directory } from '../lib/linux/directory.ts';
 import { defaultRules } from '../nodes/lending/model/default-rules.ts';
-import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
+import { JsonLendingFile, lendingFileName, parseRules } from '../nodes/lending/rules-file.ts';
 import type { Config } from '../platform/config/model/config.ts';
 import { runDirectory } from './paths.ts';
+
+const fileBytesMax = 16 << 20;
 
 export function approvedRulesFile(home: string): JsonLendingFile {
   return new JsonLendingFile(runDirectory(home));
@@ -15,5 +19,11 @@ export function approvedRulesFile(home: string): JsonLendingFile {
 
 /** Rejects with INVALID_CONFIG if the file is unreadable. */
 export async function readApprovedRules(home: string, config: Config): Promise<LendingRules> {
-  return { ...defaultRules(config, false), ...(await approvedRulesFile(home).read()) };
+  // Every launch reads the rules, and `Directory` needs no thread for a small file.
+  using run = Directory.find(runDirectory(home));
+  const file = await run?.read(lendingFileName, fileBytesMax);
+  const stored = file
+    ? parseRules(String(file.bytes), join(runDirectory(home), lendingFileName))
+    : await approvedRulesFile(home).read();
+  return { ...defaultRules(config, false), ...stored };
 }

@@ -8,6 +8,8 @@ import { findViolation } from '../../lib/validate.ts';
 import { describeViolation } from '../../lib/validation-message.ts';
 import type { LendingFile } from '../inventory/ports.ts';
 
+export const lendingFileName = 'lending.json';
+
 /** Schema of the file, in which every rule is optional. */
 const PartialRules = { ...LendingRules, required: [] };
 
@@ -16,7 +18,7 @@ export class JsonLendingFile implements LendingFile {
   readonly #path: string;
 
   constructor(directory: string) {
-    this.#path = join(directory, 'lending.json');
+    this.#path = join(directory, lendingFileName);
   }
 
   async read(): Promise<Partial<LendingRules>> {

@@ -25,6 +25,9 @@ export class Admission {
   /** The reservations by attempt name. */
   readonly #reserved: Promise<Map<string, Resources>>;
 
+  /** Reading these takes a dozen files, so a change applies from the daemon's next start. */
+  readonly #usable = { cpus: usableCpus(), memoryBytes: usableMemoryBytes() };
+
   constructor(attemptsDirectory: string) {
     this.#activeDirectory = join(attemptsDirectory, 'active');
     this.#reserved = this.#load();
@@ -65,12 +68,12 @@ export class Admission {
       throw error;
     }
     // A container engine treats a limit of 0 as no limit.
-    const hasCpuLimit = cpus > 0 || cpusMax === null || cpusMax >= usableCpus();
+    const hasCpuLimit = cpus > 0 || cpusMax === null || cpusMax >= this.#usable.cpus;
     const hasMemoryLimit =
       guest !== undefined ||
       Boolean(launch.memoryBytes) ||
       bytesMax === null ||
-      bytesMax >= usableMemoryBytes();
+      bytesMax >= this.#usable.memoryBytes;
     return {
       ...launch,
       ...(!hasCpuLimit && { cpus: cpusMax }),
