@@ -30,7 +30,7 @@ export function sharingTests(subject: DriverSubject): void {
     title: string,
     body: (run: Run, world: DriverWorld, t: TestContext) => Promise<void>,
   ) =>
-    test(`${subject.name}, shared sandbox: ${title}`, async (t) => {
+    void test(`${subject.name}, shared sandbox: ${title}`, async (t) => {
       const world = await makeWorld(t, subject);
       if (!needsLevel(t, world, 'sandbox')) return;
       await body(

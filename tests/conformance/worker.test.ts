@@ -446,7 +446,7 @@ test('a task makes at most three calls to the privileged process, and gets its r
   const attemptsDirectory = join(home, 'attempts');
   await mkdir(runDirectory(home));
   const clock = createSystemClock();
-  const configFile = await readConfigFile(home, undefined);
+  const configFile = await readConfigFile(home, null);
   const env = { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
   const config = loadConfig({ flags: {}, env, file: configFile });
   const calls: string[] = [];

@@ -55,8 +55,10 @@ export const scanProcesses = sharedRead(async () => new ProcessScan(await readPr
 export function insideSandbox(
   table: readonly ProcessStat[],
   supervisor: number,
-  { facts: { record } }: Attempt,
+  { facts: { record }, hasEnded }: Attempt,
 ): number[] {
+  // The runner may have started its next attempt while the table was being read.
+  if (hasEnded) return [];
   const childrenOf = (parents: readonly number[]) =>
     table.filter(({ parentPid }) => parents.includes(parentPid)).map(({ pid }) => pid);
   const inits = childrenOf(childrenOf([supervisor]));
@@ -130,8 +132,7 @@ export async function sandboxProcesses(host: ExecHost, attempt: Attempt) {
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined) return [];
   const table = (await scanProcesses()).table.filter(({ isZombie }) => !isZombie);
-  // The runner may have started its next attempt during the scan.
-  const inside = new Set(attempt.hasEnded ? [] : insideSandbox(table, supervisor, attempt));
+  const inside = new Set(insideSandbox(table, supervisor, attempt));
   return table.filter(({ pid }) => inside.has(pid));
 }
 

@@ -146,7 +146,7 @@ export async function findAttempt(
   const record =
     attempt && ((await readLaunchRecord(attempt)) ?? (await readEarlierRecord(attempt)));
   if (!record) return undefined;
-  const hasAllStdin = !record.stdin || attempt?.stat(stdinCompleteFile) !== undefined;
+  const hasAllStdin = !record.stdin || attempt.stat(stdinCompleteFile) !== undefined;
   for (let polls = 0; ; polls++) {
     // Check the runner first. In the other order, it could claim and exit between the two steps.
     const mayClaim = isAlive(record.runner, host.bootId) && polls < 2 * claimPolls;

@@ -101,7 +101,7 @@ async function signalSandbox(
 ): Promise<void> {
   for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
     const { table } = await scanProcesses();
-    const inside = attempt.hasEnded ? [] : insideSandbox(table, supervisor, attempt);
+    const inside = insideSandbox(table, supervisor, attempt);
     for (const pid of select(table, inside)) sendSignal(pid, signalNumber(signal));
     if (inside.length > 0) return;
     await pause(clock, sandboxRetryMs);

@@ -34,7 +34,7 @@ function invalidImage(): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'the daemon sent an invalid description of an image');
 }
 
-/** Sends the driver's events to the daemon. A start that is directly followed by the exit shares its message. */
+/** Sends the driver's events to the daemon. A start and an exit that directly follows are one message. */
 function relayEvents({
   attemptsDirectory,
   workloads,
