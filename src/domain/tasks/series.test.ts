@@ -6,10 +6,7 @@ import { seriesOf } from './records.ts';
 test('only the first attempt of an ordinary task of a job array may share a sandbox', () => {
   const group = { kind: 'array', id: 'g1', generation: 0, index: 3 } as const;
   const series = (spec: object, more: object = {}) =>
-    // `seriesOf` needs no admitted spec.
-    seriesOf({ group, attempt: 1, spec: { command: ['true'], ...spec }, ...more } as Parameters<
-      typeof seriesOf
-    >[0]);
+    seriesOf({ group, attempt: 1, spec: { command: ['true'], ...spec }, ...more });
   assert.equal(series({ outputs: ['out'] }), 'g1');
   for (const spec of [{ fresh_sandbox: true }, { reuse: true }, { verify: 2 }, { nodes: 2 }])
     assert.equal(series(spec), undefined, JSON.stringify(spec));
