@@ -18,7 +18,10 @@ const good = {
 };
 
 test('extracts the node id and serial number from a node certificate', () => {
-  assert.deepEqual(readPeerCertificate(good), { ok: true, value: { nodeId: id, serial: 'ab12' } });
+  assert.deepEqual(readPeerCertificate(good), {
+    ok: true,
+    value: { nodeId: id, serial: 'ab12', isSharedKey: true },
+  });
 });
 
 test('a certificate must identify exactly one node', () => {
