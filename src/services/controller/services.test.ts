@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { networkFeatures } from '../../domain/runtimes/network-mode.ts';
 import { newTask } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { admitted } from '../../domain/testing/admitted.ts';
@@ -276,6 +277,26 @@ for (const [when, canIsolate, hasOwnNetwork, stopped] of [
     service.cluster.register('a', { features, policy, attempts });
     service.run(10_000);
     assert.equal(service.ready, 'a');
+    await service.requireSignIn();
+    service.run(1000);
+    assert.deepEqual(service.stopped, stopped);
+  });
+}
+
+for (const [when, http, stopped] of [
+  ['stops a replica that listens on its host port', { number: 20_000 }, ['r1']],
+  ['stops a replica that may predate outbound networks', {}, ['r1']],
+  ['keeps a replica whose port is mapped', { number: 8080 }, []],
+] as const) {
+  test(`on an older node, a service that requires a sign-in ${when}`, async () => {
+    const service = await ServiceCluster.start(['a'], 1, { ports: { http }, network: true });
+    const policy = { ...defaultPolicy, network_features: [...networkFeatures] };
+    service.cluster.register('a', { features, policy });
+    service.run(1000);
+    const readiness = { is_ready: true, ports: { http: 20_000 } };
+    const attempts = [{ task_id: 'r1', attempt: 1, state: 'running' as const, readiness }];
+    service.cluster.register('a', { features, policy, attempts });
+    service.run(10_000);
     await service.requireSignIn();
     service.run(1000);
     assert.deepEqual(service.stopped, stopped);

@@ -152,18 +152,23 @@ function isUsable(
 }
 
 /**
- * The node's features may have changed since a placed replica started, so they decide only until the node
- * reports the replica's network.
+ * A node of the previous release does not report a replica's network, and may have gained outbound
+ * networks since the replica started. Only a fixed port number then shows that the replica is isolated.
  */
 function hasOwnNetwork(
   tasks: DispatcherView,
   { record, readiness, demand }: Readonly<ActiveTask>,
 ): boolean {
   if (readiness?.has_own_network !== undefined) return readiness.has_own_network;
+  for (const [name, port] of Object.entries(readiness?.ports ?? {})) {
+    const number = record.spec.ports?.[name]?.number;
+    if (number !== undefined) return number !== port;
+  }
   const node = tasks.node(record.nodeId ?? '');
   if (node === undefined) return false;
   const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
-  return chooseNetwork(demand.network, level, node.policy.network_features) !== 'host';
+  const features = node.policy.network_features.filter((one) => !readiness || one !== 'outbound');
+  return chooseNetwork(demand.network, level, features) !== 'host';
 }
 
 /** Whether clients could bypass the service's sign-in or reach a restricted port through this replica. */
