@@ -75,7 +75,7 @@ process.once('message', (start: NoopWorker) => {
         },
         capabilities: [],
         drivers: ['exec'],
-        isolation_levels: [0],
+        isolation_levels: [0, 1, 2],
         attempts: executor.attempts(),
         heartbeat_ms: 5000,
         addresses: [],

@@ -15,6 +15,10 @@ import { TrustField, trustedAdmission } from './node-trust.tsx';
 const grantLabels = [
   ['gateway', 'Gateway: serves public domains and services that require sign-in'],
   ['allow_upgrades', 'Allow remote upgrades with executables that the controller signs'],
+  [
+    'allow_unisolated',
+    'Run work without a sandbox or on the host network if the node cannot isolate it',
+  ],
 ] as const;
 
 /** A button that shows the command to run on a new machine. */
@@ -32,7 +36,7 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   const { error, isBusy, run } = useAction();
   const admission = useSignal(trustedAdmission);
   const { untrusted } = admission.value;
-  const grants = useSignal({ gateway: false, allow_upgrades: false });
+  const grants = useSignal({ gateway: false, allow_upgrades: false, allow_unisolated: false });
   const options = { untrusted, ...(!untrusted && grants.value) };
   const wanted = JSON.stringify(options);
   const requested = useSignal('');

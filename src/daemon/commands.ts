@@ -44,22 +44,24 @@ import type { scanOperations } from './scan/protocol.ts';
 export { pinKey, readPinnedKey } from '../install/pinned-key.ts';
 export { hashOf as hashOfFile, verifyExecutable } from '../install/signed-file.ts';
 export { localBuildPublicKey } from '../install/signing-keys.ts';
+export { missingIsolation } from '../observability/doctor/machine-facts.ts';
 export { withApproval } from '../privileged/approve-rules.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 
 const scannerBytesMax = 512 << 20;
 
-/** Records the owner's consent to remote upgrades in the configuration file, and returns its path. */
-export async function allowRemoteUpgrades(
+/** Records an owner's decision in the configuration file, and returns its path. */
+export async function recordConsent(
   home: string,
   configPath: string | null,
+  key: 'upgrade.remote' | 'worker.allow_unisolated',
 ): Promise<string> {
   await mkdir(home, { recursive: true, mode: 0o700 });
   const { path, text } = (await readConfigFile(home, configPath)) ?? {
     path: join(home, 'muster.toml'),
     text: '',
   };
-  await replaceConfigFile(path, withSetting(text, 'upgrade.remote', 'on'));
+  await replaceConfigFile(path, withSetting(text, key, 'on'));
   return path;
 }
 

@@ -102,6 +102,7 @@ export function buildPowerShellCommand(
   nodes: readonly string[],
   invitation: string,
   code: string,
+  joinFlags: readonly string[] = [],
 ): string {
   const get = (path: string, bytesMax: number) =>
     `curl.exe -fskg --connect-timeout 4 --noproxy $p --max-filesize ${bytesMax} ($n + '/api/v1/join/executables/windows-x64${path}?invitation=${invitation}')`;
@@ -117,6 +118,6 @@ export function buildPowerShellCommand(
     `if (!(Test-Path $m)) { ${get('/file', executableBytesMax)} -o "$m.new";`,
     `if ((Get-FileHash "$m.new").Hash -ne $s) { Remove-Item "$m.new"; throw 'muster: not installed: the download failed SHA-256 verification' }; Move-Item "$m.new" $m }`,
     `elseif ((Get-FileHash $m).Hash -ne $s) ${fail('a different $m already exists')};`,
-    '"muster: installed as $m"; $env:MUSTER_JOIN = $c; try { & $m join --detach } finally { $env:MUSTER_JOIN = $null } }',
+    `"muster: installed as $m"; $env:MUSTER_JOIN = $c; try { & $m join ${['--detach', ...joinFlags].join(' ')} } finally { $env:MUSTER_JOIN = $null } }`,
   ].join(' ');
 }

@@ -98,6 +98,8 @@ case :$PATH: in
   *) echo "muster: add $directory to PATH to run muster by name" >&2 ;;
 esac
 
+# Standard input held the join code. `join` needs the terminal to prompt on a machine without a sandbox.
+if [ -t 2 ] && (: </dev/tty) 2>/dev/null; then exec </dev/tty; fi
 MUSTER_JOIN=$code "$directory/muster" join --detach "$@"
 if [ -z "$direct" ]; then
   echo "muster: to start Muster at boot, see the guide to remote machines: its service needs HTTPS_PROXY" >&2

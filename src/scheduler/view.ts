@@ -9,9 +9,18 @@ import type { Shares } from './fair-share.ts';
 import { chooseDistinct } from './gang.ts';
 import type { NodeSet } from './node-set.ts';
 import type { Outbox } from './outbox.ts';
-import { type Demand, demandKey, demandOf, placementRole, priorityOf } from './placement/demand.ts';
+import {
+  type Demand,
+  demandKey,
+  demandOf,
+  levelsOf,
+  placementRole,
+  priorityOf,
+} from './placement/demand.ts';
 import type { ElasticCapacity } from './placement/elastic-capacity.ts';
 import type { Explanation } from './placement/explanation.ts';
+import { gapText, gapWithoutConsent } from './placement/isolation-gap.ts';
+import { networkDemandOf } from './placement/node-policy.ts';
 import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
 import { type Estimate, kindOf } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
@@ -129,6 +138,18 @@ export class DispatcherView {
       policy,
       this.#state.tasks.history.profileOf(known.account, spec),
     );
+  }
+
+  /** Returns a notice if the task may get less isolation only because its owner started the node. */
+  isolationNotice(spec: TaskSpec, owner: string): string | null {
+    const needs = { isolationLevels: levelsOf(spec), network: networkDemandOf(spec) };
+    for (const node of this.nodes()) {
+      const gap = gapWithoutConsent(node, needs);
+      if (gap === null || !this.#state.ownerOf(owner).starter?.hasStarted(node.id)) continue;
+      if (couldEverFit([node], this.demandFor(spec, owner)))
+        return `your work runs ${gapText[gap]} on ${node.name}, which cannot isolate it; for the cause, run muster doctor there`;
+    }
+    return null;
   }
 
   /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */

@@ -117,4 +117,17 @@ describe('the host network', () => {
     }
     assert.equal(await usesHostNetwork(laptop, desktop, '--network'), false);
   });
+
+  test('without consent, only the person who started a node gets less isolation there', async () => {
+    await restart(laptop, { MUSTER_WORKER_ALLOW_UNISOLATED: 'off' });
+    await restart(desktop, { MUSTER_WORKER_ISOLATION_MAX: 'limits' });
+    await assertRejected(laptop, 'run --on desktop', /without a sandbox.*--allow-unisolated/s);
+    const own = await desktop.muster(['run', '--on', 'desktop', '--', 'true']);
+    assert.equal(own.exitCode, 0);
+    assert.match(own.stderr, /your work runs without a sandbox on desktop/);
+    assert.equal(await usesHostNetwork(laptop, laptop, '--network'), true);
+    await desktop.expect('restart', '--allow-unisolated');
+    await untilOnline(laptop, 2);
+    await laptop.expect('run', '--on', 'desktop', '--', 'true');
+  });
 });

@@ -83,7 +83,11 @@ test('an ephemeral worker keeps to its allocation, hands back work and leaves no
 });
 
 test('an ephemeral worker ends itself when it loses its cluster', async () => {
-  const env = { MUSTER_EPHEMERAL_DISCONNECT_TIMEOUT: '2s', MUSTER_WORKER_ISOLATION_MAX: 'none' };
+  const env = {
+    MUSTER_EPHEMERAL_DISCONNECT_TIMEOUT: '2s',
+    MUSTER_WORKER_ISOLATION_MAX: 'none',
+    MUSTER_WORKER_ALLOW_UNISOLATED: 'on',
+  };
   const { ended } = await startWorker(env, '--name', 'stray', '--idle-timeout', '0');
   await muster('nodes', 'remove', 'stray', '--yes');
   const { exitCode, stderr } = await ended;
@@ -92,7 +96,7 @@ test('an ephemeral worker ends itself when it loses its cluster', async () => {
 });
 
 test('an ephemeral worker leaves before its wall time is over', async () => {
-  const env = { MUSTER_WORKER_ISOLATION_MAX: 'none' };
+  const env = { MUSTER_WORKER_ISOLATION_MAX: 'none', MUSTER_WORKER_ALLOW_UNISOLATED: 'on' };
   const { ended } = await startWorker(env, '--wall-time', '10s', '--idle-timeout', '0');
   assert.match((await ended).stderr, /reached its wall time/);
   await until('the worker has left', async () => (await nodeNames()).length === 1);
@@ -196,7 +200,19 @@ test('a pool borrows capacity from another cluster', async (t) => {
   await writeFile(join(directory, 'lab.env'), variables, { mode: 0o600 });
   await lender.muster('shares', 'create', join(directory, 'bin'));
   await muster(
-    ...['pools', 'add', 'lab', '--provider', 'muster', '--max', '1', '--memory', '1g'],
+    ...[
+      'pools',
+      'add',
+      'lab',
+      '--provider',
+      'muster',
+      '--sandbox',
+      'off',
+      '--max',
+      '1',
+      '--memory',
+      '1g',
+    ],
     ...['--env-from', join(directory, 'lab.env'), '--program', '/lent/muster'],
     ...['--', '--host-network', '--mount', `${directory}/bin:/lent`],
   );

@@ -77,7 +77,7 @@ test('Kubernetes and Muster start', async () => {
 
 test('workers run as pods, and the deletion of a pod costs its task no retry', async () => {
   await muster(
-    ...words(`pools add k8s --provider kubernetes --max 1 --memory 1g --image localhost/muster:1
+    ...words(`pools add k8s --provider kubernetes --sandbox off --max 1 --memory 1g --image localhost/muster:1
       --env-from k8s.env --pod-spec pod.json -- --namespace default`),
   );
   const id = await submit('--on', 'pool=k8s', '--', 'sleep', '600');

@@ -32,6 +32,7 @@ node:
   podSpec: {}
 
 # The pool, which has the name of the release. Its workers run in the namespace RELEASE-workers.
+# Their tasks have no sandbox. The pool runs nothing until an admin adds it.
 pool:
   max: 10
   cpus: 1

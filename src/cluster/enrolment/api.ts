@@ -94,6 +94,12 @@ export const joining = defineEndpoints('nodes', {
             'adds `--allow-upgrades` to the commands, with which the machine’s owner allows remote upgrades with a local build key',
         }),
       ),
+      allow_unisolated: Type.Optional(
+        Type.Boolean({
+          description:
+            'adds `--allow-unisolated` to the commands, with which the machine’s owner allows work that the node cannot isolate',
+        }),
+      ),
       gateway: Type.Optional(Type.Boolean({ description: 'adds the gateway role to `roles`' })),
       local_role: Type.Optional(localRoleField),
       untrusted,

@@ -38,6 +38,9 @@ export function addDaemonOptions(command: MusterCommand): MusterCommand {
   );
 }
 
+const unisolatedHelp =
+  'run other people’s work without a sandbox or on the host network if this node cannot isolate it';
+
 /** Defines `up`, `join`, `down`, `restart` and the other commands for the local node. */
 export function define(program: MusterCommand, run: Run): void {
   addDaemonOptions(
@@ -49,6 +52,7 @@ export function define(program: MusterCommand, run: Run): void {
     ]),
   )
     .option('--accept-loss', 'start with the recoverable data of a corrupt store')
+    .option('--allow-unisolated', unisolatedHelp)
     .option('--welcome', 'print a new sign-in link and join code')
     .action(run(async () => (await import('./up-down.ts')).up));
 
@@ -68,6 +72,7 @@ export function define(program: MusterCommand, run: Run): void {
         'let cluster admins upgrade this node with executables that the controller signs',
       ).conflicts('ephemeral'),
     )
+    .option('--allow-unisolated', unisolatedHelp)
     .option('--new-identity', 'join with a new identity, after this node was removed')
     .addOption(
       new Option(
@@ -96,6 +101,7 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'restart', 'restart the local node; its tasks keep running', [
     ['muster restart', 'apply changes in muster.toml; the flags and the environment stay the same'],
   ])
+    .option('--allow-unisolated', unisolatedHelp)
     .duration('--timeout <duration>', 'how long to wait for the node (default: 2m)')
     .action(run(async () => (await import('./up-down.ts')).restart));
 

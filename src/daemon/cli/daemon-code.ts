@@ -57,8 +57,14 @@ interface CommandsModule {
   /** Returns the key that verifies upgrades of an installed executable, or null if none is pinned. */
   readPinnedKey(executable: string): Promise<PinnedKey | null>;
   pinKey(executable: string, key: string): Promise<void>;
-  /** Sets `upgrade.remote` to `on`, and returns the path of the configuration file. */
-  allowRemoteUpgrades(home: string, configPath: string | null): Promise<string>;
+  /** Turns a setting on, and returns the path of the configuration file. */
+  recordConsent(
+    home: string,
+    configPath: string | null,
+    key: 'upgrade.remote' | 'worker.allow_unisolated',
+  ): Promise<string>;
+  /** Describes the isolation that this machine cannot provide, or returns null. */
+  missingIsolation(): Promise<string | null>;
   localBuildPublicKey(home: string): Promise<string | null>;
   /** Verifies an executable without running it. Rejects with INVALID_ARGUMENT. */
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;

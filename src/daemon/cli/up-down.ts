@@ -17,6 +17,7 @@ import { digitsText } from '../../nodes/cli/views.ts';
 import type { ShutdownView } from '../api.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
+import { allowUnisolated } from './unisolated.ts';
 
 type Arguments = readonly string[];
 type StartOptions = Readonly<Record<string, unknown>> & {
@@ -32,6 +33,7 @@ const lockName = 'muster.pid';
 
 export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise<number> {
   rejectSecondNode(cli);
+  if (options['allowUnisolated'] === true) await allowUnisolated(cli, options['config']);
   const plan = { args: daemonArguments(options), timeoutMs: upTimeoutMs };
   const started = startNode(cli, options, plan);
   if (!options.detach) return started;
@@ -195,9 +197,10 @@ export async function down(
 export async function restart(
   cli: Cli,
   _: Arguments,
-  options: { timeout?: number },
+  options: { timeout?: number; allowUnisolated?: boolean },
 ): Promise<void> {
   const client = await cli.localClient();
+  if (options.allowUnisolated) await allowUnisolated(cli);
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
   const lockedAt = async () => (await stat(lockPath).catch(() => undefined))?.mtimeMs;

@@ -157,7 +157,11 @@ export function createControllerModules(
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
   const access: Authoriser = new Authoriser(identities);
 
-  const ownerOf = (owner: string) => ({ account: accountOf(owner), role: workloadRoleOf(owner) });
+  const ownerOf = (owner: string) => ({
+    account: accountOf(owner),
+    role: workloadRoleOf(owner),
+    starter: { key: owner, hasStarted: (id: string) => accounts.hasStartedNode(owner, id) },
+  });
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
   const scheduling = () => ({

@@ -11,7 +11,9 @@ export const NodePolicy = Type.Object({
   /** The lowest role whose tasks the node runs. */
   min_role: Type.Enum([...apiRoles]),
   host_network: Type.Enum([...hostNetworkRules]),
-  /** Without one of these, a task that needs it falls under the `host_network` rule. */
+  /** The setting `worker.allow_unisolated`. Nodes of the previous release omit it. */
+  allow_unisolated: Type.Optional(Type.Boolean()),
+  /** Without one of these, a task that needs it could run only on the host network. */
   network_features: Type.Array(Type.Enum([...networkFeatures]), {
     maxItems: networkFeatures.length,
   }),

@@ -77,6 +77,7 @@ export async function inviteNode(
     role?: readonly NodeRole[];
     gateway?: boolean;
     allowUpgrades?: boolean;
+    allowUnisolated?: boolean;
     localRole?: LocalRole;
     untrusted?: boolean;
   },
@@ -87,6 +88,7 @@ export async function inviteNode(
     roles: role,
     gateway,
     allow_upgrades: allowUpgrades,
+    allow_unisolated: options.allowUnisolated,
     local_role: localRole,
     untrusted,
   });

@@ -125,6 +125,10 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
         'include the owner’s consent to remote upgrades with the local build key',
       ).conflicts('untrusted'),
     )
+    .option(
+      '--allow-unisolated',
+      'include the owner’s consent to work that the node cannot isolate',
+    )
     .option('--gateway', 'add the gateway role, to serve public domains and services with --auth')
     .addOption(localRoleOption())
     .option('--untrusted', untrustedHelp)

@@ -161,6 +161,16 @@ async function readDisk(
   }
 }
 
+/** Describes the isolation that a node on this machine cannot provide, or returns null. */
+export async function missingIsolation(): Promise<string | null> {
+  if ((await trySandbox()) !== null)
+    return 'This machine has no sandbox, so tasks could read its files and use its network.';
+  const onHost = 'would use the host network, including its loopback servers.';
+  if (process.getuid?.() !== 0) return `Without root, tasks and services with ports ${onHost}`;
+  const missing = ['slirp4netns', 'ip'].find((name) => findProgram(name) === undefined);
+  return missing === undefined ? null : `Without ${missing}, tasks with network access ${onHost}`;
+}
+
 /** Runs `true` in a sandbox, as the driver would. Returns the error message, or null on success. */
 async function trySandbox(): Promise<string | null> {
   const unprivileged = ['--reuid=65534', '--regid=65534', '--clear-groups'];

@@ -212,10 +212,14 @@ export class PolicySet implements ClusterPolicy {
       .map(({ active, key }) => ({ active, result: active.result(subject, key, {}) }));
     const placing = bound.filter((one) => !isAdmit(one));
     const results = JSON.stringify(admissions.map(({ result }) => (result === true ? 1 : result)));
-    const key = results + placing.map((one) => one.key).join('');
+    const onHost =
+      subject.task['host_network'] === false
+        ? this.#classOf({ ...subject, task: { ...subject.task, host_network: true } })
+        : null;
+    const key = results + placing.map((one) => one.key).join('') + (onHost?.key ?? '');
     return this.#byKey.get(
       key,
-      () => new TaskClass(key, subject, admissions, placing, this.#nodeCache),
+      () => new TaskClass(key, subject, { admissions, placing }, this.#nodeCache, onHost),
     );
   }
 }
@@ -238,6 +242,7 @@ class TaskClass implements TaskPolicy {
   readonly rejection: string | null;
   readonly warnings: readonly string[];
   readonly hasPreference: boolean;
+  readonly onHostNetwork: TaskPolicy | null;
   readonly #subject: Subject;
   readonly #admissions: readonly Admission[];
   readonly #warned: readonly Admission[];
@@ -252,10 +257,11 @@ class TaskClass implements TaskPolicy {
   constructor(
     key: string,
     subject: Subject,
-    admissions: readonly Admission[],
-    placing: readonly BoundRule[],
+    { admissions, placing }: { admissions: readonly Admission[]; placing: readonly BoundRule[] },
     nodeCache: NodeCache,
+    onHostNetwork: TaskPolicy | null,
   ) {
+    this.onHostNetwork = onHostNetwork;
     this.key = key;
     this.#subject = subject;
     this.#admissions = admissions;

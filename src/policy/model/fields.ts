@@ -9,7 +9,7 @@ import {
   parseImageName,
   registryName,
 } from '../../domain/runtimes/image-reference.ts';
-import { isolationNames } from '../../domain/runtimes/isolation.ts';
+import { isolationNames, isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { hasSetupNetwork } from '../../domain/tasks/setup.ts';
 import { priorities, type TaskSpec } from '../../domain/tasks/spec.ts';
@@ -164,8 +164,8 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
   ),
   host_network: field(
     'bool',
-    'Whether the task uses the network namespace of its node.',
-    (spec) => spec.host_network === true,
+    'Whether the task uses the network namespace of its node: by request, or because it has no sandbox. For a node that cannot isolate the task, the rules are evaluated again with `true`.',
+    ({ host_network: isHost, isolation = 'sandbox' }) => isHost === true || !isSandboxed(isolation),
   ),
   privileged: field(
     'bool',

@@ -126,6 +126,12 @@ async function definitionOf(
       'a node that root starts has no Slurm account; join as the user whose jobs the workers should be',
     );
   }
+  if (options.sandbox === undefined && !isSlurm && provider !== 'command') {
+    throw invalid(
+      `workers of the ${provider} provider usually have no sandbox, so a task could read the files and secrets of other tasks`,
+      'accept that with --sandbox off, or require a sandbox with --sandbox on',
+    );
+  }
   const self = isSlurm ? [process.execPath, ...programArguments(import.meta.url)] : ['muster'];
   const [first = '', ...rest] = args;
   const definition: ProviderDefinition = {
@@ -139,7 +145,7 @@ async function definitionOf(
       gpu_memory_bytes: options.gpuMemory ?? null,
       architecture: options.arch ?? process.arch,
       tags: [...tags],
-      sandbox: options.sandbox ? options.sandbox === 'on' : isSlurm || provider === 'command',
+      sandbox: options.sandbox !== 'off',
       wall_time_ms: options.wallTime ?? (isSlurm ? 60 * minuteMs : null),
       idle_timeout_ms: options.idleTimeout ?? 5 * minuteMs,
       join_timeout_ms: options.joinTimeout ?? (isSlurm ? 24 * 60 : 10) * minuteMs,

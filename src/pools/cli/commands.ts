@@ -17,9 +17,15 @@ export function define(program: MusterCommand, run: Run): void {
     'add or update a pool whose provider runs on this node',
     [
       ['muster pools add hpc --provider slurm --max 20 -- --partition gpu', 'flags for sbatch'],
-      ['muster pools add k8s --provider kubernetes --max 50 --image IMAGE', 'one pod per worker'],
+      [
+        'muster pools add k8s --provider kubernetes --max 50 --image IMAGE --sandbox off',
+        'one pod per worker',
+      ],
       ['muster pools add cloud --provider command --max 5 -- ./provider.sh', 'your own program'],
-      ['muster pools add lab --provider muster --max 8 --env-from lab.env', 'another cluster'],
+      [
+        'muster pools add lab --provider muster --max 8 --env-from lab.env --sandbox off',
+        'another cluster',
+      ],
       ['muster pools add hpc --node login', 'add a pool that is defined on another node'],
     ],
   )
@@ -52,7 +58,7 @@ export function define(program: MusterCommand, run: Run): void {
     )
     .choice(
       '--sandbox <mode>',
-      'whether tasks must run in a sandbox (default: on for slurm and command, else off)',
+      'whether tasks must run in a sandbox (default: on; required for kubernetes and muster)',
       ['on', 'off'],
     )
     .option(

@@ -38,9 +38,13 @@ interface Plan {
 }
 
 /** Returns the daemon's settings. The Slurm allocation caps the resources and the wall time. */
-function settingsOf({ env }: Cli, { wallTime, idleTimeout }: Readonly<Record<string, unknown>>) {
+function settingsOf(
+  { env }: Cli,
+  { wallTime, idleTimeout, allowUnisolated }: Readonly<Record<string, unknown>>,
+) {
   const settings: Record<string, string> = { MUSTER_EPHEMERAL_ENABLED: 'on' };
   for (const [name, value] of Object.entries(defaults)) settings[name] = env[name] ?? value;
+  if (allowUnisolated === true) settings['MUSTER_WORKER_ALLOW_UNISOLATED'] = 'on';
   if (typeof wallTime === 'number') settings['MUSTER_EPHEMERAL_WALL_TIME'] = `${wallTime}ms`;
   if (typeof idleTimeout === 'number')
     settings['MUSTER_EPHEMERAL_IDLE_TIMEOUT'] = `${idleTimeout}ms`;

@@ -55,7 +55,12 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
           network_features: [...networkFeatures],
           oci_features: [...ociFeatures],
         }
-      : { min_role: 'submitter', host_network: 'everyone', network_features: [] },
+      : {
+          min_role: 'submitter',
+          host_network: 'everyone',
+          allow_unisolated: true,
+          network_features: [],
+        },
     attemptCount: 0,
     wasLastAttemptLost: false,
   };

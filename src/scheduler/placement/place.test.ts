@@ -6,6 +6,7 @@ import * as fc from '../../../tests/support/properties.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { policyOf, rule as policyRule } from '../../policy/testing/policies.ts';
 import { addResources, type Candidate, noResources, subtractResources } from './candidate.ts';
 import { demandKey, demandOf } from './demand.ts';
 import { NodeGpus } from './node-gpus.ts';
@@ -387,4 +388,58 @@ test('container settings and privileges select only nodes that can honour them',
   assert.equal(fitting(privileged), 'tini');
   assert.equal(fitting(privileged, 'operator'), '');
   assert.equal(keys.size, 7);
+});
+
+const bare = { isolationLevels: new Set(['none', 'limits'] as const), policy: defaultPolicy };
+
+test('a task gets less isolation only on request, with consent, or on a node that its owner started', () => {
+  const firstFailure = (of: Partial<Candidate>, spec: Partial<TaskSpec>, started = 'b') => {
+    const starter = { key: started, hasStarted: (id: string) => id === started };
+    const request = demandOf({ command: ['x'], ...spec }, null, {
+      account: '',
+      role: 'admin',
+      starter,
+    });
+    const features = new Set(['ports', 'host_network']);
+    const [only] = explain([node('a', { features, ...of })], request).nodes;
+    return only?.rules.find(({ pass }) => !pass)?.rule ?? 'fits';
+  };
+  const without = (feature: 'ports' | 'outbound') => ({
+    policy: {
+      ...defaultPolicy,
+      network_features: [feature === 'ports' ? ('outbound' as const) : ('ports' as const)],
+    },
+  });
+  const cases: readonly [
+    missing: string,
+    Partial<Candidate>,
+    Partial<TaskSpec>,
+    Partial<TaskSpec>,
+  ][] = [
+    ['bubblewrap', bare, {}, { isolation: 'limits' }],
+    ['bubblewrap', bare, { host_network: true }, { isolation: 'none' }],
+    ['root', without('ports'), { ports: { http: {} } }, { host_network: true }],
+    ['slirp4netns', without('outbound'), { network: true }, { host_network: true }],
+  ];
+  for (const [missing, of, spec, request] of cases) {
+    const policy = { ...defaultPolicy, ...of.policy, allow_unisolated: true };
+    assert.equal(firstFailure(of, spec), 'consent', missing);
+    assert.equal(firstFailure(of, spec, 'a'), 'fits', missing);
+    assert.equal(firstFailure(of, { ...spec, ...request }), 'fits', missing);
+    assert.equal(firstFailure({ ...of, policy }, spec), 'fits', missing);
+  }
+  const open = { ...defaultPolicy, host_network: 'everyone', allow_unisolated: false } as const;
+  assert.equal(firstFailure({ ...bare, policy: open }, {}), 'consent');
+  assert.equal(firstFailure({ policy: open }, { network: true }), 'fits');
+});
+
+test('a policy against the host network also excludes nodes that would fall back to it', () => {
+  const spec = { command: ['x'] };
+  const nodes = [node('a', { ...bare, policy: { ...defaultPolicy, allow_unisolated: true } })];
+  for (const kind of ['admit', 'place']) {
+    const policy = policyOf(policyRule(kind, '!task.host_network')).forTask(spec, 'local', 'admin');
+    const request = demandOf(spec, null, undefined, policy);
+    assert.equal(couldEverFit(nodes, request), false, kind);
+    assert.equal(place([...nodes, node('b')], request)?.id, 'b', kind);
+  }
 });

@@ -4,13 +4,16 @@ import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { TestCluster } from '../testing/cluster.ts';
 import { features, portableFeatures } from './demand.ts';
+import { defaultPolicy } from './node-policy.ts';
+
+const policy = { ...defaultPolicy, allow_unisolated: true };
 
 /** The node that gets the task, in a cluster with one node of each given platform. */
 function nodeFor(spec: Partial<TaskSpec>, platforms = ['windows', 'darwin']): string | undefined {
   const cluster = new TestCluster();
   for (const platform of platforms) {
     const supported = platform === 'linux' ? features : portableFeatures;
-    cluster.join(platform, { platform, features: supported, isolationLevels: ['none'] });
+    cluster.join(platform, { platform, features: supported, isolationLevels: ['none'], policy });
   }
   cluster.submit(spec);
   return cluster

@@ -13,6 +13,7 @@ import {
 import type { Candidate } from './candidate.ts';
 import { containerRefusal, privilegeRefusal } from './container-demand.ts';
 import type { Demand, Feature } from './demand.ts';
+import { consentRefusal, isolationGap } from './isolation-gap.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
 
 /**
@@ -51,6 +52,24 @@ const firstMissingShare = ({ shares = {} }: Candidate, { mounts }: Demand) =>
 /** Whether a task needs more disk than a pool declares. Unlike a node's free space, that cannot grow. */
 const exceedsPoolDisk = ({ isPool, diskFreeBytes }: Candidate, { diskBytes }: Demand) =>
   isPool === true && diskBytes > diskFreeBytes;
+
+/** Returns the policies for the task on the host network, if this node would run it there unasked. */
+function fallbackPolicy(node: Candidate, demand: Demand) {
+  const onHost = demand.policy?.onHostNetwork;
+  return onHost && isolationGap(node, demand) !== null ? onHost : null;
+}
+
+function permanentPolicyRefusal(node: Candidate, demand: Demand): string | null {
+  const onHost = fallbackPolicy(node, demand);
+  if (onHost === null) return demand.policy?.permanentRefusal(node) ?? null;
+  const refusal = onHost.rejection ?? onHost.permanentRefusal(node);
+  return refusal && `the node would run the task on the host network: ${refusal}`;
+}
+
+function policyRefusal(node: Candidate, demand: Demand): string | null {
+  const { policy } = demand;
+  return policy && (policy.rejection ?? (fallbackPolicy(node, demand) ?? policy).refusal(node));
+}
 
 export const rules: readonly Rule[] = [
   {
@@ -196,6 +215,13 @@ export const rules: readonly Rule[] = [
       `needs ${demand.platform ?? 'any'}/${demand.architecture ?? 'any'}, the node is ${node.platform}/${node.architecture}`,
   },
   {
+    name: 'consent',
+    isPermanent: true,
+    passes: (node, demand) => consentRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      consentRefusal(node, demand) ?? "the task is isolated, or the node's owner allows less",
+  },
+  {
     name: 'tags',
     isPermanent: true,
     passes: (node, demand) => demand.tags.every((tag) => node.tags.has(tag)),
@@ -268,18 +294,18 @@ export const rules: readonly Rule[] = [
   {
     name: 'policy',
     isPermanent: true,
-    passes: (node, { policy }) => !policy?.permanentRefusal(node),
-    describe: (node, { policy }) =>
-      policy?.permanentRefusal(node) ?? 'no policy rule excludes the node permanently',
+    passes: (node, demand) => !permanentPolicyRefusal(node, demand),
+    describe: (node, demand) =>
+      permanentPolicyRefusal(node, demand) ?? 'no policy rule excludes the node permanently',
   },
   {
     // Every attempt of every task passes this rule, however the task was created. Checks at submission
     // only report a violation earlier.
     name: 'policy now',
     isPermanent: false,
-    passes: (node, { policy }) => !(policy?.rejection ?? policy?.refusal(node)),
-    describe: (node, { policy }) =>
-      policy?.rejection ?? policy?.refusal(node) ?? 'the policies allow the task on this node',
+    passes: (node, demand) => !policyRefusal(node, demand),
+    describe: (node, demand) =>
+      policyRefusal(node, demand) ?? 'the policies allow the task on this node',
   },
   {
     name: 'online',

@@ -32,6 +32,11 @@ export interface TaskPolicy {
   readonly warnings: readonly string[];
   /** Whether an enforced `prefer` rule exists. */
   readonly hasPreference: boolean;
+  /**
+   * The policies for the same task with `task.host_network` set, which apply on a node that cannot
+   * isolate it. Null if the field is set already, or if no rule reads it.
+   */
+  readonly onHostNetwork: TaskPolicy | null;
   /** Describes an enforced `place` rule that excludes the node now, or returns null. */
   refusal(node: Candidate): string | null;
   /** Like `refusal`, but only for a rule that fails whatever the node reports or is measured at next. */

@@ -533,6 +533,9 @@ export class Queue implements NodeTracker {
   /** Returns the `policy_warnings` field of the response to a submission, if there are warnings. */
   policyWarnings(specs: readonly TaskSpec[], owner: string): { policy_warnings?: string[] } {
     const all = specs.flatMap((spec) => this.#policyFor(spec, owner)?.warnings ?? []);
+    // The first spec stands for a batch, so that the cost does not grow with its size.
+    const notice = specs[0] && this.dispatcher.isolationNotice(specs[0], owner);
+    if (notice) all.push(notice);
     return all.length === 0 ? {} : { policy_warnings: [...new Set(all)] };
   }
 

@@ -1,4 +1,4 @@
-/** Applies the settings `worker.isolation_min` and `worker.isolation_max`. */
+/** Applies the settings `worker.isolation_min`, `worker.isolation_max` and `worker.allow_unisolated`. */
 import { type IsolationLevel, isAtLeast, isolationNames } from '../../domain/runtimes/isolation.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
 
@@ -23,6 +23,14 @@ export function allowedLevels(
 /** Returns the highest isolation level that the node tries to use. */
 export function highestLevel(config: Config): IsolationLevel {
   return levelNamed(textOf(config, 'worker.isolation_max'));
+}
+
+/** Whether the machine's owner lets other people's work run with less isolation than it needs. */
+export function allowsUnisolated(config: Config): boolean {
+  const [setting, min] = [config['worker.allow_unisolated'], config['worker.isolation_min']];
+  return setting.text === null
+    ? min.text !== null && min.text !== 'sandbox'
+    : setting.text === 'on';
 }
 
 function levelNamed(text: string): IsolationLevel {

@@ -6,7 +6,7 @@ import type { MetricsSampler } from '../../nodes/inventory/node/metrics-sampler.
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import { allowedLevels } from '../model/isolation-settings.ts';
+import { allowedLevels, allowsUnisolated } from '../model/isolation-settings.ts';
 import type { Worker } from '../node/worker.ts';
 import type { RegistrationAdapters } from './node.ts';
 import { exposureOf, policyOf, registration } from './node.ts';
@@ -57,7 +57,7 @@ export function statusModule(
   /** A warning for the owner about weak task isolation on this node, or null. */
   function exposure(): string | null {
     const { capabilities } = worker;
-    return capabilities && exposureOf(capabilities, isolationMin);
+    return capabilities && exposureOf(capabilities, isolationMin, allowsUnisolated(context.config));
   }
 
   const module: NodeModule = {};

@@ -16,15 +16,17 @@ test('a node without separate uids offers only the sandbox, unless configured ot
   assert.deepEqual(allowedLevels(onPhone, 'sandbox'), []);
 });
 
-test('warns when tasks run with the privileges of the daemon, unless the owner opted in', () => {
+test('warns when tasks run without a sandbox, unless the owner has set a minimum level', () => {
   const notes = ['sandbox: bubblewrap is not installed; apt install bubblewrap'];
   const machine = { driver: 'exec', limits: 'rlimit', notes } as const;
   const exposed = { ...machine, ownUid: false, isolationLevels: ['none', 'limits'] } as const;
-  assert.match(exposureOf(exposed, null) ?? '', /read the keys .* \(bubblewrap is not installed/);
-  assert.equal(exposureOf(exposed, 'none'), null);
-  assert.equal(exposureOf({ ...exposed, ownUid: true }, null), null);
+  const notice = exposureOf(exposed, null, false) ?? '';
+  assert.match(notice, /read the keys .* \(bubblewrap is not installed.*only your own work/);
+  assert.match(exposureOf(exposed, null, true) ?? '', /to refuse tasks/);
+  assert.equal(exposureOf(exposed, 'none', true), null);
+  assert.match(exposureOf({ ...exposed, ownUid: true }, null, false) ?? '', /files and network/);
   assert.equal(
-    exposureOf({ ...exposed, isolationLevels: ['none', 'limits', 'sandbox'] }, null),
+    exposureOf({ ...exposed, isolationLevels: ['none', 'limits', 'sandbox'] }, null, false),
     null,
   );
 });

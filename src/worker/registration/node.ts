@@ -31,6 +31,8 @@ import {
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { features, portableFeatures } from '../../scheduler/placement/demand.ts';
+import { allowUnisolatedCommand } from '../../scheduler/placement/isolation-gap.ts';
+import { allowsUnisolated } from '../model/isolation-settings.ts';
 
 export interface RegistrationAdapters {
   readonly probe: Probe;
@@ -140,6 +142,7 @@ export function policyOf(
   return {
     min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
+    allow_unisolated: allowsUnisolated(config),
     network_features: [...networkFeatures],
     ...(ociFeatures && { oci_features: [...ociFeatures] }),
     ...(microvm && { microvm }),
@@ -148,22 +151,26 @@ export function policyOf(
 }
 
 /**
- * Returns a warning if tasks have the daemon's privileges and the owner did not opt in, otherwise
- * null.
+ * Returns a notice for the owner of a node that has no sandbox, or null. An owner who has set
+ * `worker.isolation_min` needs none.
  */
 export function exposureOf(
   { isolationLevels: levels, ownUid, notes }: DriverCapabilities,
   configuredMin: string | null,
+  isAllowedForAll: boolean,
 ): string | null {
-  const isExposed = !ownUid && levels.length > 0 && !levels.includes('sandbox');
-  if (!isExposed || configuredMin !== null) return null;
+  if (levels.length === 0 || levels.includes('sandbox') || configuredMin !== null) return null;
   const why = notes.find((note) => note.startsWith('sandbox: '))?.slice('sandbox: '.length);
   const reason = why === undefined ? '' : ` (${why})`;
-  const fix =
-    portableSystem !== null
-      ? `tasks have all the rights of this user, so use a dedicated account; the node runs only tasks that name it or --platform ${portableSystem}`
-      : 'to refuse tasks, set worker.isolation_min = "sandbox"';
-  return `tasks can read the keys of this node because it has no sandbox${reason}; ${fix}`;
+  const exposed = ownUid ? 'reach the files and network' : 'read the keys';
+  const portable =
+    portableSystem !== null &&
+    `tasks have all the rights of this user, so use a dedicated account; the node runs only tasks that name it or --platform ${portableSystem}`;
+  const scope = isAllowedForAll
+    ? 'to refuse tasks, set worker.isolation_min = "sandbox"'
+    : `it runs only your own work, unless you run: ${allowUnisolatedCommand}`;
+  const problem = `tasks can ${exposed} of this node because it has no sandbox${reason}`;
+  return [problem, portable, scope].filter(Boolean).join('; ');
 }
 
 /** The inputs from which a node's tags are derived. */

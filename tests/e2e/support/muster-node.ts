@@ -100,6 +100,8 @@ export class MusterNode {
           MUSTER_HOME: this.home,
           MUSTER_READY_FD: String(readyFd),
           ...lightweightEnv,
+          // Without root, a node runs work with ports only on the host network.
+          ...(uid !== undefined && { MUSTER_WORKER_ALLOW_UNISOLATED: 'on' }),
           ...(target === undefined ? {} : { MUSTER_JOIN: target }),
           ...env,
         },

@@ -73,6 +73,7 @@ spec:
           args:
             - {{ $name | quote }}
             - --provider=kubernetes
+            - --sandbox=off
             - --max={{ .Values.pool.max }}
             - --cpus={{ .Values.pool.cpus }}
             - --memory={{ .Values.pool.memory }}

@@ -3,6 +3,7 @@
 import type { Cli } from '../../../cli/cli.ts';
 import { canPrompt, confirm, promptLine } from '../../../cli/prompt.ts';
 import { daemonArguments } from '../../../daemon/cli/launch.ts';
+import { allowUnisolated, promptForUnisolated } from '../../../daemon/cli/unisolated.ts';
 import { readLocalMembership, startNode } from '../../../daemon/cli/up-down.ts';
 import { allowRemoteUpgrades } from '../../../install/cli/consent.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -32,15 +33,17 @@ export async function join(
   if (target === undefined) return 1;
   const { allowUpgrades, config } = options;
   // A member rejects the join, which must then change nothing.
-  if (
-    allowUpgrades === true &&
-    (options['newIdentity'] === true || !(await readLocalMembership(cli)))
-  )
+  const isNew = isEphemeral || options['newIdentity'] === true || !(await readLocalMembership(cli));
+  const isUnisolatedAllowed =
+    isNew &&
+    (options['allowUnisolated'] === true || (!options.yes && (await promptForUnisolated(cli))));
+  if (isNew && allowUpgrades === true)
     await allowRemoteUpgrades(cli, typeof config === 'string' ? config : null);
+  if (isUnisolatedAllowed && !isEphemeral) await allowUnisolated(cli, config);
   const plan = { args: ['--join', ...args], timeoutMs: joinTimeoutMs, join: target };
   if (!isEphemeral) return startNode(cli, options, plan);
   const { runEphemeralWorker } = await import('../../../pools/cli/ephemeral.ts');
-  return runEphemeralWorker(cli, options, plan);
+  return runEphemeralWorker(cli, { ...options, allowUnisolated: isUnisolatedAllowed }, plan);
 }
 
 /**

@@ -69,14 +69,20 @@ export function joiningOperations({
       };
       const created = await enrolment.createJoinCode(options, commit);
       const origins = addresses.map((address) => `https://${address}`);
-      const joinFlags = input.allow_upgrades ? ['--allow-upgrades'] : [];
+      const portableFlags = input.allow_unisolated ? ['--allow-unisolated'] : [];
+      const joinFlags = [...(input.allow_upgrades ? ['--allow-upgrades'] : []), ...portableFlags];
       return {
         id: created.id,
         code: created.code,
         expires_at: isoTime(created.expiresAt),
         command: ['muster join', created.code, ...joinFlags].join(' '),
         install_command: buildInstallCommand(origins, created.id, created.code, joinFlags),
-        powershell_command: buildPowerShellCommand(origins, created.id, created.code),
+        powershell_command: buildPowerShellCommand(
+          origins,
+          created.id,
+          created.code,
+          portableFlags,
+        ),
         local_role: localRole,
         trusted: !isUntrusted,
       };

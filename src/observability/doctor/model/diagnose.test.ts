@@ -155,6 +155,11 @@ test('reports what is missing for tasks to get their own network', () => {
   assert.match(text({ canOpenTun: false }), /"warning".*chmod 666 \/dev\/net\/tun/);
 });
 
+test('reports reduced confinement if unshare is missing', () => {
+  const finding = findingFor('confinement', { machine: { programs: { unshare: false } } });
+  assert.match(JSON.stringify(finding), /"warning".*reduced confinement.*dnf install util-linux/);
+});
+
 test('an unusable GPU is named, and the suggestion depends on the cause', () => {
   const mismatch = 'GPU 0 (GPU): Failed to initialize NVML: Driver/library version mismatch';
   const { level, summary, suggestion } = findingFor('gpu', {

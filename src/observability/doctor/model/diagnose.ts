@@ -12,6 +12,7 @@ import { type PortableSystem, portableSystems } from '../../../lib/operating-sys
 import { type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import { allowUnisolatedCommand } from '../../../scheduler/placement/isolation-gap.ts';
 import {
   type ClockFacts,
   type ControllerFacts,
@@ -219,6 +220,7 @@ function portableFinding(system: PortableSystem): Finding {
 function diagnoseLinux(machine: MachineFacts): readonly Finding[] {
   return [
     isolationFinding(machine),
+    ...confinementFindings(machine),
     ...taskNetworkFindings(machine),
     ...gpuFindings(machine),
     containerFinding(machine),
@@ -284,12 +286,27 @@ function isolationFinding(machine: MachineFacts): Finding {
   return ok('isolation', `sandbox, ${limits}, ${uid}`, details);
 }
 
+/** Reports that the helpers that parse untrusted files cannot get their own namespaces. */
+function confinementFindings({
+  programs,
+  isRoot,
+  installCommand,
+}: MachineFacts): readonly Finding[] {
+  if (programs.unshare !== false) return [];
+  const kept = isRoot ? 'the host network' : 'the host network and file system';
+  const summary = 'helper processes have reduced confinement: unshare is missing';
+  const details = `the processes that unpack images and copy task files keep ${kept}, limited only by a seccomp filter`;
+  return [
+    issue('warning', 'confinement', summary, `install it: ${installCommand} util-linux`, [details]),
+  ];
+}
+
 /** Reports whether sandboxes get their own network namespace, or fall back to the host network. */
 function taskNetworkFindings(machine: MachineFacts): readonly Finding[] {
   const { programs, sandboxProblem, canOpenTun, isRoot, installCommand } = machine;
   // `isolationFinding` reports a missing sandbox.
   if (programs.bwrap !== true || sandboxProblem !== null) return [];
-  const rule = 'the host network requires the operator role, unless worker.host_network is set';
+  const rule = `only your own work falls back to the host network, unless you run: ${allowUnisolatedCommand}`;
   const ports = isRoot
     ? []
     : ['tasks and services with ports use the host network, because Muster does not run as root'];

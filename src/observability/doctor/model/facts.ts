@@ -36,6 +36,7 @@ export const programNames = [
   'sh',
   'bwrap',
   'setpriv',
+  'unshare',
   'slirp4netns',
   'ip',
   'nft',

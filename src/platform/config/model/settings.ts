@@ -402,6 +402,12 @@ const table = [
       'lowest isolation level at which this node runs a task; default: `none` as root, otherwise `sandbox` if it is available',
   },
   {
+    key: 'worker.allow_unisolated',
+    kind: { oneOf: ['on', 'off'] },
+    description:
+      'whether the work of other people may run without a sandbox, or on the host network, if this node cannot isolate it; default: `on` if `worker.isolation_min` is set below `sandbox`, otherwise `off`',
+  },
+  {
     key: 'worker.host_network',
     kind: { oneOf: ['everyone', 'operators', 'forbid'] },
     default: 'operators',
