@@ -20,6 +20,8 @@ export interface ProjectForm {
   readonly node: string;
   readonly allowPrivileged: boolean;
   readonly allowUntrusted: boolean;
+  /** The entries of a plan's `outside_access` that the user has allowed. */
+  readonly confirmedAccess: readonly string[];
 }
 
 /** The names under which the text areas appear in the plan. */
@@ -44,6 +46,7 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     gateway: unwrapForm(changedSettings(gateway)).value,
     allow_privileged: form.allowPrivileged,
     allow_untrusted: form.allowUntrusted,
+    confirmed_access: [...form.confirmedAccess],
     ...(directory !== '' && { directory }),
     ...(node !== '' && { node }),
     ...(profiles.length > 0 && { profiles }),

@@ -163,6 +163,17 @@ describe('Compose projects', () => {
     assert.match(other.stderr, /belongs to the Compose project wiki in .*--project/);
   });
 
+  test('a file outside the project directory needs confirmation', async () => {
+    await writeFile(join(bed.directory, 'private.env'), 'TOKEN=1\n');
+    const file = { services: { app: { command: idle(), env_file: '../private.env' } } };
+    const refused = await deploy('nosy', file);
+    assert.equal(refused.exitCode, 7);
+    assert.match(refused.stderr, /private\.env on this machine.*muster deploy --yes/);
+    const confirmed = await deploy('nosy', file, ['--dry-run', '--yes']);
+    assert.equal(confirmed.exitCode, 0);
+    assert.match(confirmed.stdout, /Access outside the project directory:\n.*private\.env/);
+  });
+
   test('a dry run distinguishes missing permissions from invalid files, and changes nothing', async () => {
     const media = await bed.sharedDirectory('media');
     const file = {
@@ -192,9 +203,12 @@ describe('Compose projects', () => {
     await controller.expect('share', media, '--write');
     await until(
       'the share is known',
-      async () => (await deploy('player', file, ['--dry-run'])).exitCode === 0,
+      async () => (await deploy('player', file, ['--dry-run', '--yes'])).exitCode === 0,
     );
-    await deployed('player', file);
+    const unconfirmed = await deploy('player', file);
+    assert.equal(unconfirmed.exitCode, 7);
+    assert.match(unconfirmed.stderr, /media on the node, writable.*muster deploy --yes/);
+    await deployed('player', file, ['--yes']);
     assert.equal(await readFile(join(media, 'file'), 'utf8'), 'written\n');
   });
 

@@ -15,7 +15,7 @@ import { Summary } from '../../components/summary.tsx';
 import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts';
 import { GatewayFields } from '../gateway-fields.tsx';
 import { AllowUntrusted } from '../node-trust.tsx';
-import { Plan, privilegedLabel } from './project-plan.tsx';
+import { accessLabel, Plan, privilegedLabel } from './project-plan.tsx';
 
 const emptyProject: ProjectForm = {
   name: '',
@@ -27,6 +27,7 @@ const emptyProject: ProjectForm = {
   node: '',
   allowPrivileged: false,
   allowUntrusted: false,
+  confirmedAccess: [],
 };
 
 /** The form's values survive navigation until the project is deployed. They may contain passwords. */
@@ -59,6 +60,7 @@ export function DeployProjectPanel() {
   const [form, gateway, last] = [draft.value, gatewayDraft.value, checked.value];
   const isCurrent = last?.form === form && last.gateway === gateway;
   const isDeployable = isCurrent && last.plan.verdict === 'deployable';
+  const outside = last?.plan.outside_access ?? [];
   const submit = async () => {
     if (!isDeployable) {
       checked.value = { ...(await planProject(form, gateway)), form, gateway };
@@ -114,6 +116,13 @@ export function DeployProjectPanel() {
           isOn={form.allowPrivileged}
           onChange={(allowPrivileged) => set({ allowPrivileged })}
         />
+        {outside.length === 0 ? null : (
+          <Checkbox
+            label={accessLabel}
+            isOn={outside.every((one) => form.confirmedAccess.includes(one))}
+            onChange={(isOn) => set({ confirmedAccess: isOn ? outside : [] })}
+          />
+        )}
         {last === null ? null : <Plan plan={last.plan} isCurrent={isCurrent} />}
       </Form>
     </Panel>

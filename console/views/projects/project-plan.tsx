@@ -2,6 +2,7 @@
 import { useEffect, useRef } from 'preact/hooks';
 import type { ProjectPlanView } from '../../../src/client/client.ts';
 import { describeGatewaySettings } from '../../../src/gateway/model/access-text.ts';
+import { confirmCommand } from '../../../src/services/compose/model/access.ts';
 import { allowPrivilegedCommand } from '../../../src/services/compose/model/project.ts';
 import { pastedFiles } from '../../api/projects.ts';
 import { PlainTable } from '../../components/plain-table.tsx';
@@ -10,6 +11,13 @@ import { type Level, Verdict } from '../../components/state.tsx';
 import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
 
 export const privilegedLabel = 'Allow privileged settings';
+export const accessLabel = 'Allow the listed access outside the project';
+
+/** The checkboxes that stand for the flags of a permission's command. */
+const checkboxLabels = new Map([
+  [allowPrivilegedCommand, privilegedLabel],
+  [confirmCommand, accessLabel],
+]);
 
 function verdictOf({ verdict, problems, node }: ProjectPlanView): readonly [Level, string] {
   if (verdict === 'invalid') return ['danger', `${plural(problems.length, 'problem')} to fix`];
@@ -38,6 +46,8 @@ export function Plan({
       </h3>
       <Diagnostics label="Problems" edge="danger-edge" list={plan.problems} />
       <Permissions list={plan.permissions} />
+      {plan.outside_access.length === 0 ? null : <h3>Access outside the project</h3>}
+      {escapeInvisible(plan.outside_access.join('; '))}
       {/* The services of an invalid file may be incomplete. */}
       {isValid ? <Changes services={plan.services} /> : null}
       {plan.notes.length === 0 ? null : <h3>Differences from Docker Compose</h3>}
@@ -96,8 +106,8 @@ function Permissions({ list }: { readonly list: ProjectPlanView['permissions'] }
       {list.map(({ reason, node, command }) => (
         <li key={`${node} ${command}`} class="notice warning-edge">
           {escapeInvisible(reason)}.{' '}
-          {command === allowPrivilegedCommand ? (
-            `Select “${privilegedLabel}” above.`
+          {checkboxLabels.has(command) ? (
+            `Select “${checkboxLabels.get(command)}” above.`
           ) : (
             <>
               {node === null ? 'Run:' : `On ${sanitise(node)}, run:`}

@@ -103,6 +103,10 @@ export const ProjectPlan = namedObject('ProjectPlan', {
       command: Type.String({ description: 'the command that grants the permission' }),
     }),
   ),
+  outside_access: Type.Array(Type.String(), {
+    description:
+      'what the project newly uses outside its directory, such as the host network or another owner’s secret; each entry must be in `confirmed_access`',
+  }),
   uploads: Type.Array(Type.String(), {
     description: 'the entries of `paths` that need their `files` for a deployment',
   }),
@@ -191,6 +195,10 @@ const source = {
     }),
     allow_privileged: Type.Boolean({
       description: 'allow builds and the keys that give power over the host',
+    }),
+    confirmed_access: Type.Array(Type.String({ maxLength: 8192 }), {
+      maxItems: entriesMax,
+      description: 'the entries of the plan’s `outside_access` that the caller allows',
     }),
     allow_untrusted: Type.Boolean({ description: 'allow untrusted nodes' }),
     adopt,

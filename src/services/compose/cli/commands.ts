@@ -12,6 +12,7 @@ export interface ComposeOptions extends GatewayFlags {
   readonly envFile?: readonly string[];
   readonly dryRun?: boolean;
   readonly adopt?: boolean;
+  readonly yes?: boolean;
   readonly allowStorageChange?: boolean;
   readonly node?: string;
   readonly detach?: boolean;
@@ -38,6 +39,10 @@ export function defineComposeFlags(command: MusterCommand): void {
     .option(
       '--dry-run',
       'print the plan; exit with 0 if deployable, 7 if permissions are missing, 2 if invalid',
+    )
+    .option(
+      '-y, --yes',
+      'allow what the plan lists outside the project directory, without a prompt',
     )
     .option('--adopt', 'take over services and volumes that do not belong to this Compose project');
 }

@@ -3,6 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
+import { canPrompt, confirm } from '../../../cli/prompt.ts';
 import { columnsOf } from '../../../cli/render/column.ts';
 import { renderTable } from '../../../cli/render/table.ts';
 import { describeFile } from '../../../client/files.ts';
@@ -13,6 +14,7 @@ import { printable } from '../../../lib/printable.ts';
 import { collectInputs, type Input, uploadInputs } from '../../../tasks/cli/inputs.ts';
 import { gatewayFields } from '../../cli/gateway-flags.ts';
 import type { ProjectPlanView } from '../api.ts';
+import { confirmationOf, confirmCommand } from '../model/access.ts';
 import { describeDiagnostic } from '../model/loader/value.ts';
 import { describePermission, invalidProject, missingPermissions } from '../model/refusal.ts';
 import { completeSpec, noSurroundings } from '../model/specs.ts';
@@ -21,6 +23,7 @@ import { translateProject } from '../model/translate/translate.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { type ComposeOptions, flagName } from './commands.ts';
+import { localAccessOf } from './local-access.ts';
 import { findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
 
 const exitCodes = { deployable: 0, needs_permissions: 7, invalid: 2 } as const;
@@ -34,6 +37,7 @@ const acceptedOptions = new Set([
     'envFile',
     'dryRun',
     'adopt',
+    'yes',
     'allowStorageChange',
     'node',
     'detach',
@@ -97,25 +101,48 @@ export async function deployCompose(
     ...(envFiles && { env_files: envFiles }),
   };
   const client = await cli.client();
-  const first = await client.request('POST /projects/plan', base);
+  const planned = await client.request('POST /projects/plan', base);
+  const local = localAccessOf({
+    fileFlags: flags,
+    envFileFlags: envFiles ?? [],
+    read: [...source.files.keys(), ...buildPathsOf(scope)],
+    copied: planned.uploads.filter((path) => source.paths.has(path)),
+    variables: source.variables.keys(),
+  });
+  let first = withAccess(planned, local, options.yes === true);
+  const needsOnlyConfirmation =
+    first.verdict === 'needs_permissions' &&
+    first.permissions.every(({ command }) => command === confirmCommand);
+  if (needsOnlyConfirmation && !options.dryRun && canPrompt(cli)) {
+    first = withAccess(planned, local, true);
+    await cli.note(planText(cli, first));
+    if (!(await confirm(cli, 'Allow this access outside the project directory?', false))) return 1;
+  }
   if (first.verdict !== 'deployable') {
     if (options.dryRun) return await printDryRun(cli, first);
     throw first.verdict === 'invalid'
       ? invalidProject(first.problems)
       : missingPermissions(first.permissions);
   }
+  const withLocal = (plan: ProjectPlanView) => ({
+    ...plan,
+    outside_access: [...local, ...plan.outside_access],
+  });
   const scratch = await mkdtemp(join(tmpdir(), 'muster-build-'));
   try {
     const { inputs, ...content } = await describeContent(cli, first, source, scope, scratch);
-    const request = { ...base, ...content };
+    const request = { ...base, ...content, confirmed_access: planned.outside_access };
     // Plan again with the content hashes, which the controller needs to determine which services
     // change.
     if (options.dryRun)
-      return await printDryRun(cli, await client.request('POST /projects/plan', request));
+      return await printDryRun(
+        cli,
+        withLocal(await client.request('POST /projects/plan', request)),
+      );
     await uploadInputs(cli, client, inputs);
     const { plan, project } = await client.request('POST /projects', request);
     await rm(scratch, { recursive: true });
-    await cli.note(planText(cli, plan));
+    await cli.note(planText(cli, withLocal(plan)));
     await deleteUnusedCopies(client, { plan, project });
     if (!options.detach)
       return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
@@ -124,6 +151,30 @@ export async function deployCompose(
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
+}
+
+function buildPathsOf({ drafts }: Scope): readonly string[] {
+  return [...drafts.values()].flatMap(({ build }) =>
+    build ? [build.directory, ...('path' in build.dockerfile ? [build.dockerfile.path] : [])] : [],
+  );
+}
+
+/** Adds the access that only this machine can determine, so that one confirmation covers everything. */
+function withAccess(
+  plan: ProjectPlanView,
+  local: readonly string[],
+  isConfirmed: boolean,
+): ProjectPlanView {
+  const outside = [...local, ...plan.outside_access];
+  const permissions = plan.permissions.filter(({ command }) => command !== confirmCommand);
+  if (outside.length > 0 && !isConfirmed) permissions.push(confirmationOf(outside));
+  const verdict = permissions.length > 0 ? 'needs_permissions' : 'deployable';
+  return {
+    ...plan,
+    outside_access: outside,
+    permissions,
+    verdict: plan.verdict === 'invalid' ? 'invalid' : verdict,
+  };
 }
 
 /** Hashes the files and build contexts that the plan needs. */
@@ -205,6 +256,7 @@ function planText(cli: Cli, plan: ProjectPlanView): string {
     section('URLs', urls),
     section('Volumes', volumes),
     section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),
+    section('Access outside the project directory', plan.outside_access),
     section('Missing permissions', plan.permissions.map(describePermission)),
     section('Problems', plan.problems.map(describeDiagnostic)),
   ].join('');

@@ -30,6 +30,7 @@ import {
 } from '../../model/service.ts';
 import { storageChangeError } from '../../model/storage-changes.ts';
 import type { projects as endpoints, ProjectPlanView } from '../api.ts';
+import { type AccessContext, confirmationOf, outsideAccessOf } from '../model/access.ts';
 import { bindVolumeChanges } from '../model/bind-volumes.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Value } from '../model/loader/value.ts';
@@ -302,6 +303,23 @@ export class Deployment {
     return superseded;
   }
 
+  /** Omits the access that the project's stored services have already. */
+  #outsideAccess(): readonly string[] {
+    const { services, secrets, volumes, access } = this.#deps;
+    const stores = { secret: secrets, volume: volumes, service: services };
+    const context: AccessContext = {
+      directory: this.#scope.source.directory,
+      otherOwnerOf: (kind, name) => {
+        const found = stores[kind].find(name);
+        return found && !access.owns(this.#caller, found) ? found.owner : undefined;
+      },
+    };
+    const accessOf = (all: readonly { readonly spec: TaskSpec }[]) =>
+      new Set(all.flatMap(({ spec }) => outsideAccessOf(spec, context)));
+    const current = accessOf(services.inProject(this.#project.name));
+    return [...accessOf(this.#placement.services)].filter((one) => !current.has(one));
+  }
+
   #privileges(): Permission[] {
     const uses = this.#placement.services.flatMap(({ draft, spec }) => {
       const reasons = privilegedReasons(spec);
@@ -495,8 +513,14 @@ export class Deployment {
   #view(records: readonly ServiceRecord[]): ProjectPlanView {
     const { services, operations } = this.#deps;
     const { problems, notes } = this.#scope.project.diagnostics;
+    const outside = this.#outsideAccess();
+    const unconfirmed = outside.filter((one) => !this.#request.confirmed_access?.includes(one));
+    const missing = [
+      ...this.#permissions,
+      ...(unconfirmed.length > 0 ? [confirmationOf(unconfirmed)] : []),
+    ];
     const permissions = [
-      ...Map.groupBy(this.#permissions, ({ node, command }) => `${node} ${command}`).values(),
+      ...Map.groupBy(missing, ({ node, command }) => `${node} ${command}`).values(),
     ].flatMap((same) =>
       same[0]
         ? { ...same[0], reason: [...new Set(same.map(({ reason }) => reason))].join('; ') }
@@ -554,6 +578,7 @@ export class Deployment {
       problems,
       notes,
       permissions,
+      outside_access: outside,
       uploads: [...new Set(this.#placement.services.flatMap(({ uploads }) => uploads))],
     };
   }
