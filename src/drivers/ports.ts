@@ -55,6 +55,11 @@ export interface ImageSource {
     /** Opens the archive. Called only if the image is not cached. */
     fetch(): Promise<Readable>;
   };
+  /**
+   * Set if the task may use neither the machine's registry credentials nor an image that is present for
+   * another reason, even if the task names its digest.
+   */
+  readonly isPublicOnly?: boolean;
   /** Set if `archive` is a build context, which only a container engine can build. */
   readonly build?: BuildOptions;
   /**

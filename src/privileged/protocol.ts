@@ -208,6 +208,7 @@ export const privilegedOperations = {
       hasPeers: Flag,
       ...optional({
         isCapped: Flag,
+        isPublicOnly: Flag,
         archiveSha256: matching('^[0-9a-f]{64}$'),
         account: Text,
         build: BuildOptions,

@@ -72,6 +72,10 @@ const isolationRestrictions: readonly Restriction[] = [
       'a node that cannot give work a sandbox or its own network runs it only for the person who started the node',
     suggestion: `upgrade each such node, and run there: ${allowUnisolatedCommand}`,
   },
+  {
+    summary: 'submitters cannot use the docker login or the local images of other people’s nodes',
+    suggestion: 'set worker.private_images = "everyone" on the node, and run: muster restart',
+  },
 ];
 
 /** Runs the scheduler and the commit loop. */
@@ -200,6 +204,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
       links,
       logs,
       tasks,
+      dispatcher: queue.dispatcher,
       clock,
       node,
       record: (nodeId) => enrolment.node(nodeId),

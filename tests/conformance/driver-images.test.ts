@@ -363,6 +363,33 @@ describe('an image in a sandbox', () => {
     assert.equal(await other.find(name.replace(/\w{4}$/, '0000')), null);
   });
 
+  test('is not available by its digest or name to a task that is limited to public images', async (t) => {
+    const world = await start(t, makeWorld);
+    if (!world) return;
+    const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
+    const { name, digest } = registry;
+    await bring(world, { name });
+    registry.fault = 'busy';
+    for (const other of [name, `${name}@${digest}`, `127.0.0.1:9/other@${digest}`])
+      await assert.rejects(bring(world, { name: other, isPublicOnly: true }), other);
+    registry.fault = 'none';
+    const image = await bring(world, { name, isPublicOnly: true });
+    const { stdout } = await world.run([], { image, isolationLevel: 'sandbox', env: {} });
+    assert.equal(stdout, 'its own\n');
+    registry.fault = 'busy';
+    assert.equal(await bring(world, { name, isPublicOnly: true }), image);
+  });
+
+  test('is not available under a name with the hash of its archive', async (t) => {
+    const world = await start(t, makeWorld);
+    if (!world) return;
+    const source = sourceOf(await makeImage(t, {}));
+    await bring(world, source);
+    await assert.rejects(
+      bring(world, { name: `127.0.0.1:9/app@sha256:${source.archive?.sha256}` }),
+    );
+  });
+
   test('has its name resolved by a peer only for the account that requested it', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;

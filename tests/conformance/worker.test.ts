@@ -85,6 +85,7 @@ class Rig {
       },
     };
     const hooks = attemptHooks({
+      sharesPrivateImages: false,
       ...shared,
       ports: new LoopbackPorts(createSystemRandom(), new AttemptNetworks(root)),
       identity: { nodeId: 'test', sign: () => new Uint8Array(64) },

@@ -31,6 +31,7 @@ export interface HookDeps
   readonly ports: NodeWorkerDeps['ownPorts'];
   readonly link: Pick<LinkClient, 'request'>;
   readonly files: ControllerFiles;
+  readonly sharesPrivateImages: boolean;
   nodeName(): string;
 }
 

@@ -78,6 +78,7 @@ export function createWorkerModules(
     identity: context.identity,
     forwardOutput: context.telemetry.forwardOutput,
     nodeName: () => context.membership().node.name,
+    sharesPrivateImages: context.config['worker.private_images'].text === 'everyone',
     ports: adapters.ownPorts,
     files: client,
     link,

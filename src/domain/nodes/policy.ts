@@ -13,6 +13,8 @@ export const NodePolicy = Type.Object({
   host_network: Type.Enum([...hostNetworkRules]),
   /** The setting `worker.allow_unisolated`. Nodes of the previous release omit it. */
   allow_unisolated: Type.Optional(Type.Boolean()),
+  /** Set if `worker.private_images` is `everyone`. */
+  shares_private_images: Type.Optional(Type.Boolean()),
   /** Without one of these, a task that needs it could run only on the host network. */
   network_features: Type.Array(Type.Enum([...networkFeatures]), {
     maxItems: networkFeatures.length,

@@ -21,6 +21,7 @@ import {
   downloadFromRegistry,
 } from '../images/download.ts';
 import {
+  publicOnlyHint,
   redactHostPaths,
   unusableImageError,
   withPeerFailure,
@@ -64,6 +65,7 @@ export class EngineImages {
     if (image.archive && image.build)
       return await this.#build(image, image.archive, image.build, onProgress);
     if (image.archive) return await this.#loadArchive(image, image.archive);
+    if (image.isPublicOnly) return await this.#pullPublic(image, onProgress);
     const reference = parseImageName(image.name);
     // An image pinned by digest is immutable, so a local copy is always current.
     const known = reference?.digest && (await idOf(engine, musterTag(reference.digest)));
@@ -99,6 +101,42 @@ export class EngineImages {
     }
     if (reference?.digest) void this.#documentsOf(reference, reference.digest);
     return (await idOf(engine, name)) ?? throwImageNotFound(name);
+  }
+
+  /**
+   * Downloads an image anonymously with Muster's registry client, because the engine would use the
+   * machine's credentials and images. The tags include the repository, so a digest alone finds nothing.
+   */
+  async #pullPublic(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
+    const { name, abort, pace } = image;
+    const engine = this.#engine;
+    const reference = parseImageName(name) ?? throwImageNotFound(name);
+    const repository = new RegistryClient(reference, this.#clock, true);
+    const tagOf = (publicName: string) => musterTag(digestOf(`public\n${publicName}`));
+    const contentTag = (digest: string) => tagOf(`${repository.name}@${digest}`);
+    const lastTag = reference.digest
+      ? contentTag(reference.digest)
+      : tagOf(canonicalImageName(reference));
+    const last = await idOf(engine, lastTag);
+    if (reference.digest && last !== null) return last;
+    let digest: string;
+    try {
+      digest = await repository.resolve(abort);
+    } catch (error) {
+      if (last !== null && toMusterError(error).code === 'UNAVAILABLE') return last;
+      return await this.#fetchFromPeer(image, onProgress, withPeerFailure(error, publicOnlyHint));
+    }
+    if ((await idOf(engine, contentTag(digest))) === null) {
+      const download = downloadFromRegistry(repository, digest, pace);
+      const report = (progress: string) => onProgress(`fetching ${name}: ${progress}`);
+      const loaded = await this.#load(name, download, abort, report).catch((error: unknown) => {
+        throw redactHostPaths(error);
+      });
+      await engine.request(['tag', loaded.id, contentTag(digest)]);
+    }
+    const id = (await idOf(engine, contentTag(digest))) ?? throwImageNotFound(name);
+    if (id !== last) await engine.request(['tag', id, lastTag]);
+    return id;
   }
 
   /**
@@ -138,7 +176,7 @@ export class EngineImages {
    *   earlier one.
    */
   async #fetchFromPeer(
-    { name, fetchFromPeerNode, abort, account = '' }: ImageSource,
+    { name, fetchFromPeerNode, abort, account = '', isPublicOnly }: ImageSource,
     onProgress: (progress: string) => void,
     problem: unknown,
   ): Promise<string> {
@@ -154,7 +192,8 @@ export class EngineImages {
       if (last !== null) return last;
       throw withPeerFailure(problem, image);
     }
-    const known = await idOf(engine, musterTag(image.digest));
+    // Another node only claims the digest, which must not unlock an image that is already here.
+    const known = !isPublicOnly && (await idOf(engine, musterTag(image.digest)));
     if (known) {
       image.body.destroy();
       return known;
@@ -324,7 +363,7 @@ export class EngineImages {
     if (last !== null) return last;
     try {
       const { id } = await this.#load(name, downloadArchive(archive), abort);
-      await this.#engine.request(['tag', id, musterTag(archive.sha256)]);
+      await this.#engine.request(['tag', id, musterTag(digestOf(`archive\n${archive.sha256}`))]);
       await this.#writeMetadata(archive.sha256, id);
       return id;
     } catch (error) {

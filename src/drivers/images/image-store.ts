@@ -20,7 +20,7 @@ import {
   downloadFromRegistry,
 } from './download.ts';
 import { freeBytes, keepFreeBytes } from './image-bounds.ts';
-import { unusableImageError, withPeerFailure } from './model/image-errors.ts';
+import { publicOnlyHint, unusableImageError, withPeerFailure } from './model/image-errors.ts';
 import {
   type ContainerDocuments,
   type ImageFormat,
@@ -44,6 +44,8 @@ const configFile = 'config.json';
 const documentsFile = 'container.json';
 /** Ends the id of an image that is unpacked for an OCI container. */
 export const containerSuffix = '.oci';
+/** Stands in place of an account for images that a registry serves without credentials. */
+const publicScope = 'public';
 /** No file that the store reads is larger than this. */
 const fileBytesMax = 256 << 20;
 
@@ -81,7 +83,8 @@ interface Origin {
 
 function ofArchive(archive: NonNullable<ImageSource['archive']>): Origin {
   return {
-    id: archive.sha256,
+    // With the file's own hash as its id, any image name with that digest would select the file.
+    id: hashOf('archive', archive.sha256),
     from: 'controller',
     isShared: false,
     download: downloadArchive(archive),
@@ -194,35 +197,39 @@ export class ImageStore {
    * Resolves a name through its registry every time, because tags can move. If that fails, falls
    * back to the last known digest or to another node.
    */
-  async #ofName({
-    name,
-    abort,
-    fetchFromPeerNode,
-    pace,
-    account = '',
-  }: ImageSource): Promise<Origin> {
+  async #ofName(source: ImageSource): Promise<Origin> {
+    const { name, abort, fetchFromPeerNode, pace, account = '', isPublicOnly = false } = source;
     const reference = parseImageName(name);
     if (!reference) throw new Error('invalid image name');
-    const repository = new RegistryClient(reference, this.#clock);
+    const repository = new RegistryClient(reference, this.#clock, isPublicOnly);
+    // A digest is not a permission. A task that is limited to public images therefore uses a copy that is
+    // tied to where it came from: an anonymous download, or another node on behalf of the same account.
+    const scoped = (origin: Origin, scope: string): Origin =>
+      isPublicOnly
+        ? { ...origin, id: hashOf(repository.name, origin.id, scope), isShared: false }
+        : origin;
+    const cached = (digest: string, scope: string) =>
+      [scoped(ofRegistry(repository, digest), scope)].find(({ id }) => this.#has(id));
+    const registryScope = isPublicOnly ? publicScope : undefined;
     // An image pinned by digest is immutable, so a local copy is always current.
-    const known = reference.digest ?? '';
-    if (this.#has(idOf(known))) return ofRegistry(repository, known);
+    const pinned =
+      cached(reference.digest ?? '', publicScope) ?? cached(reference.digest ?? '', account);
+    if (pinned) return pinned;
     try {
       const digest = await repository.resolve(abort);
-      await this.#recordDigest(reference, digest);
-      return ofRegistry(repository, digest, pace);
+      await this.#recordDigest(reference, digest, registryScope);
+      return scoped(ofRegistry(repository, digest, pace), publicScope);
     } catch (error) {
-      const digest = await this.#recordedDigest(reference);
-      if (this.#has(idOf(digest)) && toMusterError(error).code === 'UNAVAILABLE')
-        return ofRegistry(repository, digest);
+      const earlier = cached(await this.#recordedDigest(reference, registryScope), publicScope);
+      if (earlier && toMusterError(error).code === 'UNAVAILABLE') return earlier;
       const image = (await fetchFromPeerNode?.()) ?? '';
       if (typeof image !== 'string') {
         await this.#recordDigest(reference, image.digest, account);
-        return ofPeer(image);
+        return scoped(ofPeer(image), account);
       }
-      const last = await this.#recordedDigest(reference, account);
-      if (this.#has(idOf(last))) return ofRegistry(repository, last);
-      throw withPeerFailure(error, image);
+      const last = cached(await this.#recordedDigest(reference, account), account);
+      if (last) return last;
+      throw withPeerFailure(error, isPublicOnly ? `${image}; ${publicOnlyHint}` : image);
     }
   }
 
@@ -384,6 +391,10 @@ export class ImageStore {
 
 function keyOf({ id, from }: Origin): string {
   return `${id}-${createHash('sha256').update(from).digest('hex').slice(0, 16)}`;
+}
+
+function hashOf(...parts: readonly string[]): string {
+  return createHash('sha256').update(parts.join('\n')).digest('hex');
 }
 
 function idOf(digest: string): string {

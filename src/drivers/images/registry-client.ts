@@ -41,8 +41,11 @@ const processes = new Map<string, SharedProcess>();
 export class RegistryClient {
   readonly #reference: ImageReference;
   readonly #clock: Clock;
+  readonly #isAnonymous: boolean;
 
-  constructor(reference: ImageReference, clock: Clock) {
+  /** @param isAnonymous Whether to omit the machine's credentials. */
+  constructor(reference: ImageReference, clock: Clock, isAnonymous = false) {
+    this.#isAnonymous = isAnonymous;
     this.#reference = reference;
     this.#clock = clock;
   }
@@ -85,8 +88,13 @@ export class RegistryClient {
     yield* stop ? addAbortSignal(stop, body) : body;
   }
 
+  /** An anonymous client has its own process, which holds no token of the machine's account. */
+  get #key(): string {
+    return this.#isAnonymous ? `${this.name} anonymous` : this.name;
+  }
+
   async #request() {
-    const login = await loginOf(this.#reference);
+    const login = this.#isAnonymous ? undefined : await loginOf(this.#reference);
     return {
       name: canonicalImageName(this.#reference),
       ...(typeof login === 'string' && { login }),
@@ -96,7 +104,7 @@ export class RegistryClient {
   async #lease(
     stop: AbortSignal | undefined,
   ): Promise<Disposable & { readonly helper: RegistryProcess }> {
-    const running = () => [processes.get(this.name)].find((it) => it?.helper.isRunning);
+    const running = () => [processes.get(this.#key)].find((it) => it?.helper.isRunning);
     let shared = running();
     if (shared === undefined) {
       const slot = await slots.take(stop);
@@ -123,9 +131,9 @@ export class RegistryClient {
       clock: this.#clock,
     });
     const shared = { helper, users: 0, cancelExit() {} };
-    processes.set(this.name, shared);
+    processes.set(this.#key, shared);
     void helper.exited.then(
-      () => processes.get(this.name) === shared && processes.delete(this.name),
+      () => processes.get(this.#key) === shared && processes.delete(this.#key),
     );
     return shared;
   }

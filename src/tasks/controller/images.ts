@@ -12,6 +12,7 @@ import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
 import type { TaskOperations } from './tasks.ts';
@@ -32,6 +33,7 @@ interface ImagesDeps {
   readonly links: Pick<Links, 'request'>;
   readonly logs: Pick<Logs, 'receive'>;
   readonly tasks: Pick<TaskOperations, 'find'>;
+  readonly dispatcher: Pick<DispatcherView, 'demandFor'>;
   readonly clock: Clock;
   /** The node that this controller runs on. */
   node(): { readonly id: string };
@@ -100,18 +102,23 @@ export class Images {
   }
 
   /**
-   * Chooses the node to copy the image from. Any submitter can run an image that is found this way,
-   * which exposes the image's contents. The search therefore covers only nodes that currently
-   * accept tasks, and the node from which the task was submitted.
+   * Chooses the node to copy the image from. Running an image exposes its contents. The search
+   * therefore covers only the node from which the task was submitted, and the nodes that currently accept
+   * tasks and let the task's owner use their private images.
    */
   async #find(task: TaskRecord, name: string, nodeId: string): Promise<ImageSource> {
     const { nodeDirectory, links, clock } = this.#deps;
     const nodes = nodeDirectory.list();
     const requester = nodes.find(({ id }) => id === nodeId);
+    const { role, starter } = this.#deps.dispatcher.demandFor(task.spec, task.owner);
     const others = nodes.filter((node) => {
       const isSameArchitecture = node.profile?.architecture === requester?.profile?.architecture;
-      const isLent = nodeDirectory.live(node.id)?.closedReason === null;
-      const isOpen = isLent || this.#rank(node, task) === 0;
+      const live = nodeDirectory.live(node.id);
+      const isAllowed =
+        hasRole(role, 'operator') ||
+        starter?.hasStarted(node.id) ||
+        live?.policy.shares_private_images;
+      const isOpen = isAllowed && (live?.closedReason === null || this.#rank(node, task) === 0);
       return node.id !== nodeId && node.state === 'online' && isSameArchitecture && isOpen;
     });
     const requiredDigest = parseImageName(name)?.digest ?? null;

@@ -143,6 +143,7 @@ export function policyOf(
     min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     allow_unisolated: allowsUnisolated(config),
+    ...(textOf(config, 'worker.private_images') === 'everyone' && { shares_private_images: true }),
     network_features: [...networkFeatures],
     ...(ociFeatures && { oci_features: [...ociFeatures] }),
     ...(microvm && { microvm }),

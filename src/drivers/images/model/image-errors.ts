@@ -41,3 +41,7 @@ export function withPeerFailure(problem: unknown, why: string): MusterError {
   const { details } = toMusterError(problem);
   return reworded(problem, { details: [details, why].filter(Boolean).join('; ') });
 }
+
+/** Explains why a task of a submitter did not get an image that the node may have. */
+export const publicOnlyHint =
+  'the docker login and the local images of a node require the operator role, unless its owner sets worker.private_images = "everyone" and runs muster restart';

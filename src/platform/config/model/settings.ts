@@ -415,6 +415,13 @@ const table = [
       'whose tasks may use the network namespace of this machine, with `--host-network` or because the node cannot create a network for them; `forbid` also rejects tasks without a sandbox',
   },
   {
+    key: 'worker.private_images',
+    kind: { oneOf: ['operators', 'everyone'] },
+    default: 'operators',
+    description:
+      'whose tasks may use the `docker login` and the local images of this machine, in addition to those of its local user',
+  },
+  {
     key: 'worker.min_role',
     kind: { oneOf: ['submitter', 'operator', 'admin'] },
     description:

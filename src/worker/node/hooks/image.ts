@@ -1,5 +1,6 @@
 /** Makes a task's image available to the driver, from an input file, a registry or another node. */
 
+import { hasRole } from '../../../domain/roles.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import type { Driver, ImageSource } from '../../../drivers/ports.ts';
 import { errorText, toMusterError } from '../../../lib/errors.ts';
@@ -12,19 +13,38 @@ import { isImageArchive } from './inputs.ts';
 interface Deps {
   readonly driver: Pick<Driver, 'pullImage'>;
   readonly files: Pick<ControllerFiles, 'openBlob' | 'openImage'>;
+  readonly identity: { readonly nodeId: string };
+  /** Whether `worker.private_images` is `everyone`. */
+  readonly sharesPrivateImages: boolean;
   /** Limits downloads from registries. `files` applies the same cap itself. */
   readonly transferCap?: TransferCap | undefined;
 }
 
-export function imageHook({ driver, files, transferCap }: Deps): AttemptHook {
+export function imageHook({
+  driver,
+  files,
+  transferCap,
+  identity,
+  sharesPrivateImages,
+}: Deps): AttemptHook {
   const capped = transferCap && { pace: (bytes: number) => transferCap.pace(bytes) };
   return {
     name: 'image',
     async prepare({ assignment, isolationLevel, abort, timer, reportProgress }, prepared) {
-      const { account = '', spec } = assignment;
+      const { account = '', role = 'submitter', spec } = assignment;
       if (spec.image === undefined || prepared.image !== undefined) return undefined;
       const origin = originOf(files, assignment);
-      const source = { name: spec.image, isolationLevel, abort, account, ...origin, ...capped };
+      const isLocalUser = account === `node:${identity.nodeId}`;
+      const isPublicOnly = !(sharesPrivateImages || isLocalUser || hasRole(role, 'operator'));
+      const source = {
+        name: spec.image,
+        isolationLevel,
+        abort,
+        account,
+        isPublicOnly,
+        ...origin,
+        ...capped,
+      };
       const pull = () => unlessAborted(abort, driver.pullImage(source, reportProgress));
       return { image: await timer.measure('image', pull) };
     },
