@@ -22,7 +22,7 @@ import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import type { SharedDirectories } from '../nodes/inventory/ports.ts';
 import { HostDirectories } from '../nodes/lending/shared-directories.ts';
-import { type Config, textOf } from '../platform/config/model/config.ts';
+import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
 import { withWorkDirectories } from '../storage/attempt-driver.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
@@ -61,6 +61,7 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
     levelMax,
     microvmKernel: config['worker.microvm_kernel'].text ?? undefined,
     hiddenDirectories: [home],
+    optDirectories: listOf(config, 'worker.opt_directories'),
   });
   const containers = { ...common, directory: join(home, 'containers'), env: process.env };
   const container = isAtLeast(levelMax, 'container') ? new ContainerDriver(containers) : undefined;

@@ -73,6 +73,11 @@ const isolationRestrictions: readonly Restriction[] = [
     suggestion: `upgrade each such node, and run there: ${allowUnisolatedCommand}`,
   },
   {
+    summary: 'sandboxes see only known toolchains in /opt',
+    suggestion:
+      'list other directories in worker.opt_directories on the node, and run: muster restart',
+  },
+  {
     summary: 'submitters cannot use the docker login or the local images of other people’s nodes',
     suggestion: 'set worker.private_images = "everyone" on the node, and run: muster restart',
   },

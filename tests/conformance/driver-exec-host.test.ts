@@ -133,10 +133,13 @@ test('a hidden directory stays hidden inside a visible system directory', {
   const shown = await makeDirectory(t, '/opt');
   await chmod(shown, 0o755);
   await writeFile(join(shown, 'open'), 'text');
-  const home = await makeDirectory(t, '/opt');
-  const world = await startedWorld(t, join(home, 'attempts'), { hiddenDirectories: [home] });
-  const { stdout } = await world.run(['find', shown, home], { isolationLevel: 'sandbox' });
-  assert.equal(stdout, `${shown}\n${shown}/open\n${home}\n`);
+  const [home, unlisted] = [await makeDirectory(t, shown), await makeDirectory(t, '/opt')];
+  const options = { hiddenDirectories: [home], optDirectories: [shown] };
+  const world = await startedWorld(t, join(home, 'attempts'), options);
+  const { stdout } = await world.run(['find', join(shown, 'open'), home, unlisted], {
+    isolationLevel: 'sandbox',
+  });
+  assert.equal(stdout, `${shown}/open\n${home}\n`);
 });
 
 test('a strict daemon umask does not disable any isolation level', {

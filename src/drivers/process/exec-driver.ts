@@ -105,6 +105,8 @@ export interface ExecDriverOptions {
    * directory.
    */
   readonly hiddenDirectories?: readonly string[];
+  /** Directories in /opt that sandboxes see, in addition to known toolchains. */
+  readonly optDirectories?: readonly string[];
   /**
    * Stores the port mappings of attempts that have their own network. Absent: ports cannot be
    * mapped.
@@ -182,6 +184,7 @@ export class ExecDriver implements Driver {
         attemptsDirectory,
         uidBase,
         hiddenDirectories,
+        optDirectories: this.#options.optDirectories,
         programDirectories,
         usesOciRuntime: this.#options.usesOciRuntime ?? true,
         clock,

@@ -51,6 +51,7 @@ interface HostSettings {
   readonly attemptsDirectory: string;
   readonly uidBase: number | undefined;
   readonly hiddenDirectories: readonly string[];
+  readonly optDirectories?: readonly string[] | undefined;
   /** Directories to search for programs. Undefined: the standard locations. */
   readonly programDirectories: readonly string[] | undefined;
   /** False to run images in the sandbox even if the machine has an OCI runtime. */
@@ -188,7 +189,7 @@ function uidRunnerCommand({
 }
 
 async function prepareSandbox(
-  { attemptsDirectory, hiddenDirectories }: HostSettings,
+  { attemptsDirectory, hiddenDirectories, optDirectories }: HostSettings,
   programs: Programs,
   visibleDirectory: string,
 ): Promise<{ sandbox: SandboxHost | undefined; notes: string[] }> {
@@ -217,7 +218,10 @@ async function prepareSandbox(
   await readFile(programs.sh ?? '')
     .then((shell) => replaceFile(join(attemptsDirectory, itemRunnerFiles.shell), shell, 0o111))
     .catch(() => undefined);
-  const system = await prepareSystemView(join(driverDirectory, 'etc'));
+  const view = await prepareSystemView(join(driverDirectory, 'etc'), optDirectories);
+  // The data directory may itself be one of the listed directories.
+  const directories = view.directories.filter((path) => !hiddenDirectories.includes(path));
+  const system = { ...view, directories };
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const processCountWrapper = await findProcessCountWrapper(programs);
   const supportsTmpfsSize = await runProgram(bwrap, ['--help']).then(

@@ -15,7 +15,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
-import { copyPublicConfig, prepareSystemView } from './system-view.ts';
+import { copyPublicConfig, prepareSystemView, visibleInOpt } from './system-view.ts';
 
 async function makeDirectory(t: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'muster-view-'));
@@ -27,6 +27,7 @@ test('programs and libraries are visible, and home directories and secrets are n
   const etcDirectory = join(await makeDirectory(t), 'etc');
   const view = await prepareSystemView(etcDirectory);
   assert.ok(view.directories.includes('/usr'));
+  assert.ok(!view.directories.includes('/opt'));
   const shown = [
     ...view.directories,
     ...view.links.map(({ path }) => path),
@@ -79,4 +80,10 @@ test('configuration is copied with its links, omitting files that are not world-
   await writeFile(join(source, 'deep', 'open'), 'new');
   await copyPublicConfig(source, target);
   assert.equal(await readFile(join(target, 'deep', 'open'), 'utf8'), 'new');
+});
+
+test('of /opt, only toolchains and the directories that the owner lists are visible', () => {
+  const names = ['stacks', 'rocm-6.1.0', 'miniconda3', 'jupyterhub', 'tool', 'other'];
+  const visible = ['/opt/rocm-6.1.0', '/opt/miniconda3', '/opt/tool', '/opt/other'];
+  assert.deepEqual(visibleInOpt(names, ['tool', '/opt/other', '../root']), visible);
 });

@@ -54,7 +54,6 @@ const systemDirectories = [
   '/lib32',
   '/lib64',
   '/libx32',
-  '/opt',
   '/nix',
   '/gnu',
   // Links into /nix and /gnu, which hold the programs and GPU libraries of NixOS and Guix.
@@ -62,6 +61,12 @@ const systemDirectories = [
   '/run/opengl-driver',
   '/sys/devices/system',
 ];
+/**
+ * The toolchains in /opt that every sandbox sees. The rest of /opt often holds applications with their
+ * passwords, so the machine's owner has to list it.
+ */
+const toolchainInOpt =
+  /^(rocm|amdgpu|cuda|nvidia|intel|hpcx|(ana|mini)?conda|miniforge|mambaforge|jupyter|llama|rh|hostedtoolcache|java|jdk|yarn)([-_]?v?\d[\d.]*)?$/;
 /**
  * Where GPU libraries look for the driver, the devices and their topology. The symbolic links in
  * the other directories point into /sys/devices.
@@ -119,12 +124,17 @@ const generatedFiles = () => ({
  * Inspects the host and updates `etcDirectory`. Unchanged files are not rewritten, because an
  * earlier daemon's attempts may have them mounted.
  *
+ * @param listedInOpt The setting `worker.opt_directories`.
  * @throws A system error if `etcDirectory` cannot be written.
  */
-export async function prepareSystemView(etcDirectory: string): Promise<SystemView> {
+export async function prepareSystemView(
+  etcDirectory: string,
+  listedInOpt: readonly string[] = [],
+): Promise<SystemView> {
   const directories: string[] = [];
   const links: { path: string; target: string }[] = [];
-  for (const path of systemDirectories) {
+  const inOpt = visibleInOpt(await readdir('/opt').catch(() => []), listedInOpt);
+  for (const path of [...systemDirectories, ...inOpt]) {
     const found = await lstat(path).catch(() => undefined);
     if (found?.isSymbolicLink()) links.push({ path, target: await readlink(path) });
     else if (found?.isDirectory()) directories.push(path);
@@ -141,6 +151,16 @@ export async function prepareSystemView(etcDirectory: string): Promise<SystemVie
   const etcForNetwork = await withMountPoints(networkPaths, etcDirectory);
   const sys = { forDevices: deviceDirectories, forHostNetwork: await interfaceDirectories() };
   return { directories, links, etcDirectory, etc, etcForNetwork, ...sys };
+}
+
+/** Returns the paths of the entries of /opt that a sandbox sees. */
+export function visibleInOpt(
+  names: readonly string[],
+  listed: readonly string[],
+): readonly string[] {
+  const isVisible = (name: string) =>
+    toolchainInOpt.test(name) || listed.includes(name) || listed.includes(`/opt/${name}`);
+  return names.filter(isVisible).map((name) => `/opt/${name}`);
 }
 
 /** UCX, which MPI libraries use, finds the interfaces only through the symbolic links in /sys/class/net. */

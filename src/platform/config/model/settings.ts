@@ -422,6 +422,13 @@ const table = [
       'whose tasks may use the `docker login` and the local images of this machine, in addition to those of its local user',
   },
   {
+    key: 'worker.opt_directories',
+    kind: 'list',
+    default: '',
+    description:
+      'directories directly in /opt that sandboxes can read, in addition to known toolchains such as CUDA, ROCm and conda',
+  },
+  {
     key: 'worker.min_role',
     kind: { oneOf: ['submitter', 'operator', 'admin'] },
     description:
