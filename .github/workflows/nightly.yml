@@ -1,4 +1,4 @@
-# Runs every test suite each night. The tests need root on Debian 12.
+# Runs every test suite and audits the dependencies each night. The tests need root on Debian 12.
 name: Nightly
 on:
   schedule:
@@ -25,3 +25,12 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup
       - run: npm run ${{ matrix.script }}
+  audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # Reads only package-lock.json, and fails on a known vulnerability in a production dependency.
+      - run: npm audit --omit=dev --audit-level=moderate
