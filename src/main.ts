@@ -12,7 +12,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __certificates: () => import('./cluster/pki/x509/helper.ts'),
   __terminal: () => import('./drivers/pty/helper.ts'),
   __accounts: () => import('./accounts/pam/helper.ts'),
-  __output: () => import('./drivers/process/copy-output.ts'),
+  __output: () => import('./drivers/process/confined/copy-output.ts'),
   __supervisor: async () => {
     const { runSupervisor } = await import('./drivers/portable/supervisor.ts');
     // oxlint-disable-next-line eslint/no-restricted-properties -- the entry point of the supervisor

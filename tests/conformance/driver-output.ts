@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert/strict';
-import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'node:test';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
@@ -64,6 +64,14 @@ for fd in 1, 2:
     const { exit, stdout } = await world.run(['sh', '-c', hides], atLevel);
     assert.deepEqual([exit.exitCode, stdout], [3, 'hidden\n']);
     assert.equal((await world.run(['echo', 'next'], atLevel)).stdout, 'next\n');
+  });
+
+  test(title('the output copier has no privileges'), async (t) => {
+    const world = await makeWorld(t, subject);
+    const [copier] = await copiersOf(world.root);
+    const status = await readFile(`/proc/${copier}/status`, 'latin1');
+    assert.match(status, /^Uid:(\t[1-9]\d*){4}$/m);
+    assert.match(status, /^Seccomp:\t2$/m);
   });
 
   test(title('output capture continues after the copier process is killed'), async (t) => {

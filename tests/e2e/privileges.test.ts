@@ -463,14 +463,12 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     const key = { taskId: 'forged', attempt: 1 };
     const directory = join(node.home, 'attempts/active/forged.1');
     await mkdir(join(directory, 'work'), { recursive: true });
-    // An unsandboxed command shares its runner's uid. It names a root process and hides the exit status.
-    const script = `cd ../runner; rest=$(cut -d' ' -f3- claim | head -1; tail -n +2 claim)
-      echo "${pid} $(cut -d' ' -f22 /proc/${pid}/stat) $rest" >claim; rm status; mkdir status`;
-    await channel.call('driver.launch', {
-      ...{ key, directory, command: ['sh', '-c', script], env: {}, stdin: false },
-      ...{ isolationLevel: 'none', network: 'host', outputBytes: 100, leased: false },
-    });
-    await until('the attempt is adopted', () => channel.call('driver.adopt', { key, directory }));
+    // Under an earlier release, an unsandboxed command could name a root process in its runner's claim.
+    const script = `cd ${directory}; mkdir runner; echo '# muster {"isolationLevel":0,"outputBytes":100}' >start
+      echo "${pid} $(cut -d' ' -f22 /proc/${pid}/stat) $(cat /proc/sys/kernel/random/boot_id)" >runner/claim
+      times >>runner/claim`;
+    await node.machine.expect('sh', '-c', script);
+    assert.equal(await channel.call('driver.adopt', { key, directory }), 'running');
     const command = ['touch', join(canaries, 'entered')];
     await channel.call('driver.check', { key, command, timeoutMs: 10_000 });
     await channel.call('driver.signal', { key, signal: 'SIGKILL' });

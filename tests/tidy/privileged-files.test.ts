@@ -11,7 +11,6 @@ const listPath = 'src/privileged/loaded-files.txt';
 /** The privileged process, and the subprocesses that it starts as root. */
 const entryPoints = [
   'src/privileged/main.ts',
-  'src/drivers/process/copy-output.ts',
   'src/drivers/pty/helper.ts',
   'src/accounts/pam/helper.ts',
 ];

@@ -179,8 +179,9 @@ async function readEntry(
 export interface FoundEnd {
   /** Undefined if the runner was killed before it could write a report. */
   readonly report: RunnerReport | undefined;
-  /** See `JournalEntry.notes`. */
+  /** See `JournalEntry`. */
   readonly notes?: string;
+  readonly hasSuccessor?: boolean;
   /** Unix time in ms. */
   readonly endedAt: number;
 }
@@ -214,5 +215,5 @@ export async function findEnd(
     report.uptimeMs === undefined || launchedMs === undefined
       ? entry.changedAt
       : Math.round(launchedAt + report.uptimeMs - launchedMs);
-  return { report, notes: entry.notes, endedAt };
+  return { report, notes: entry.notes, hasSuccessor: entry.hasSuccessor, endedAt };
 }

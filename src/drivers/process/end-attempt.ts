@@ -59,7 +59,11 @@ export async function endAttempt(
     await unmountWork(attempt.facts.directory);
     const { pipes } = attempt.facts.record;
     // The output can be finalised only now that all writers have exited.
-    const hasKeptPipes = pipes !== undefined && (await deps.outputs?.finish(pipes)) === true;
+    // If the runner has gone on to another attempt, an earlier daemon has already done that.
+    const hasKeptPipes =
+      pipes !== undefined &&
+      !end.hasSuccessor &&
+      (await deps.outputs?.finish(pipes, attempt.facts.directory)) === true;
     canKeepSandbox = hasKeptPipes && !attempt.wasSignalled;
     const metered = readMeter(deps, attempt);
     return await settleAttempt(runtime, attempt, { ...end, endedAt }, metered, stdinUsage);

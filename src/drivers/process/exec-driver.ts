@@ -56,6 +56,7 @@ import {
 import { launchRecordFile } from './launch-record.ts';
 import { discardOldestOutput } from './oldest-output.ts';
 import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
+import { canUsePipes } from './output-fifos.ts';
 import { OutputPipes } from './output-pipes.ts';
 import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
 import { closeDirectory } from './prepare-directory.ts';
@@ -128,7 +129,7 @@ interface Parts {
   readonly pool: RunnerPool;
   readonly homes: RunnerHomeSweep;
   readonly watch: AttemptWatch;
-  /** Undefined if FIFOs cannot be created. */
+  /** Undefined if the C library cannot be loaded. */
   readonly outputs: OutputPipes | undefined;
   readonly ending: AttemptEndingDeps;
 }
@@ -290,10 +291,9 @@ export class ExecDriver implements Driver {
       mayHaveLeftovers: mayHaveLeft,
       removeLeftovers: async (slot) => !mayHaveLeft(slot) || (await removeLeftovers(host, slot)),
     });
-    const { mkfifo, du } = host.programs;
+    const { du } = host.programs;
     const onLost = (directory: string) => this.#interruptForLostOutput(directory);
-    const outputs =
-      mkfifo === undefined ? undefined : new OutputPipes(host, mkfifo, clock, log, onLost);
+    const outputs = canUsePipes() ? new OutputPipes(host, clock, log, onLost) : undefined;
     const watch = new AttemptWatch({
       clock,
       bootId: host.bootId,
@@ -359,7 +359,7 @@ export class ExecDriver implements Driver {
 
   /** Cleans up after an earlier daemon, and reserves the uids that its attempts are still using. */
   async #recoverHostState(): Promise<void> {
-    await this.#parts.outputs?.clean();
+    await this.#parts.outputs?.start();
     await removeOrphanedSecrets();
     this.#parts.homes.schedule();
     this.#options.networks?.clean();

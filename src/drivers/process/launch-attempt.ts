@@ -137,7 +137,7 @@ export async function prepareAttempt(
   } catch (error) {
     invocation?.abandon?.();
     stdin?.abandon();
-    if (output) await outputs?.finish(output.name);
+    if (output) await outputs?.finish(output.name, directory);
     host.cpuPins.release(attemptName(launch.key));
     await group?.remove();
     await removeSecrets(secretsFolder).catch(() => undefined);
@@ -173,7 +173,7 @@ async function prepareItem(
     return { record, group: group && groupSince(group, usageBefore), stdin: undefined, job };
   } catch (error) {
     await runner.kill();
-    if (output) await outputs?.finish(output.name);
+    if (output) await outputs?.finish(output.name, directory);
     host.cpuPins.release(attemptName(launch.key));
     if (runner.uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;

@@ -1,43 +1,30 @@
-/** IPC messages between the daemon and the output copier, and the pipes that they refer to. */
-import { basename, dirname } from 'node:path';
-import { Directory } from '../../lib/linux/directory.ts';
+/** The messages between the driver and the output copier. */
 
-/** Requests pipes whose data is copied to an attempt's `stdout` and `stderr` files. */
-export interface OutputRequest {
-  readonly kind: 'serve';
-  /** Absolute path of the pipes, without their extensions. Also identifies them in all messages. */
-  readonly pipes: string;
-  /** The attempt directory, which contains both files. */
-  readonly directory: string;
-  /** The attempt's uid, if it has its own. */
-  readonly uid: number | undefined;
-  readonly runnerPid: number;
-  /** Path of the mkfifo executable. */
-  readonly mkfifo: string;
+/**
+ * Requests that the data of two pipes is copied to two files. The descriptors in `copyDescriptors` precede
+ * the request on the copier's socket, each with `tagOf(id)`.
+ */
+export interface CopyRequest {
+  readonly kind: 'copy';
+  readonly id: number;
+  /** The file to create in the copier's directory if some output cannot be written. */
+  readonly lossMarker: string;
 }
 
-/**
- * A message from the daemon to the copier. `finish` means that the attempt has ended, so the copier
- * should drain the pipes and not wait for any writer that remains. `discard` means that the runner has
- * exited, so the pipes will not be used again.
- */
-export type ToCopier =
-  | OutputRequest
-  | { readonly kind: 'finish' | 'discard'; readonly pipes: string };
+/** `runner` is the runner's /proc/PID/stat, which cannot be read once that process has gone. */
+export const copyDescriptors = ['outPipe', 'errPipe', 'stdout', 'stderr', 'runner'] as const;
 
-/**
- * A message from the copier to the daemon. `finished` means that all output is in the files, unless
- * the copier has created `unwrittenFile`. The pipes still exist if `areKept`.
- */
+export function tagOf(id: number): number {
+  return id % 256;
+}
+
+/** `finish` means that the attempt has ended, so the copier should not wait for any writer that remains. */
+export type ToCopier = CopyRequest | { readonly kind: 'finish'; readonly id: number };
+
+/** After `finished`, all output is in the files, unless the copier has created the loss marker. */
 export type FromCopier =
-  | { readonly kind: 'ready'; readonly pipes: string }
-  | { readonly kind: 'finished'; readonly pipes: string; readonly areKept: boolean }
-  | {
-      readonly kind: 'failed';
-      readonly pipes: string;
-      readonly problem: string;
-      readonly isDiskFull: boolean;
-    };
+  | { readonly kind: 'ready' | 'failed'; readonly id: number }
+  | { readonly kind: 'finished'; readonly id: number; readonly isPipeStillOpen: boolean };
 
 /** A marker in the attempt directory, created if some output could not be written to disk. */
 export const unwrittenFile = 'unwritten';
@@ -45,10 +32,4 @@ export const unwrittenFile = 'unwritten';
 /** Returns the paths of the stdout and stderr pipes. */
 export function pipePathsOf(pipes: string): readonly [string, string] {
   return [`${pipes}.out`, `${pipes}.err`];
-}
-
-/** Opens a pipe without waiting for its other end. Throws if the entry is not a FIFO. */
-export function openPipe(path: string, flags: number): number {
-  using directory = Directory.open(dirname(path));
-  return directory.openDescriptor(basename(path), 'FIFO', flags);
 }

@@ -32,6 +32,11 @@ export function serveConfined(dispatchFor: (root: string) => Dispatch, socket?: 
   serve(false, () => dispatchFor(changeRoot()), socket);
 }
 
+/** Like `serveConfined`, for a subprocess with its own protocol. Returns the path of the directory. */
+export function confine(): string {
+  return dropPrivileges(false, changeRoot);
+}
+
 /** Like `serveConfined`, for a subprocess that keeps the network and the host's file system. */
 export function serveUnprivileged(dispatch: Dispatch): void {
   serve(true, () => dispatch);
@@ -39,8 +44,16 @@ export function serveUnprivileged(dispatch: Dispatch): void {
 
 function serve(allowsSockets: boolean, prepare: () => Dispatch, socket?: Duplex): void {
   const [input, output] = socket ? [socket, socket] : [process.stdin, process.stdout];
+  const dispatch = dropPrivileges(allowsSockets, prepare);
+  const channel = new RpcChannel({ input, output, peer: 'the parent process', dispatch });
+  // oxlint-disable-next-line eslint/no-restricted-properties -- work in progress must end with the parent
+  void channel.closed.then(() => process.exit(0));
+}
+
+/** @param prepare Runs last with the privileges. */
+function dropPrivileges<Result>(allowsSockets: boolean, prepare: () => Result): Result {
   const installFilter = prepareSyscallFilter({ allowsSockets });
-  const dispatch = prepare();
+  const result = prepare();
   const { uid } = confinement;
   if (uid !== undefined) {
     process.setgroups?.([]);
@@ -49,9 +62,7 @@ function serve(allowsSockets: boolean, prepare: () => Dispatch, socket?: Duplex)
     if (process.getuid?.() === 0) throw new Error('cannot drop root privileges');
   }
   installFilter();
-  const channel = new RpcChannel({ input, output, peer: 'the parent process', dispatch });
-  // oxlint-disable-next-line eslint/no-restricted-properties -- work in progress must end with the parent
-  void channel.closed.then(() => process.exit(0));
+  return result;
 }
 
 function changeRoot(): string {

@@ -22,6 +22,8 @@ export const serviceUids = {
   registry: firstUid + 4,
   /** slirp4netns, which gives attempts outbound access. */
   egress: firstUid + 5,
+  /** The output copier, which writes the logs of attempts. */
+  output: firstUid + 6,
 } as const;
 
 /** Whether this is a data directory that root shares with the daemon, which can create entries in it. */
