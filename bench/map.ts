@@ -1,5 +1,5 @@
 /** Benchmark of `muster map`. */
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,41 +13,20 @@ const tasks = 1000;
 const concurrency = 2;
 const rounds = 3;
 
-const bubblewrap = [
-  'bwrap',
-  '--unshare-all',
-  '--ro-bind',
-  '/',
-  '/',
-  '--proc',
-  '/proc',
-  '--dev',
-  '/dev',
-] as const;
+const peerName = 'GNU parallel';
+const peer = ['parallel', `-j${concurrency}`, 'true'];
 const comparisons = [
-  {
-    where: 'without a sandbox',
-    flags: ['--isolation', 'none'],
-    peerName: 'GNU parallel',
-    peer: ['parallel', `-j${concurrency}`, 'true'],
-    min: 2,
-  },
-  {
-    where: 'in the sandbox',
-    flags: [],
-    peerName: 'bubblewrap',
-    peer: ['xargs', '-n1', `-P${concurrency}`, ...bubblewrap, 'true'],
-    min: 0.6,
-  },
+  { where: 'without a sandbox', flags: ['--isolation', 'none'], min: 2 },
+  { where: 'in the sandbox', flags: [], min: 1.5 },
 ];
 
-/** `muster map` over 1,000 × `true`, two at a time, compared with GNU parallel and with bare bubblewrap. */
+/** `muster map` over 1,000 × `true`, two at a time, compared with GNU parallel. */
 export async function run(): Promise<void> {
   await ensurePackages(['bubblewrap', 'parallel']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const muster = join(directory, 'muster');
   const entry = import.meta.resolve('../src/main.ts');
-  spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
+  execFileSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
   const node = await startNode('127.0.0.75', { MUSTER_WORKER_CPUS: String(concurrency) });
   const items = Array.from({ length: tasks }, (_, index) => `${index}\n`).join('');
   const timed = ([program = '', ...args]: readonly string[]) => {
@@ -64,7 +43,7 @@ export async function run(): Promise<void> {
     return performance.now() - startMs;
   };
   try {
-    for (const { where, flags, peerName, peer, min } of comparisons) {
+    for (const { where, flags, min } of comparisons) {
       const ratios = Array.from({ length: rounds }, () => {
         const peerMs = timed(peer);
         const ms = timed([muster, 'map', ...flags, 'true']);

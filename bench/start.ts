@@ -1,5 +1,5 @@
 /** Benchmark of CLI latency. */
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -28,7 +28,7 @@ export async function run(): Promise<void> {
   const empty = join(directory, 'empty.js');
   writeFileSync(empty, '');
   const entry = import.meta.resolve('../src/main.ts');
-  spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
+  execFileSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
   const node = await startNode('127.0.0.74');
   try {
     const commands = {
