@@ -169,6 +169,24 @@ describe('receipts', () => {
     assert.equal((await submit()).reused_from, id);
   });
 
+  test('the tasks of an array share a sandbox unless they ask not to, and their receipts say so', async () => {
+    const sweep = async (...flags: readonly string[]) => {
+      const script = 'cp {} {}.copy; echo $MUSTER_TASK $$';
+      const files = ['--input', '{}', '--output', '{}.copy', '--on', 'honest', '-j', '1', '-k'];
+      const { stdout } = await expect('map', ...files, ...flags, script, ':::', 'data', 'other');
+      const [id = '', pid] = stdout.trim().split('\n').at(-1)?.split(' ') ?? [];
+      assert.equal(await readFile(join(cwd, 'other.copy'), 'utf8'), 'other');
+      await expect('receipt', 'export', id, '--into', id);
+      await expect('receipt', 'verify', id);
+      const envelope = JSON.parse(await readFile(join(cwd, id, 'receipt.dsse.json'), 'utf8'));
+      // The first command in a sandbox has the pid 2.
+      return [pid !== '2', atob(envelope.payload).includes('"shared_sandbox":true')];
+    };
+    await writeFile(join(cwd, 'other'), 'other');
+    assert.deepEqual(await sweep(), [true, true]);
+    assert.deepEqual(await sweep('--fresh-sandbox'), [false, false]);
+  });
+
   test('rerun names the files that differ on another node', async () => {
     await expect('run', '--name', 'suspect', '--on', 'faulty', ...train);
     const { exitCode, stdout } = await muster('rerun', 'suspect', '--compare');
