@@ -165,7 +165,11 @@ export function errorFromResponse(httpStatus: number, body: string, target: stri
     ? textOr(envelope['details'], '')
     : `${target} returned HTTP ${httpStatus}: ${printable(body.slice(0, 200))}`;
   const requestId = envelope['request_id'];
+  // Earlier releases send no reason code for this, and this client calls only endpoints that it knows.
+  const isUnknownEndpoint = envelope['message'] === 'no endpoint exists at this path';
   const suggestion = [
+    isUnknownEndpoint &&
+      'the cluster may run an older release than this client: muster upgrade --all',
     textOr(envelope['suggestion'], isEnvelope ? '' : 'is this a Muster node?'),
     code === 'INTERNAL' && isRequestId(requestId) && `see: muster logs --request ${requestId}`,
   ]
