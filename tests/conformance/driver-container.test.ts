@@ -682,6 +682,26 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     );
   await assert.rejects(bring(registry.name.replace(':1', ':2')), { code: 'NOT_FOUND' });
 
+  // The engine's copy of an image is not available to a task that is limited to public images.
+  const owned = await startRegistry(
+    t,
+    await makeImage(t, { isOci: true, files: { owned: 'yes' } }),
+  );
+  const pullPublic = (name: string) =>
+    world.driver.pullImage(
+      { name, isolationLevel: 'container', isPublicOnly: true },
+      () => undefined,
+    );
+  const withCap = { name: owned.name, isolationLevel: 'container', pace: async () => {} } as const;
+  await world.driver.pullImage(withCap, () => undefined);
+  owned.fault = 'empty';
+  for (const name of [owned.name, `${owned.name}@${owned.digest}`])
+    await assert.rejects(pullPublic(name), { code: 'NOT_FOUND' });
+  owned.fault = 'none';
+  const publicImage = await pullPublic(owned.name);
+  owned.fault = 'busy';
+  assert.equal(await pullPublic(owned.name), publicImage);
+
   // With a transfer cap, the driver downloads the image itself, and only once.
   let pacedBytes = 0;
   const pace = async (bytes: number) => void (pacedBytes += bytes);
