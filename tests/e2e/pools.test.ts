@@ -199,6 +199,9 @@ test('a pool borrows capacity from another cluster', async (t) => {
   const variables = `MUSTER_SERVER=${lender.origin}\nMUSTER_API_KEY=${key}\n`;
   await writeFile(join(directory, 'lab.env'), variables, { mode: 0o600 });
   await lender.muster('shares', 'create', join(directory, 'bin'));
+  await until('the share is granted', () =>
+    lender.muster('shares', 'grant', join(directory, 'bin'), 'key:borrower').then(() => true),
+  );
   await muster(
     ...[
       'pools',
