@@ -20,41 +20,48 @@ import { retryDuringFailover } from './reconnecting.ts';
 /** Progress callback, called with the size of each transferred chunk. */
 export type OnBytes = (count: number) => void;
 
+/** A task input whose hash has not been computed yet. */
+export type UnhashedFile = Omit<FileRef, 'sha256'>;
+
 /**
- * Returns the hash, size and mode of a local file for use as a task input.
+ * Returns the size and mode of a local file, and checks that it can be a task input.
  * @param path Destination path in the work directory.
  * @throws NOT_FOUND, PERMISSION_DENIED, INVALID_ARGUMENT (not a regular file) or PAYLOAD_TOO_LARGE.
  */
-export async function describeFile(local: string | Buffer, path: string): Promise<FileRef> {
-  // Without O_NONBLOCK, opening a named pipe blocks until it has a writer.
-  const flags = constants.O_RDONLY | constants.O_NONBLOCK;
-  const file = await open(local, flags).catch((error: unknown) => {
-    throw fileError(error, local);
-  });
-  try {
-    const stats = await file.stat();
-    if (!stats.isFile()) throw notAFileError(local);
-    if (stats.size > taskLimits.blobBytesMax) {
-      throw new MusterError('PAYLOAD_TOO_LARGE', 'an input file is too large', {
-        details: `${local} has ${stats.size} bytes; at most ${taskLimits.blobBytesMax} are allowed`,
-      });
-    }
-    return { path, mode: stats.mode & 0o777, ...(await hashFile(file)) };
-  } finally {
-    await file.close();
+export async function inspectFile(local: string | Buffer, path: string): Promise<UnhashedFile> {
+  await using file = await openInput(local);
+  const stats = await file.stat();
+  if (!stats.isFile()) throw notAFileError(local);
+  if (stats.size > taskLimits.blobBytesMax) {
+    throw new MusterError('PAYLOAD_TOO_LARGE', 'an input file is too large', {
+      details: `${local} has ${stats.size} bytes; at most ${taskLimits.blobBytesMax} are allowed`,
+    });
   }
+  return { path, mode: stats.mode & 0o777, size_bytes: stats.size };
 }
 
-async function hashFile(file: FileHandle): Promise<{ sha256: string; size_bytes: number }> {
+/** Like `inspectFile`, but also reads the file to compute its hash. */
+export async function describeFile(local: string | Buffer, path: string): Promise<FileRef> {
+  return { ...(await inspectFile(local, path)), ...(await hashFile(local)) };
+}
+
+export function openInput(local: string | Buffer): Promise<FileHandle> {
+  // Without O_NONBLOCK, opening a named pipe blocks until it has a writer.
+  return open(local, constants.O_RDONLY | constants.O_NONBLOCK).catch((error: unknown) => {
+    throw fileError(error, local);
+  });
+}
+
+export async function hashFile(local: string | Buffer): Promise<BlobRef> {
+  await using file = await openInput(local);
   const hash = createHash('sha256');
-  let size = 0;
-  for await (const chunk of file.createReadStream({ autoClose: false, highWaterMark: 1 << 20 })) {
-    // A stream without an encoding yields buffers.
-    const bytes = chunk as Buffer;
-    hash.update(bytes);
-    size += bytes.length;
+  const buffer = Buffer.allocUnsafe(256 << 10);
+  for (let size = 0; ; ) {
+    const { bytesRead } = await file.read(buffer, 0, buffer.length, size);
+    if (bytesRead === 0) return { sha256: hash.digest('hex'), size_bytes: size };
+    hash.update(buffer.subarray(0, bytesRead));
+    size += bytesRead;
   }
-  return { sha256: hash.digest('hex'), size_bytes: size };
 }
 
 /**
@@ -67,13 +74,34 @@ export async function uploadFile(
   file: FileRef,
   onBytes: OnBytes = () => {},
 ): Promise<void> {
-  const openFile = async () => {
-    const opened = await open(local).catch((error: unknown) => {
-      throw fileError(error, local);
-    });
-    return opened.createReadStream({ highWaterMark: 256 << 10 });
+  await uploadBlob(client, sourceOf(local), file, onBytes);
+}
+
+function sourceOf(local: string | Buffer): BlobSource {
+  const read = async () => (await openInput(local)).createReadStream({ highWaterMark: 256 << 10 });
+  return { name: local, open: read };
+}
+
+/** Uploads a file in one pass, and resolves with its hash. Does not retry. */
+export async function uploadWhileHashing(
+  client: MusterClient,
+  local: string | Buffer,
+  sizeBytes: number,
+  onBytes: OnBytes,
+): Promise<string> {
+  const hash = createHash('sha256');
+  const onChunk = (chunk: Buffer) => {
+    hash.update(chunk);
+    onBytes(chunk.length);
   };
-  await uploadBlob(client, { name: local, open: openFile }, file, onBytes);
+  const stored = await sendContent(sourceOf(local), sizeBytes, onChunk, (body) =>
+    client.addBlob(sizeBytes, body),
+  );
+  if (stored === hash.digest('hex')) return stored;
+  throw new MusterError('INTERNAL', 'an input file was corrupted in transit', {
+    details: String(local),
+    suggestion: 'run the command again',
+  });
 }
 
 /** Content that can be read several times. */
@@ -104,7 +132,7 @@ export function retryTransfer<Result>(
 }
 
 /** Returns a function that runs a transfer, and reports only the bytes that no earlier run has reported. */
-function repeatable<Result>(
+export function repeatable<Result>(
   transfer: (onBytes: OnBytes) => Promise<Result>,
   onBytes: OnBytes,
 ): () => Promise<Result> {
@@ -131,36 +159,41 @@ async function uploadOnce(
   }
   // Retry only the upload. If `hasBlob` were retried too, it could use up every request that the rate
   // limit allows.
-  await client.withinRateLimit(
-    repeatable((count) => putFile(client, source, file, count), onBytes),
-  );
+  const put = (count: OnBytes) =>
+    sendContent(
+      source,
+      file.size_bytes,
+      (chunk) => count(chunk.length),
+      (body) => client.putBlob(file.sha256, file.size_bytes, body),
+    );
+  await client.withinRateLimit(repeatable(put, onBytes));
   return true;
 }
 
-async function putFile(
-  client: MusterClient,
+async function sendContent<Result>(
   content: BlobSource,
-  file: BlobRef,
-  onBytes: OnBytes,
-): Promise<void> {
+  sizeBytes: number,
+  onChunk: (chunk: Buffer) => void,
+  send: (body: Readable) => Promise<Result>,
+): Promise<Result> {
   const local = content.name;
   let sent = 0;
   const counted = new Transform({
     transform(chunk: Buffer, _, done) {
       sent += chunk.length;
-      onBytes(chunk.length);
+      onChunk(chunk);
       // Fail if the file has grown since it was hashed, because it would exceed the declared
       // Content-Length.
-      done(sent > file.size_bytes ? changed(local) : null, chunk);
+      done(sent > sizeBytes ? changed(local) : null, chunk);
     },
-    flush: (done) => done(sent < file.size_bytes ? changed(local) : null),
+    flush: (done) => done(sent < sizeBytes ? changed(local) : null),
   });
   const source = await content.open();
   source.on('error', (error) =>
     counted.destroy(error instanceof MusterError ? error : fileError(error, local)),
   );
   try {
-    await client.putBlob(file.sha256, file.size_bytes, source.pipe(counted));
+    return await send(source.pipe(counted));
   } catch (error) {
     // The server verifies the hash, so INVALID_ARGUMENT means that the content changed.
     const code = error instanceof MusterError ? error.code : '';
@@ -170,7 +203,7 @@ async function putFile(
   }
 }
 
-function changed(local: string | Buffer): MusterError {
+export function changed(local: string | Buffer): MusterError {
   return new MusterError('CONFLICT', 'an input file changed while it was being sent', {
     details: String(local),
     suggestion: 'run the command again when nothing is writing to the file',

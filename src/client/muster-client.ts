@@ -371,6 +371,28 @@ export class MusterClient {
     response.resume();
   }
 
+  /** Uploads a file whose hash is not known yet, and resolves with the hash of what the server stored. */
+  async addBlob(sizeBytes: number, content: Readable): Promise<string> {
+    return (await this.#postBytes<{ sha256: string }>(apiPath('blobs'), sizeBytes, content)).sha256;
+  }
+
+  /** Resolves with the hashes of the files that the cluster does not have. */
+  async missingBlobs(hashes: readonly string[]): Promise<readonly string[]> {
+    const path = apiPath('blobs', 'lookup');
+    return (await this.#transport.post<{ missing: string[] }>(path, { hashes })).missing;
+  }
+
+  /** Uploads a tar archive of small files, each named by its SHA-256 hash. */
+  async putBlobBatch(sizeBytes: number, archive: Readable): Promise<void> {
+    await this.#postBytes(apiPath('blobs', 'batch'), sizeBytes, archive);
+  }
+
+  async #postBytes<Data>(path: string, sizeBytes: number, stream: Readable): Promise<Data> {
+    const headers = { 'content-length': String(sizeBytes) };
+    const call = { method: 'POST', path, stream, headers, responseTimeoutMs: storeMs } as const;
+    return (await this.#transport.json<Data>(call)).data;
+  }
+
   /**
    * Writes a consistent backup to a directory on the node. Available only over the local socket.
    */

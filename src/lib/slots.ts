@@ -59,3 +59,24 @@ export class KeyedSlots {
     return held.move();
   }
 }
+
+/**
+ * Calls `use` for each item, with at most `count` calls in progress. After a failure it starts no further
+ * call, and rejects once those in progress have settled.
+ */
+export async function forEachConcurrently<Item>(
+  items: readonly Item[],
+  count: number,
+  use: (item: Item) => Promise<unknown>,
+): Promise<void> {
+  const pending = items.values();
+  const errors: unknown[] = [];
+  const work = async () => {
+    for (const item of pending) {
+      await use(item).catch((error: unknown) => errors.push(error));
+      if (errors.length > 0) return;
+    }
+  };
+  await Promise.all(Array.from({ length: count }, work));
+  if (errors.length > 0) throw errors[0];
+}

@@ -3,12 +3,19 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { statfsSync } from 'node:fs';
 import { link, mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
-import { MusterError, toMusterError } from '../lib/errors.ts';
+import { MusterError, succeeds, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
-import type { BlobContent, BlobInfo, BlobStored, BlobUsage, LocalBlobs } from './ports/blobs.ts';
+import type {
+  BlobAdded,
+  BlobContent,
+  BlobInfo,
+  BlobStored,
+  BlobUsage,
+  LocalBlobs,
+} from './ports/blobs.ts';
 import { writeWithHoles } from './sparse-files.ts';
 
 const hashPattern = /^[0-9a-f]{64}$/;
@@ -18,6 +25,8 @@ const privateDirectory = 0o700;
 const uncheckedBytesMax = 1 << 20;
 /** The size of a read. A copy to another controller takes one round trip per read. */
 const readBytes = 256 << 10;
+/** Bytes between background flushes, which keep the final flush and the store's commits short. */
+const unflushedBytesMax = 32 << 20;
 /** The minimum disk usage of a file. */
 const smallFileBytes = 4096;
 
@@ -64,12 +73,24 @@ export class FileBlobs implements LocalBlobs {
     bytesMax: number,
     onWrite?: (bytes: number) => void,
   ): Promise<BlobStored> {
-    const path = this.pathOf(sha256);
     const known = await this.stat(sha256);
     if (known !== undefined) {
       await drain(content, bytesMax);
       return { sizeBytes: known, created: false };
     }
+    const { sizeBytes, created } = await this.add(content, bytesMax, onWrite, async (actual) => {
+      if (actual !== sha256) throw wrongHash(sha256, actual);
+    });
+    return { sizeBytes, created };
+  }
+
+  /** @param onHashed Awaited before the blob appears in the store. It may reject to discard the blob. */
+  async add(
+    content: Readable,
+    bytesMax: number,
+    onWrite?: (bytes: number) => void,
+    onHashed?: (sha256: string) => Promise<void>,
+  ): Promise<BlobAdded> {
     const temporary = join(this.#incoming, randomUUID());
     try {
       const received = await receive(
@@ -78,14 +99,20 @@ export class FileBlobs implements LocalBlobs {
         bytesMax,
         onWrite,
       );
-      if (received.sha256 !== sha256) throw wrongHash(sha256, received.sha256);
-      const directory = join(this.#root, sha256.slice(0, 2));
-      const created = await mkdir(directory, { recursive: true, mode: privateDirectory });
-      if (created !== undefined) await syncPath(this.#root);
-      await rename(temporary, path);
-      await syncPath(directory);
-      this.#count(1, diskBytesOf(await stat(path)));
-      return { sizeBytes: received.sizeBytes, created: true };
+      const { sha256 } = received;
+      await onHashed?.(sha256);
+      const path = this.pathOf(sha256);
+      const isNewDirectory = await mkdir(dirname(path), {
+        recursive: true,
+        mode: privateDirectory,
+      });
+      if (isNewDirectory) await syncPath(this.#root);
+      const created = (await this.stat(sha256)) === undefined;
+      await (created ? rename(temporary, path) : rm(temporary));
+      // Flush even for a known blob, because a concurrent upload may have only just renamed it.
+      await syncPath(dirname(path));
+      if (created) this.#count(1, diskBytesOf(await stat(path)));
+      return { ...received, created };
     } catch (error) {
       await rm(temporary, { force: true });
       throw toMusterError(error);
@@ -222,18 +249,27 @@ async function receive(
   let sizeBytes = 0;
   // Open the file first. Otherwise it could be created after the cleanup of an early failure.
   const handle = await open(path, 'wx', privateFile);
+  let flushing = Promise.resolve();
+  let flushedBytes = 0;
   const checked = async function* (chunks: AsyncIterable<Buffer>) {
     for await (const chunk of chunks) {
       sizeBytes += chunk.length;
       if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
       hash.update(chunk);
       yield chunk;
+      if (sizeBytes - flushedBytes < unflushedBytesMax) continue;
+      await flushing;
+      [flushing, flushedBytes] = [handle.datasync(), sizeBytes];
+      // The next `await` reports a failure. Linux reports a write error to only one flush.
+      flushing.catch(() => {});
     }
   };
   try {
     await writeWithHoles(handle, checked(content), onWrite);
+    await flushing;
     await handle.sync();
   } finally {
+    await succeeds(flushing);
     await handle.close();
   }
   return { sha256: hash.digest('hex'), sizeBytes };

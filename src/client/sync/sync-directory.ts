@@ -8,6 +8,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { archiveOf, archiveSize } from '../../lib/tar-writer.ts';
 import { fileError } from '../errors.ts';
 import { type OnBytes, uploadBlob } from '../files.ts';
+import { timestampResolutionMs } from '../hash-cache.ts';
 import type { MusterClient } from '../muster-client.ts';
 import { groupEntries } from './group-entries.ts';
 import { type ScannedDirectory, type ScannedEntry, scanDirectory } from './scan.ts';
@@ -32,8 +33,6 @@ export interface SyncResult {
 }
 
 const concurrentUploads = 4;
-/** A file that changed this recently could change again without a new timestamp, at least on FAT. */
-const timestampResolutionMs = 2000;
 
 /**
  * Uploads the files of a directory that `.gitignore` and `.musterignore` do not exclude.

@@ -1,7 +1,7 @@
 /**
  * The leader's blob store, which keeps copies of the task files on the other controllers.
  *
- * Invariants: `put` and `stat` acknowledge a file only when it has the copies that `secondCopyFor`
+ * Invariants: `put`, `add` and `stat` acknowledge a file only when it has the copies that `secondCopyFor`
  * demands. A copy on another controller is deleted only for a committed tombstone.
  */
 import { PassThrough, Readable } from 'node:stream';
@@ -10,6 +10,7 @@ import { Mutex } from '../../lib/mutex.ts';
 import { verifiedStream } from '../../lib/system/verified-stream.ts';
 import { notLeaderError } from '../../platform/store/journal/etcd-journal.ts';
 import type {
+  BlobAdded,
   BlobContent,
   BlobInfo,
   BlobStored,
@@ -125,6 +126,25 @@ export class ReplicatedBlobs implements Blobs {
       source.destroy();
       body.destroy();
     }
+  }
+
+  /** The other controller needs the hash first, so the second copy is made after the file has arrived. */
+  async add(
+    content: Readable,
+    bytesMax: number,
+    onWrite?: (bytes: number) => void,
+  ): Promise<BlobAdded> {
+    const { nodeId, local } = this.#deps;
+    const added = await local.add(content, bytesMax, onWrite);
+    await this.#revive(added.sha256);
+    // A sender that times out calls `stat`, which must wait for this transfer instead of starting another.
+    let holderId: string | undefined;
+    try {
+      await this.#once(added.sha256, async () => (holderId = await this.#secondCopy(added.sha256)));
+    } finally {
+      this.repair.onStored(added.sha256, holderId === undefined ? [nodeId] : [nodeId, holderId]);
+    }
+    return added;
   }
 
   async get(sha256: string): Promise<BlobContent | undefined> {

@@ -32,6 +32,8 @@ export interface Blobs {
     bytesMax: number,
     onWrite?: (bytes: number) => void,
   ): Promise<BlobStored>;
+  /** Like `put`, for content whose hash is not known in advance. */
+  add(content: Readable, bytesMax: number, onWrite?: (bytes: number) => void): Promise<BlobAdded>;
   /** Opens the blob. Resolves with undefined if it is not stored. */
   get(sha256: string): Promise<BlobContent | undefined>;
   /** All blobs, least recently used first. */
@@ -57,6 +59,10 @@ export interface BlobStored {
   readonly sizeBytes: number;
   /** False if the blob was already stored. */
   readonly created: boolean;
+}
+
+export interface BlobAdded extends BlobStored {
+  readonly sha256: string;
 }
 
 export interface BlobInfo {

@@ -12,7 +12,14 @@ import type { Log } from '../../lib/ports/log.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
 import { verifiedStream } from '../../lib/system/verified-stream.ts';
 import { FileBlobs } from '../blob-store.ts';
-import type { BlobContent, BlobInfo, BlobStored, Blobs, BlobUsage } from '../ports/blobs.ts';
+import type {
+  BlobAdded,
+  BlobContent,
+  BlobInfo,
+  BlobStored,
+  Blobs,
+  BlobUsage,
+} from '../ports/blobs.ts';
 import type { Bucket } from './bucket.ts';
 
 /** A use is recorded in the bucket at most this often. Retention keeps used files for much longer. */
@@ -123,28 +130,57 @@ export class S3Blobs implements Blobs {
     bytesMax: number,
     onWrite?: (bytes: number) => void,
   ): Promise<BlobStored> {
-    const path = this.#staging.pathOf(sha256);
-    this.#stagedUses.set(sha256, (this.#stagedUses.get(sha256) ?? 0) + 1);
-    try {
+    // This rejects a malformed hash.
+    this.#staging.pathOf(sha256);
+    const { sizeBytes, created } = await this.#store(onWrite, async (charge, hold) => {
+      await hold(sha256);
+      return { ...(await this.#staging.put(sha256, content, bytesMax, charge)), sha256 };
+    });
+    return { sizeBytes, created };
+  }
+
+  add(content: Readable, bytesMax: number, onWrite?: (bytes: number) => void): Promise<BlobAdded> {
+    return this.#store(onWrite, (charge, hold) =>
+      this.#staging.add(content, bytesMax, charge, hold),
+    );
+  }
+
+  /**
+   * Stages a file on the disk, and uploads it.
+   * @param stage Must await `hold` before the staged file gets its name, so that no other upload removes it.
+   */
+  async #store(
+    onWrite: ((bytes: number) => void) | undefined,
+    stage: (
+      charge: (bytes: number) => void,
+      hold: (sha256: string) => Promise<void>,
+    ) => Promise<BlobAdded>,
+  ): Promise<BlobAdded> {
+    await using held = new AsyncDisposableStack();
+    const hold = async (sha256: string) => {
+      this.#stagedUses.set(sha256, (this.#stagedUses.get(sha256) ?? 0) + 1);
+      held.defer(() => this.#releaseStaged(sha256));
       // Wait for the removal of an earlier staged copy.
       await this.#operations.get(sha256);
-      let chargedBytes = 0;
-      const { sizeBytes, created } = await this.#staging.put(sha256, content, bytesMax, (bytes) => {
-        chargedBytes += bytes;
-        onWrite?.(bytes);
-      });
-      // Also charge for the holes of a sparse file, which take no disk space but do take space in the
-      // bucket.
-      if (created && sizeBytes > chargedBytes) onWrite?.(sizeBytes - chargedBytes);
-      return { sizeBytes, created: await this.#upload(sha256, path, sizeBytes) };
-    } finally {
-      const remaining = (this.#stagedUses.get(sha256) ?? 1) - 1;
-      if (remaining > 0) this.#stagedUses.set(sha256, remaining);
-      else {
-        this.#stagedUses.delete(sha256);
-        await this.#inOrder(sha256, () => this.#staging.remove(sha256));
-      }
-    }
+    };
+    let chargedBytes = 0;
+    const charge = (bytes: number) => {
+      chargedBytes += bytes;
+      onWrite?.(bytes);
+    };
+    const { sha256, sizeBytes, created } = await stage(charge, hold);
+    // Also charge for the holes of a sparse file, which take no disk space but do take space in the
+    // bucket.
+    if (created && sizeBytes > chargedBytes) onWrite?.(sizeBytes - chargedBytes);
+    const path = this.#staging.pathOf(sha256);
+    return { sha256, sizeBytes, created: await this.#upload(sha256, path, sizeBytes) };
+  }
+
+  async #releaseStaged(sha256: string): Promise<void> {
+    const remaining = (this.#stagedUses.get(sha256) ?? 1) - 1;
+    if (remaining > 0) return void this.#stagedUses.set(sha256, remaining);
+    this.#stagedUses.delete(sha256);
+    await this.#inOrder(sha256, () => this.#staging.remove(sha256));
   }
 
   async list(): Promise<readonly BlobInfo[]> {

@@ -2,22 +2,17 @@
 
 import { existsSync } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
-import { basename, posix, resolve } from 'node:path';
+import { basename, join, posix, resolve } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { showTransfer } from '../../cli/progress.ts';
 import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { Input } from '../../client/upload-files.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { FileRef } from '../../domain/tasks/spec.ts';
 import { textOfName } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isWindows } from '../../lib/operating-system.ts';
-
-/** A local file and its description as a task input. */
-export interface Input {
-  readonly localPath: string | Buffer;
-  readonly file: FileRef;
-}
 
 /**
  * Splits `LOCAL[:PATH]`. A colon in the name of an existing file is not a separator. Without a
@@ -75,9 +70,9 @@ export async function collectInputs(
   }
   const inputs: Input[] = [];
   if (found.files.size === 0) return inputs;
-  const { describeFile } = await import('../../client/files.ts');
+  const { inspectFile } = await import('../../client/files.ts');
   for (const [path, localPath] of found.files) {
-    inputs.push({ localPath, file: await describeFile(localPath, path) });
+    inputs.push({ localPath, file: await inspectFile(localPath, path) });
   }
   return inputs;
 }
@@ -147,18 +142,20 @@ function tooMany(what: string): MusterError {
   });
 }
 
-/** Uploads the files that the cluster does not have yet. */
+/** Uploads the files that the cluster does not have yet, and resolves with the descriptions of all files. */
 export async function uploadInputs(
   cli: Cli,
   client: MusterClient,
   inputs: readonly Input[],
-): Promise<void> {
-  if (inputs.length === 0) return;
-  const { uploadFile } = await import('../../client/files.ts');
+): Promise<FileRef[]> {
+  if (inputs.length === 0) return [];
+  const { uploadFiles } = await import('../../client/upload-files.ts');
+  const { defaultCacheDirectory } = await import('../../client/sync/sync-state.ts');
+  const cacheDirectory = join(defaultCacheDirectory(cli.env), 'inputs');
   const total = inputs.reduce((sum, { file }) => sum + file.size_bytes, 0);
   const bar = showTransfer(cli, 'uploading', total);
   try {
-    for (const { localPath, file } of inputs) await uploadFile(client, localPath, file, bar.add);
+    return await uploadFiles(client, inputs, { cacheDirectory, onBytes: bar.add });
   } finally {
     await bar.end();
   }

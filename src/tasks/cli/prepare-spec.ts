@@ -43,8 +43,7 @@ export async function prepareSpec(
   if (skipped.length > 0)
     await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
   const sync = options.sync && (await (await import('./sync.ts')).syncCurrentDirectory(cli));
-  await uploadInputs(cli, await cli.client(), inputs);
-  const deps = { env, stdin, inputs: inputs.map(({ file }) => file) };
+  const deps = { env, stdin, inputs: await uploadInputs(cli, await cli.client(), inputs) };
   const resumed = options.resume && (await cli.request('GET /tasks/:id', { id: options.resume }));
   const spec = {
     ...taskSpec(

@@ -3,7 +3,7 @@
  * input.
  */
 
-import type { Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import type { CheckpointContent } from '../../domain/tasks/checkpoint.ts';
@@ -11,6 +11,7 @@ import type { RetainedFileList } from '../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { forEachConcurrently } from '../../lib/slots.ts';
 import type { Call } from '../../platform/controller/module.ts';
 import {
   type AuthenticatedCaller,
@@ -23,7 +24,8 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { isTrustedFor } from '../../scheduler/placement/trust.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
-import type { BlobContent, BlobStored, Blobs } from '../../storage/ports/blobs.ts';
+import { readBlobBatch } from '../../storage/model/blob-batch.ts';
+import type { BlobAdded, BlobContent, Blobs } from '../../storage/ports/blobs.ts';
 import type { files as endpoints } from '../api/files.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { isAttemptOf } from './attempt-access.ts';
@@ -32,6 +34,9 @@ import { type Retention, sizeOfFiles } from './retention.ts';
 import type { StdinSpool } from './stdin-spool.ts';
 import type { TaskOperations } from './tasks.ts';
 import type { Sender, Uploads } from './uploads.ts';
+
+/** How many blobs of one batch are handled at once. */
+const concurrentBlobsMax = 32;
 
 type RetainedSelection = Pick<DataOf<'retained_list_request'>, 'path' | 'packed'>;
 
@@ -84,11 +89,16 @@ export class FileOperations {
 
   /** Resolves with the blob's size in bytes. Rejects with NOT_FOUND. */
   async blobSize(caller: AuthenticatedCaller, sha256: string): Promise<number> {
-    const { principal } = caller;
-    if (!this.#mayRead(caller, sha256)) throw noSuchBlob(sha256);
-    const sizeBytes = await this.#deps.uploads.stat(sha256);
+    const sizeBytes = await this.#sizeOf(caller, sha256);
     if (sizeBytes === undefined) throw noSuchBlob(sha256);
-    if (principal.kind !== 'node') this.#deps.uploads.expect(principal.actor, sha256);
+    return sizeBytes;
+  }
+
+  async #sizeOf(caller: AuthenticatedCaller, sha256: string): Promise<number | undefined> {
+    const { uploads } = this.#deps;
+    const { kind, actor } = caller.principal;
+    const sizeBytes = this.#mayRead(caller, sha256) ? await uploads.stat(sha256) : undefined;
+    if (sizeBytes !== undefined && kind !== 'node') uploads.expect(actor, sha256);
     return sizeBytes;
   }
 
@@ -120,14 +130,15 @@ export class FileOperations {
   /**
    * Stores an uploaded blob. A node's upload is charged to the owner of the task, and is rejected with
    * CONFLICT unless the node is running an attempt of that task.
+   * @param sha256 The expected hash, if the sender knows it.
    * @param taskId The task that produced the blob, if the caller is the node that runs it.
    */
   async storeBlob(
     caller: AuthenticatedCaller,
-    sha256: string,
+    sha256: string | undefined,
     content: Readable,
     taskId = '',
-  ): Promise<BlobStored> {
+  ): Promise<BlobAdded> {
     const { uploads, access, identities, dispatcher } = this.#deps;
     const { principal } = caller;
     if (principal.kind === 'node') {
@@ -150,8 +161,30 @@ export class FileOperations {
       );
     }
     const stored = await uploads.store(this.#senderOf(caller), sha256, content);
-    uploads.expect(principal.actor, sha256);
+    uploads.expect(principal.actor, stored.sha256);
     return stored;
+  }
+
+  /** Resolves with the hashes for which `blobSize` finds no blob. */
+  async missingBlobs(caller: AuthenticatedCaller, hashes: readonly string[]): Promise<string[]> {
+    const missing = new Set(hashes);
+    await forEachConcurrently(hashes, concurrentBlobsMax, async (sha256) => {
+      if ((await this.#sizeOf(caller, sha256)) !== undefined) missing.delete(sha256);
+    });
+    return [...missing];
+  }
+
+  /**
+   * Stores the blobs of a batch, and resolves with their number. They are written concurrently, so that the
+   * file system can combine their flushes. A failure can leave some of them stored.
+   */
+  async storeBlobs(caller: AuthenticatedCaller, archive: Readable): Promise<number> {
+    // The stream is not destroyed on failure, so that a response can still be sent.
+    const blobs = await readBlobBatch(archive.iterator({ destroyOnReturn: false }));
+    await forEachConcurrently(blobs, concurrentBlobsMax, ({ sha256, content }) =>
+      this.storeBlob(caller, sha256, Readable.from([content])),
+    );
+    return blobs.length;
   }
 
   #senderOf(caller: AuthenticatedCaller): Sender {

@@ -9,7 +9,7 @@ import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
-import type { BlobStored, Blobs } from '../../storage/ports/blobs.ts';
+import type { BlobAdded, Blobs } from '../../storage/ports/blobs.ts';
 
 /** Overhead charged per file, because even a small file occupies a disk block. */
 const blockBytes = 4096;
@@ -108,19 +108,25 @@ export class Uploads {
     return sizes;
   }
 
-  /** Like `Blobs.put`, but also rejects with STORAGE_FULL if the sender exceeds its quota. */
-  async store(sender: Sender, sha256: string, content: Readable): Promise<BlobStored> {
+  /**
+   * Like `Blobs.put`, or `Blobs.add` if there is no hash. Also rejects with STORAGE_FULL if the sender exceeds
+   * its quota.
+   */
+  async store(sender: Sender, sha256: string | undefined, content: Readable): Promise<BlobAdded> {
+    const { blobs } = this.#deps;
     this.#uploadCount += 1;
     const uploadName = `coming ${this.#uploadCount}`;
+    const charge = (bytes: number) => this.charge(sender, uploadName, bytes);
     try {
-      this.charge(sender, uploadName, blockBytes);
-      const stored = await this.#deps.blobs.put(sha256, content, taskLimits.blobBytesMax, (bytes) =>
-        this.charge(sender, uploadName, bytes),
-      );
+      charge(blockBytes);
+      const stored =
+        sha256 === undefined
+          ? await blobs.add(content, taskLimits.blobBytesMax, charge)
+          : { ...(await blobs.put(sha256, content, taskLimits.blobBytesMax, charge)), sha256 };
       const share = this.#shares.get(uploadName);
       if (stored.created && share !== undefined) {
-        this.release([sha256, uploadName]);
-        this.#charge(sha256, share);
+        this.release([stored.sha256, uploadName]);
+        this.#charge(stored.sha256, share);
       }
       return stored;
     } finally {

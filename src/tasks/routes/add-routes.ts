@@ -3,7 +3,7 @@ import type { RouteContext } from '../../platform/http/route-context.ts';
 import type { tasksModule } from '../controller-module.ts';
 import { internalTaskRoutes } from './internal.ts';
 import { logRoutes } from './logs.ts';
-import { blobRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
+import { blobRoutes, bulkUploadRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
 import { stdinRoutes, taskRoutes, taskStream } from './tasks.ts';
 
 export function addTaskRoutes(
@@ -19,6 +19,7 @@ export function addTaskRoutes(
     outputRoutes(scope, files);
     retainedFileRoutes(scope, files, stopping);
     blobRoutes(scope, files);
+    bulkUploadRoutes(scope, files);
     stdinRoutes(scope, files);
   });
 }

@@ -20,6 +20,7 @@ import {
   sendChunks,
   streamingRoutes,
 } from '../../platform/http/streams.ts';
+import { blobBatchLimits } from '../../storage/model/blob-batch.ts';
 import type { FileOperations } from '../controller/files.ts';
 
 const OutputParams = Type.Object({
@@ -149,6 +150,9 @@ export function retainedFileRoutes(app: App, files: FileOperations, stopping: Ab
 }
 
 const BlobParams = Type.Object({ sha256: Sha256 });
+const UploadQuery = Type.Object({ task: Type.Optional(Type.String({ maxLength: 64 })) });
+const AddedBlob = Type.Object({ sha256: Sha256, size_bytes: Count });
+const Hashes = Type.Array(Sha256, { maxItems: blobBatchLimits.blobsMax });
 
 /** Registers the routes for blobs, which are files addressed by their SHA-256 hash. */
 export function blobRoutes(app: App, files: FileOperations): void {
@@ -198,7 +202,7 @@ export function blobRoutes(app: App, files: FileOperations): void {
             'The hash is verified. If the file is already stored, the body is ignored.',
           ),
           params: BlobParams,
-          querystring: Type.Object({ task: Type.Optional(Type.String({ maxLength: 64 })) }),
+          querystring: UploadQuery,
           body: uploadBody,
           response: {
             ...jsonResponses(201, Type.Object({ size_bytes: Count })),
@@ -216,6 +220,66 @@ export function blobRoutes(app: App, files: FileOperations): void {
         );
         reply.statusCode = stored.created ? 201 : 200;
         return success(request, { size_bytes: stored.sizeBytes });
+      },
+    );
+  });
+}
+
+/** Registers the routes with which a sender avoids a separate hash pass, or requests for each small file. */
+export function bulkUploadRoutes(app: App, files: FileOperations): void {
+  app.post(
+    '/blobs/lookup',
+    {
+      schema: {
+        ...routeMetadata('files', 'Check which of several files are not stored', 'submitter'),
+        body: Type.Object({ hashes: Hashes }, closed),
+        response: jsonResponses(200, Type.Object({ missing: Hashes })),
+      },
+    },
+    async (request) => {
+      const caller = authenticatedCaller(request.caller);
+      return success(request, { missing: await files.missingBlobs(caller, request.body.hashes) });
+    },
+  );
+  streamingRoutes(app, (scope) => {
+    scope.post(
+      '/blobs',
+      {
+        schema: {
+          ...routeMetadata(
+            'files',
+            'Upload a file whose hash is not known yet',
+            'submitter or node',
+            'Compare the returned hash with that of the bytes that were sent.',
+          ),
+          querystring: UploadQuery,
+          body: uploadBody,
+          response: jsonResponses(200, AddedBlob),
+        },
+      },
+      async (request) => {
+        const caller = authenticatedCaller(request.caller);
+        const added = await files.storeBlob(caller, undefined, request.raw, request.query.task);
+        return success(request, { sha256: added.sha256, size_bytes: added.sizeBytes });
+      },
+    );
+    scope.post(
+      '/blobs/batch',
+      {
+        schema: {
+          ...routeMetadata(
+            'files',
+            'Upload several small files',
+            'submitter',
+            'The body is a tar archive of at most 4 MiB and 1,000 files, each named by its SHA-256 hash.',
+          ),
+          body: uploadBody,
+          response: jsonResponses(200, Type.Object({ files: Count })),
+        },
+      },
+      async (request) => {
+        const caller = authenticatedCaller(request.caller);
+        return success(request, { files: await files.storeBlobs(caller, request.raw) });
       },
     );
   });

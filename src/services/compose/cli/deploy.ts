@@ -8,10 +8,11 @@ import { columnsOf } from '../../../cli/render/column.ts';
 import { renderTable } from '../../../cli/render/table.ts';
 import { describeFile } from '../../../client/files.ts';
 import { deleteUnusedCopies } from '../../../client/projects.ts';
+import type { Input } from '../../../client/upload-files.ts';
 import { describeGatewaySettings } from '../../../gateway/model/access-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
-import { collectInputs, type Input, uploadInputs } from '../../../tasks/cli/inputs.ts';
+import { collectInputs, uploadInputs } from '../../../tasks/cli/inputs.ts';
 import { gatewayFields } from '../../cli/gateway-flags.ts';
 import type { ProjectPlanView } from '../api.ts';
 import { confirmationOf, confirmCommand } from '../model/access.ts';
@@ -198,8 +199,13 @@ async function describeContent(
       [`${path}:${local.type === 'file' ? 'file' : '.'}`],
       skip,
     );
-    inputs.push(...found);
-    paths.set(path, { ...local, files: found.map(({ file }) => file) });
+    const files = [];
+    for (const { localPath, file: unhashed } of found) {
+      const file = await describeFile(localPath, unhashed.path);
+      inputs.push({ localPath, file });
+      files.push(file);
+    }
+    paths.set(path, { ...local, files });
   }
   const contexts = new Map<string, { readonly sha256: string; readonly size_bytes: number }>();
   for (const { key, name, build } of drafts.values()) {

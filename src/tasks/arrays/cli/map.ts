@@ -1,10 +1,11 @@
 /** The handler of `muster map`, which implements a subset of GNU parallel and rejects the rest. */
 import { basename } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
+import type { Input } from '../../../client/upload-files.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { FileRef } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { collectInputs, type Input, uploadInputs } from '../../cli/inputs.ts';
+import { collectInputs, uploadInputs } from '../../cli/inputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 import {
@@ -220,20 +221,18 @@ async function sendInputs(
   templates: Words,
   elements: readonly Element[],
 ): Promise<readonly FileRef[][]> {
-  const all: Input[] = [];
-  const files: FileRef[][] = [];
+  const inputs: (readonly Input[])[] = [];
   for (const element of elements) {
     const flags = templates.flatMap((template) =>
       fillPath(template, element).map((flag) =>
         template.includes(':') ? flag : `${flag}:${flag}`,
       ),
     );
-    const inputs = await collectInputs(cli, [...new Set(flags)]);
-    all.push(...inputs);
-    files.push(inputs.map(({ file }) => file));
+    inputs.push(await collectInputs(cli, [...new Set(flags)]));
   }
-  await uploadInputs(cli, await cli.client(), all);
-  return files;
+  const files = await uploadInputs(cli, await cli.client(), inputs.flat());
+  let end = 0;
+  return inputs.map(({ length }) => files.slice(end, (end += length)));
 }
 
 function invalid(message: string, suggestion?: string): MusterError {

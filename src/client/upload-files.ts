@@ -1,0 +1,154 @@
+/**
+ * Uploads the input files of a command with few reads and requests. Small files go in batches. A large file is
+ * hashed while it is sent, and is not read again until it changes.
+ */
+import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import type { FileRef } from '../domain/tasks/spec.ts';
+import { MusterError } from '../lib/errors.ts';
+import { forEachConcurrently } from '../lib/slots.ts';
+import { inBatches, writeBlobBatch } from '../storage/model/blob-batch.ts';
+import {
+  changed,
+  hashFile,
+  type OnBytes,
+  openInput,
+  repeatable,
+  retryTransfer,
+  type UnhashedFile,
+  uploadFile,
+  uploadWhileHashing,
+} from './files.ts';
+import { readHashEntry } from './hash-cache.ts';
+import type { MusterClient } from './muster-client.ts';
+
+/** A local file and its description as a task input. */
+export interface Input {
+  readonly localPath: string | Buffer;
+  readonly file: UnhashedFile & { readonly sha256?: string };
+}
+
+interface HashedInput extends Input {
+  readonly file: FileRef;
+}
+
+export interface UploadOptions {
+  /** Where the hashes of large files are remembered. */
+  readonly cacheDirectory: string;
+  readonly onBytes: OnBytes;
+  /** Default: `Date.now`. */
+  readonly wallNow?: () => number;
+}
+
+const batchedBytesMax = 256 << 10;
+/** Hashing a smaller file takes a few milliseconds, and may show that it need not be sent. */
+const cachedBytesMin = 4 << 20;
+const concurrentFiles = 4;
+
+/**
+ * Uploads the files that the cluster does not have, and resolves with the descriptions of all files, in order.
+ * Rejects with CONFLICT if a file changes meanwhile.
+ */
+export async function uploadFiles(
+  client: MusterClient,
+  inputs: readonly Input[],
+  options: UploadOptions,
+): Promise<FileRef[]> {
+  const { onBytes } = options;
+  // The items of a job array often name the same file.
+  const copies = Map.groupBy(inputs, keyOf);
+  const hashes = new Map<string, string>();
+  const small: HashedInput[] = [];
+  await forEachConcurrently([...copies], concurrentFiles, async ([key, [input, ...others]]) => {
+    if (input === undefined) return;
+    const { localPath, file } = input;
+    onBytes(others.length * file.size_bytes);
+    if (file.sha256 === undefined && file.size_bytes >= cachedBytesMin)
+      return void hashes.set(key, await uploadLarge(client, input, options));
+    const hashed = { ...file, sha256: file.sha256 ?? (await hashOf(input)) };
+    hashes.set(key, hashed.sha256);
+    if (file.size_bytes <= batchedBytesMax) small.push({ localPath, file: hashed });
+    else await uploadFile(client, localPath, hashed, onBytes);
+  });
+  for (const batch of inBatches(small, ({ file }) => file.size_bytes)) {
+    if (batch.length > 1 && (await retryTransfer(() => uploadBatch(client, batch), onBytes)))
+      onBytes(batch.reduce((sum, { file }) => sum + file.size_bytes, 0));
+    else
+      for (const { localPath, file } of batch) await uploadFile(client, localPath, file, onBytes);
+  }
+  return inputs.map((input) => ({ ...input.file, sha256: hashes.get(keyOf(input)) ?? '' }));
+}
+
+function keyOf({ localPath, file }: Input): string {
+  return `${file.size_bytes} ${file.sha256} ${Buffer.from(localPath).toString('latin1')}`;
+}
+
+async function hashOf({ localPath, file }: Input): Promise<string> {
+  const { sha256, size_bytes: sizeBytes } = await hashFile(localPath);
+  if (sizeBytes !== file.size_bytes) throw changed(localPath);
+  return sha256;
+}
+
+/** Resolves with the file's hash. */
+async function uploadLarge(
+  client: MusterClient,
+  input: Input,
+  { cacheDirectory, onBytes, wallNow = Date.now }: UploadOptions,
+): Promise<string> {
+  const { localPath, file } = input;
+  const entry = await readHashEntry(cacheDirectory, localPath, wallNow());
+  // Without a writable cache, every run would consider the file new and send it again.
+  let isNew = !entry.isFamiliar && (await entry.save());
+  let sha256 = entry.sha256;
+  const upload = repeatable(async (count) => {
+    if (isNew) return await uploadWhileHashing(client, localPath, file.size_bytes, count);
+    sha256 ??= await hashOf(input);
+    await uploadFile(client, localPath, { ...file, sha256 }, count);
+    return sha256;
+  }, onBytes);
+  try {
+    // An upload by hash survives a failover and a rate limit, and works with an older controller.
+    sha256 = await upload().catch((error: unknown) => {
+      if (!isNew || isFinal(error)) throw error;
+      isNew = false;
+      return upload();
+    });
+    // No expected hash protects a single pass against a concurrent write.
+    if (isNew && !(await entry.isUnchanged())) throw changed(localPath);
+  } catch (error) {
+    if (hasCode(error, 'CONFLICT')) await entry.save();
+    throw error;
+  }
+  if (sha256 !== entry.sha256) await entry.save(sha256);
+  return sha256;
+}
+
+/** Resolves with false if the controller is too old to accept batches. */
+async function uploadBatch(client: MusterClient, batch: readonly HashedInput[]): Promise<boolean> {
+  const paths = new Map(batch.map(({ localPath, file }) => [file.sha256, localPath]));
+  const missing = await client.missingBlobs([...paths.keys()]).catch((error: unknown) => {
+    if (!hasCode(error, 'NOT_FOUND', 'METHOD_NOT_ALLOWED')) throw error;
+  });
+  if (missing === undefined) return false;
+  const blobs = [];
+  for (const [sha256, localPath] of paths) {
+    if (!missing.includes(sha256)) continue;
+    await using file = await openInput(localPath);
+    const content = await file.readFile();
+    if (hash('sha256', content) !== sha256) throw changed(localPath);
+    blobs.push({ sha256, content });
+  }
+  if (blobs.length === 0) return true;
+  const archive = writeBlobBatch(blobs);
+  await client.withinRateLimit(() => client.putBlobBatch(archive.length, Readable.from([archive])));
+  return true;
+}
+
+/** Whether an upload by hash would fail in the same way. */
+function isFinal(error: unknown): boolean {
+  return hasCode(error, 'CONFLICT', 'STORAGE_FULL', 'PAYLOAD_TOO_LARGE', 'UNAUTHENTICATED');
+}
+
+function hasCode(error: unknown, ...codes: readonly MusterError['code'][]): boolean {
+  return error instanceof MusterError && codes.includes(error.code);
+}
