@@ -16,6 +16,7 @@ import { version } from '../lib/version.ts';
 import { MetricsArchive, metricsRetentionModule } from '../nodes/controller/metrics-archive.ts';
 import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions } from '../platform/http/server.ts';
+import type { OwnController } from '../platform/link/ports.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
 import { WebSocketAcceptor } from '../platform/link/websocket-channel.ts';
 import type { NodeModule } from '../platform/node/module.ts';
@@ -58,7 +59,9 @@ export class RunningNode {
     this.#node = new Node(context, {
       controller: () => local.controller && handleOf(local.controller),
       workerDeps: async () =>
-        (await import('./worker-deps.ts')).createWorkerDeps(home, context, deps.host),
+        (await import('./worker-deps.ts')).createWorkerDeps(home, context, deps.host, () =>
+          local.controller ? ownControllerOf(local.controller, context.identity.nodeId) : undefined,
+        ),
       onCredentialsChanged: () => this.#credentialsChanged(),
       onControllersChanged: () => local.onSetChanged(),
       checkController: (requirements) => local.check(requirements),
@@ -216,6 +219,14 @@ export class RunningNode {
     this.#api?.server.replaceCredentials(this.#deps.context.credentials(), isTrusted);
     this.#local.onCredentialsChanged(isTrusted);
   }
+}
+
+function ownControllerOf({ modules }: Controller, nodeId: string): OwnController {
+  const { files } = modules.tasks.operations;
+  return {
+    storeOutput: async (taskId, content) =>
+      (await files.storeOutput({ nodeId }, taskId, undefined, content)).sha256,
+  };
 }
 
 function handleOf({ modules }: Controller): ControllerHandle {

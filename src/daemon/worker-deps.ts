@@ -24,6 +24,7 @@ import { InputPresence } from '../nodes/lending/user-activity.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import { redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
+import type { OwnController } from '../platform/link/ports.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
@@ -39,6 +40,7 @@ export async function createWorkerDeps(
   home: string,
   context: NodeContext,
   host: Host,
+  ownController: () => OwnController | undefined,
 ): Promise<WorkerAdapters> {
   const { clock, random, credentials, identity } = context;
   const { env } = process;
@@ -86,6 +88,7 @@ export async function createWorkerDeps(
         target,
         cache,
         linkOwnBlob: (sha256) => cache.linkFrom(controllerBlobs, sha256),
+        ownController,
         cap: transferCap,
         nodeId: identity.nodeId,
         hasSeveralControllers: () => context.membership().controllers.length > 1,

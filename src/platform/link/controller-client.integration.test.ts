@@ -1,6 +1,6 @@
 /** Tests the timeouts and retries of bulk transfers to a controller. */
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
+import { createHash, hash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -10,6 +10,7 @@ import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { createThrowawayAuthority } from '../../../tests/support/throwaway-authority.ts';
 import { until } from '../../../tests/support/until.ts';
@@ -114,4 +115,48 @@ test('concurrent tasks share one download of a blob, and a failed download is no
   await Promise.all(Array.from({ length: 8 }, fetch));
   assert.equal(await readFile(await fetch(), 'utf8'), 'input');
   assert.equal(requests, 2);
+});
+
+test('an output is read once and sent with at most one request', async (t) => {
+  const authority = await createThrowawayAuthority();
+  const controller = await authority.certify('controller');
+  const { keyPem: key, certificatePem: cert } = controller.credentials;
+  let steps: string[] = [];
+  let isOlder = false;
+  const server = createHttpsServer({ key, cert }, async (request, response) => {
+    const { method = '' } = request;
+    steps.push(method);
+    if (method === 'HEAD' || (method === 'POST' && isOlder))
+      return void response.writeHead(404).end();
+    response.end(JSON.stringify({ data: { sha256: hash('sha256', await buffer(request)) } }));
+  });
+  t.after(() => server.close().closeAllConnections());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const { credentials } = await authority.certify('worker');
+  const clock = createSystemClock();
+  async function store(sizeBytes: number, nodeId = 'worker'): Promise<string[]> {
+    const content = randomBytes(sizeBytes);
+    const files = new HttpsControllerFiles({
+      clock,
+      nodeId,
+      cache: new FileBlobs('/nowhere', clock),
+      credentials: () => credentials,
+      target: () => ({ nodeId: controller.nodeId, host: '127.0.0.1', port }),
+      ownController: () => ({ storeOutput: async (_, body) => hash('sha256', await buffer(body)) }),
+    });
+    t.after(() => files.stop());
+    steps = [];
+    const read = async () => {
+      steps.push('read');
+      return Readable.from([content]);
+    };
+    assert.equal(await files.storeFile(read, sizeBytes, 'task'), hash('sha256', content));
+    return steps;
+  }
+  assert.deepEqual(await store(1000), ['read', 'PUT']);
+  assert.deepEqual(await store(5 << 20), ['read', 'POST']);
+  assert.deepEqual(await store(5 << 20, controller.nodeId), ['read']);
+  isOlder = true;
+  assert.deepEqual(await store(5 << 20), ['read', 'POST', 'read', 'HEAD', 'read', 'PUT']);
 });

@@ -22,13 +22,16 @@ import { HttpLimitError, sendRequest } from '../../lib/net/http-request.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel, ProxyChoice } from '../../lib/ports/network.ts';
+import { Type } from '../../lib/schema.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
+import { matches } from '../../lib/validate.ts';
 import type {
   ControllerClient,
   ControllerTarget,
   JoinClient,
   JoinSteps,
+  OwnController,
   SentImage,
 } from './ports.ts';
 
@@ -45,6 +48,8 @@ interface ControllerFilesOptions {
   };
   /** Puts a blob in the cache without a copy, if this node stores it as a controller. */
   readonly linkOwnBlob?: (sha256: string) => Promise<boolean>;
+  /** Returns the controller that runs in this process, if there is one. */
+  readonly ownController?: () => OwnController | undefined;
   /** Limits the rate of inputs, outputs and images. Default: no limit. */
   readonly cap?: TransferCap | undefined;
   /** The id of this node. Transfers with a controller on the same node are not capped. */
@@ -61,6 +66,8 @@ const failoverMsMax = 30_000;
 const retryMs = 2000;
 /** A file up to this size stays in memory between hashing and sending, so that it is read once. */
 const bufferedUploadBytesMax = 4 << 20;
+/** Sending a file of this size costs no more than checking whether the controller has it. */
+const uncheckedUploadBytesMax = 64 << 10;
 
 /**
  * Transfers bulk data to and from the controller over HTTPS, authenticated by this node's
@@ -135,17 +142,28 @@ export class HttpsControllerFiles implements ControllerClient {
     sizeBytes: number,
     taskId: string,
   ): Promise<string> {
-    const small = sizeBytes <= bufferedUploadBytesMax && (await buffer(await read()));
-    const reread = small ? async () => Readable.from([small]) : read;
-    const hash = createHash('sha256');
-    await pipeline(await reread(), hash);
-    const sha256 = hash.digest('hex');
+    const { cap, nodeId, target, hasSeveralControllers, ownController } = this.#options;
+    const own = target()?.nodeId === nodeId ? ownController?.() : undefined;
+    if (own) {
+      const content = await read();
+      return await own.storeOutput(taskId, content).finally(() => content.destroy());
+    }
     const headers = {
       'content-length': String(sizeBytes),
       'content-type': 'application/octet-stream',
     };
+    const small = sizeBytes <= bufferedUploadBytesMax && (await buffer(await read()));
+    // A hash in advance saves a capped node an upload, and lets the leader replicate while the file arrives.
+    if (!small && cap === undefined && !hasSeveralControllers?.()) {
+      const added = await this.#storeWhileHashing(await read(), taskId, headers);
+      if (added !== undefined) return added;
+    }
+    const reread = small ? async () => Readable.from([small]) : read;
+    const hash = createHash('sha256');
+    await pipeline(await reread(), hash);
+    const sha256 = hash.digest('hex');
     const upload = async () => {
-      if (await this.#has(sha256)) return;
+      if (sizeBytes > uncheckedUploadBytesMax && (await this.#has(sha256))) return;
       const body = this.#capped(inSmallChunks(await reread()));
       try {
         await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
@@ -156,6 +174,30 @@ export class HttpsControllerFiles implements ControllerClient {
     // Do not wait for a failover here, because the caller retries for as long as there is no leader.
     await this.#acrossFailover(upload, 0);
     return sha256;
+  }
+
+  /**
+   * Uploads a file in one pass, and resolves with its hash. Resolves with undefined if an upload by hash may
+   * still succeed, as with an older controller or one that was slow to store the file.
+   */
+  async #storeWhileHashing(
+    content: Readable,
+    taskId: string,
+    headers: Record<string, string>,
+  ): Promise<string | undefined> {
+    const hash = createHash('sha256');
+    const body = inSmallChunks(content, (chunk) => hash.update(chunk));
+    try {
+      const added = await this.#json('POST', `/api/v1/blobs?task=${taskId}`, body, headers);
+      const sha256 = hash.digest('hex');
+      return matches(Type.Object({ sha256: Type.Literal(sha256) }), added) ? sha256 : undefined;
+    } catch (error) {
+      const { code } = toMusterError(error);
+      if (code === 'STORAGE_FULL' || code === 'CONFLICT') throw error;
+      return undefined;
+    } finally {
+      body.destroy();
+    }
   }
 
   async openStdin(taskId: string, attempt: number): Promise<Readable> {
@@ -270,6 +312,15 @@ export class HttpsControllerFiles implements ControllerClient {
     }
   }
 
+  async #json(
+    method: string,
+    path: string,
+    body?: Readable,
+    headers?: Record<string, string>,
+  ): Promise<unknown> {
+    return dataOf(200, await textOf(await this.#call(method, path, body, headers)));
+  }
+
   async #drain(
     method: string,
     path: string,
@@ -359,13 +410,15 @@ function awaitResponse(call: ClientRequest, responseTimeoutMs: number): Promise<
 }
 
 /** Bun's HTTP client sends chunks larger than 64 KiB one at a time, which is five times slower. */
-function inSmallChunks(source: Readable): Readable {
+function inSmallChunks(source: Readable, onChunk?: (chunk: Buffer) => void): Readable {
   const chunkBytes = 64 << 10;
   async function* slices() {
     // A stream without an encoding yields buffers.
-    for await (const chunk of source as AsyncIterable<Buffer>)
+    for await (const chunk of source as AsyncIterable<Buffer>) {
+      onChunk?.(chunk);
       for (let at = 0; at < chunk.length; at += chunkBytes)
         yield chunk.subarray(at, at + chunkBytes);
+    }
   }
   // The consumer receives an early error of the source when it starts to read.
   source.on('error', () => {});

@@ -40,7 +40,7 @@ export interface ControllerFiles {
   openBlob(sha256: string, sizeBytes: number): Promise<Readable>;
   /**
    * Uploads a file that the task produced, and resolves with its SHA-256.
-   * @param read Opens the content. For a large file, it is called for the hash and again for the upload.
+   * @param read Opens the content. It is called again if the file needs a second pass.
    */
   storeFile(read: () => Promise<Readable>, sizeBytes: number, taskId: string): Promise<string>;
   /** Streams the task's stdin from the start, until the sender closes it. */
@@ -49,6 +49,12 @@ export interface ControllerFiles {
   openImage(taskId: string, attempt: number): Promise<SentImage>;
   /** Responds to a `log_request`. `offsetBytes` is the position of the body in the stream. */
   sendOutput(streamId: string, body: Readable, offsetBytes: number): Promise<void>;
+}
+
+/** The controller in this node's own process, which the worker calls without a connection. */
+export interface OwnController {
+  /** Stores a file that the task produced, and resolves with its SHA-256. */
+  storeOutput(taskId: string, content: Readable): Promise<string>;
 }
 
 /** The address of a controller's API server. */

@@ -139,30 +139,40 @@ export class FileOperations {
     content: Readable,
     taskId = '',
   ): Promise<BlobAdded> {
-    const { uploads, access, identities, dispatcher } = this.#deps;
+    const { uploads } = this.#deps;
     const { principal } = caller;
-    if (principal.kind === 'node') {
-      const task = dispatcher.task(taskId);
-      if (task === undefined || !dispatcher.node(principal.nodeId)?.tasks.has(taskId)) {
-        throw new MusterError(
-          'CONFLICT',
-          'a node can store files only for a task that it is running',
-          {
-            details: `the node has no current attempt of the task ${JSON.stringify(taskId)}`,
-          },
-        );
-      }
-      const owner = access.ownerOf(task, identities.roleOfOwner(task.owner) ?? null);
-      const isExempt = !principal.isUntrusted && access.may(owner, 'upload.exceedQuota');
-      return await uploads.store(
-        { account: task.owner, isQuotaEnforced: !isExempt },
-        sha256,
-        content,
-      );
-    }
+    if (principal.kind === 'node')
+      return await this.storeOutput(principal, taskId, sha256, content);
     const stored = await uploads.store(this.#senderOf(caller), sha256, content);
     uploads.expect(principal.actor, stored.sha256);
     return stored;
+  }
+
+  /** Like `storeBlob`, for a node. The leader's own worker calls this directly. */
+  async storeOutput(
+    node: { readonly nodeId: string; readonly isUntrusted?: boolean },
+    taskId: string,
+    sha256: string | undefined,
+    content: Readable,
+  ): Promise<BlobAdded> {
+    const { uploads, access, identities, dispatcher } = this.#deps;
+    const task = dispatcher.task(taskId);
+    if (task === undefined || !dispatcher.node(node.nodeId)?.tasks.has(taskId)) {
+      throw new MusterError(
+        'CONFLICT',
+        'a node can store files only for a task that it is running',
+        {
+          details: `the node has no current attempt of the task ${JSON.stringify(taskId)}`,
+        },
+      );
+    }
+    const owner = access.ownerOf(task, identities.roleOfOwner(task.owner) ?? null);
+    const isExempt = !node.isUntrusted && access.may(owner, 'upload.exceedQuota');
+    return await uploads.store(
+      { account: task.owner, isQuotaEnforced: !isExempt },
+      sha256,
+      content,
+    );
   }
 
   /** Resolves with the hashes for which `blobSize` finds no blob. */
