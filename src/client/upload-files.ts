@@ -1,6 +1,6 @@
 /**
- * Uploads the input files of a command with few reads and requests. Small files go in batches. A large file is
- * hashed while it is sent, and is not read again until it changes.
+ * Uploads the input files of a command with few reads and requests. Small files go in batches. A large file
+ * is hashed while it is sent, and is not read again until it changes.
  */
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
@@ -46,7 +46,7 @@ const cachedBytesMin = 4 << 20;
 const concurrentFiles = 4;
 
 /**
- * Uploads the files that the cluster does not have, and resolves with the descriptions of all files, in order.
+ * Uploads the files that the cluster does not have, and resolves with descriptions of all files, in order.
  * Rejects with CONFLICT if a file changes meanwhile.
  */
 export async function uploadFiles(

@@ -100,6 +100,15 @@ test('a file has two copies when it is acknowledged, and any new leader serves i
   assert.equal(await second.stat(newFile().sha256), undefined);
 });
 
+test('a file that is named after its upload also needs two copies', async (context) => {
+  const cluster = await controllers(context, ['a', 'b', 'c']);
+  const [leader, file] = [await cluster.lead('a', false), newFile()];
+  assert.equal((await file.addTo(leader)).sha256, file.sha256);
+  assert.deepEqual(cluster.holdersOf(file.sha256), ['a', 'b']);
+  for (const id of ['b', 'c']) cluster.powerOff(id);
+  await assert.rejects(newFile().addTo(leader), { code: 'UNAVAILABLE' });
+});
+
 test('without a second controller, neither an upload nor a check acknowledges a file', async (context) => {
   const cluster = await controllers(context, ['a', 'b', 'c']);
   const [leader, file] = [await cluster.lead('a', false), newFile()];

@@ -81,7 +81,7 @@ describe('task files in S3', { skip: garageSkipReason }, () => {
     const { blobs: second } = await lead(context, bucket);
     for (const file of [newFile(0), newFile(11 << 20)]) {
       assert.equal(await first.stat(file.sha256), undefined);
-      const stored = await Promise.all([file.putIn(first), file.putIn(first)]);
+      const stored = await Promise.all([file.putIn(first), file.putIn(first), file.addTo(first)]);
       assert.equal(stored.filter(({ created }) => created).length, 1);
       assert.equal(await second.stat(file.sha256), file.bytes.length);
       assert.ok((await read(second, file.sha256))?.equals(file.bytes));

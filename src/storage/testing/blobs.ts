@@ -10,6 +10,7 @@ export function newFile(sizeBytes = 1000) {
   return {
     bytes,
     sha256,
+    addTo: (blobs: Blobs) => blobs.add(Readable.from([bytes]), sizeBytes),
     putIn: (blobs: Blobs) => blobs.put(sha256, Readable.from([bytes]), sizeBytes),
   };
 }

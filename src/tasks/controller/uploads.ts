@@ -109,8 +109,8 @@ export class Uploads {
   }
 
   /**
-   * Like `Blobs.put`, or `Blobs.add` if there is no hash. Also rejects with STORAGE_FULL if the sender exceeds
-   * its quota.
+   * Like `Blobs.put`, or `Blobs.add` if there is no hash. Also rejects with STORAGE_FULL if the sender
+   * exceeds its quota.
    */
   async store(sender: Sender, sha256: string | undefined, content: Readable): Promise<BlobAdded> {
     const { blobs } = this.#deps;

@@ -120,5 +120,5 @@ test('a batch with a wrong hash, a wrong name, no archive or too much data is re
   assert.equal(await statusOf(writeBlobBatch([{ sha256: '../x', content }])), 400);
   assert.equal(await statusOf(content), 400);
   const blob = { sha256: hash('sha256', content), content };
-  assert.equal(await statusOf(writeBlobBatch(Array(1001).fill(blob))), 413);
+  assert.equal(await statusOf(writeBlobBatch(Array.from({ length: 1001 }, () => blob))), 413);
 });
