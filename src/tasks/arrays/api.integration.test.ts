@@ -66,6 +66,36 @@ test('the deprecated path /groups, and the parameter and fields named group, sti
   assert.equal((await get('groupsx')).error_code, 'NOT_FOUND');
 });
 
+test('results include small output files on request, but no blob that a node has misreported', async () => {
+  const outputs = [];
+  for (const [path, body] of [
+    ['small', 'one'],
+    ['large', 'x'.repeat(40_000)],
+  ] as const) {
+    const sha256 = createHash('sha256').update(body).digest('hex');
+    await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body });
+    outputs.push(
+      { path, sha256, size_bytes: body.length },
+      { path: `${path}-wrong`, sha256, size_bytes: 1 },
+    );
+  }
+  const json = { spec: { command: ['x'], outputs: ['*'] }, array: { first: 1, last: 1 } };
+  const { id }: JobArrayView = (await client.call('POST', '/api/v1/arrays', { key, json })).json
+    .data;
+  worker.end(await worker.run(), { outputs });
+  const resultOf = async (query: string) => {
+    const path = `/api/v1/arrays/${id}/results?timeout_ms=10000${query}`;
+    const page: { results: JobArrayResultView[] } = (await client.call('GET', path, { key })).json
+      .data;
+    assert.ok(page.results[0]);
+    return page.results[0];
+  };
+  assert.equal((await resultOf('')).files, undefined);
+  const { files, declared_outputs: declared } = await resultOf('&files=true');
+  assert.deepEqual(files, [{ path: 'small', content_base64: btoa('one') }]);
+  assert.deepEqual(declared, ['*']);
+});
+
 test('the archive contains all results and lists the missing ones in MISSING.txt', async () => {
   const files = { 'out/A.txt': 'one', 'out/a.txt': 'two', gone: 'three', '../../x': 'four' };
   const outputs = Object.entries(files).map(([path, text]) => ({

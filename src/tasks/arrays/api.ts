@@ -59,6 +59,15 @@ export const JobArrayResult = namedObject('JobArrayResult', {
   task: refTo(Task),
   stdout: Output,
   stderr: Output,
+  ...optional({
+    declared_outputs: Type.Array(Type.String(), {
+      description: 'with `files`: the `outputs` of the task’s spec',
+    }),
+    files: Type.Array(Type.Object({ path: Type.String(), content_base64: Type.String() }), {
+      description:
+        'with `files`: the content of small output files; download the others separately',
+    }),
+  }),
 });
 export type JobArrayResultView = Wire<typeof JobArrayResult>;
 
@@ -172,6 +181,7 @@ export const arrays = defineEndpoints('tasks', {
           minimum: -1,
           description: 'rank or index of the last result received',
         }),
+        files: Type.Boolean({ description: 'include the content of small output files' }),
       }),
       timeout_ms: timeout,
     },

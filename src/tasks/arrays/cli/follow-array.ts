@@ -75,18 +75,28 @@ export async function readArray(
   let after: number | undefined;
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let noticesLeft = reportedFailuresMax;
+  let includesFiles = files !== undefined;
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : waitMs;
       const response = await client
-        .request('GET /arrays/:id/results', { id, order, after, timeout_ms })
+        .request('GET /arrays/:id/results', {
+          id,
+          order,
+          after,
+          timeout_ms,
+          ...(includesFiles && { files: true }),
+        })
         .catch((error: unknown) => {
           const { code } = toMusterError(error);
+          // An older controller rejects the parameter.
+          if (code === 'INVALID_ARGUMENT' && includesFiles) return void (includesFiles = false);
           if (isOnce || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
           show(toMusterError(error));
           return null;
         });
       if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'stopped following the job array');
+      if (response === undefined) continue;
       if (response === null) {
         await delay(retryDelayMs);
         continue;
@@ -98,7 +108,7 @@ export async function readArray(
         const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
         if (!isSilent)
           await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
-        if (files) await fetchFilesOf(cli, client, result.task, array.outputs_keyed_by, files);
+        if (files) await fetchFilesOf(cli, client, result, array.outputs_keyed_by, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
         const isReported =
@@ -318,13 +328,13 @@ async function copy(content: Readable, output: Output, prefix: string): Promise<
 async function fetchFilesOf(
   cli: Cli,
   client: MusterClient,
-  task: TaskView,
+  { task, declared_outputs: declared, files: included = [] }: JobArrayResultView,
   filesBy: JobArrayView['outputs_keyed_by'],
   { patterns, directory, onFiles }: ArrayFetchOptions,
 ): Promise<void> {
   if (task.outputs.length === 0) return;
   const declaredOutputs = async () =>
-    (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
+    declared ?? (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
   const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(
     normalizeGlob,
   );
@@ -337,6 +347,11 @@ async function fetchFilesOf(
   };
   const into = join(directory, subdirectories[filesBy]);
   await prepareDirectory(into);
-  await fetchOutputs(cli, client, task.id, { files, directory: into, globs });
+  const read = async (path: string) => {
+    const content = included.find((file) => file.path === path)?.content_base64;
+    if (content === undefined) return await client.readOutput(task.id, path);
+    return Readable.from([Buffer.from(content, 'base64')]);
+  };
+  await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read });
   onFiles?.(files.length);
 }

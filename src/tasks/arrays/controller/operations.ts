@@ -48,6 +48,7 @@ import { hasPlaceholder } from '../model/placeholders.ts';
 import { filledLengthMax, itemLength } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
 import { endStateOf, type JobArrays } from './arrays.ts';
+import { smallFileReader } from './small-files.ts';
 
 /** Number of elements to validate before yielding to the event loop. */
 const validationBatchSize = 500;
@@ -135,7 +136,7 @@ export class ArrayOperations {
       return this.#viewFor(caller, this.#find(id));
     },
     results: async (
-      { id, order = 'ended', after, timeout_ms: timeoutMs = 0 },
+      { id, order = 'ended', after, files = false, timeout_ms: timeoutMs = 0 },
       { caller, abortSignal },
     ) => {
       const array = this.#findReadable(caller, id);
@@ -156,7 +157,7 @@ export class ArrayOperations {
           await this.#deps.store.commit([]);
           view = this.#view(this.#find(id));
         }
-        results = await this.#results(array, by, last, view.ended_at !== null);
+        results = await this.#results(array, by, last, view.ended_at !== null, files);
         return results.length > 0 || view.ended_at !== null;
       };
       await this.#until(id, poll, timeoutMs, abortSignal());
@@ -337,10 +338,12 @@ export class ArrayOperations {
     by: 'rank' | 'index',
     after: number,
     hasFinished: boolean,
+    hasFiles: boolean,
   ): Promise<readonly JobArrayResultView[]> {
-    const { store, tasks } = this.#deps;
+    const { store, tasks, blobs } = this.#deps;
+    const readFiles = hasFiles ? smallFileReader(blobs) : async () => ({});
     const found = await store.elements(array.id, { by, after, limit: resultsMax });
-    const results: JobArrayResultView[] = [];
+    const results: Promise<JobArrayResultView>[] = [];
     const indexAfter = (index: number) => indexOf(array, positionOfIndex(array, index + 1));
     let expected = indexAfter(after);
     for (const task of found) {
@@ -351,9 +354,10 @@ export class ArrayOperations {
       if (rank === null) continue;
       expected = indexAfter(index);
       const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
-      results.push({ rank, task: tasks.view(task), stdout, stderr });
+      const result = { rank, task: tasks.view(task), stdout, stderr };
+      results.push(readFiles(task).then((files) => ({ ...result, ...files })));
     }
-    return results;
+    return await Promise.all(results);
   }
 
   /**
