@@ -19,6 +19,7 @@ import { taskMessages } from './scheduler/link-messages.ts';
 import { secretMessages } from './services/secrets/model/link-messages.ts';
 import { volumeMessages } from './services/volumes/model/link-messages.ts';
 import { sleepMessages } from './sleep/model/link-messages.ts';
+import { blobMessages } from './storage/model/link-messages.ts';
 import { terminalMessages } from './tasks/terminals/model/link-messages.ts';
 
 /** The messages of every feature. */
@@ -27,6 +28,7 @@ export const messageGroups = [
   accountMessages,
   alertMessages,
   backupMessages,
+  blobMessages,
   controllerMessages,
   gatewayMessages,
   identityMessages,

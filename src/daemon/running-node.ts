@@ -20,6 +20,7 @@ import type { OwnController } from '../platform/link/ports.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
 import { WebSocketAcceptor } from '../platform/link/websocket-channel.ts';
 import type { NodeModule } from '../platform/node/module.ts';
+import { blobProtocol } from '../storage/model/link-messages.ts';
 import { consoleDirectory } from '../web/console-files.ts';
 import type { Controller } from './controller/controller.ts';
 import { LocalController, type LocalControllerDeps } from './local-controller.ts';
@@ -198,8 +199,11 @@ export class RunningNode {
       },
       failover: { clock, isPossible: leader.hasSeveral, noLeader: leader.noLeader },
       otherProtocols: {
-        names: [...Object.values(peerProtocols), linkProtocol, relayProtocol],
-        accept: (socket) => this.#local.acceptPeer(socket),
+        names: [...Object.values(peerProtocols), linkProtocol, relayProtocol, blobProtocol],
+        accept: (socket) =>
+          socket.alpnProtocol === blobProtocol
+            ? (node.worker?.tasks.blobSender.accept(socket) ?? false)
+            : this.#local.acceptPeer(socket),
       },
     });
     return { server, options };

@@ -30,6 +30,7 @@ import type { NodeContext } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
+import { BlobPeers } from '../storage/blob-peers.ts';
 import { FileBlobs } from '../storage/blob-store.ts';
 import { ProcessWorkFiles } from '../storage/work-files.ts';
 import type { Host } from './host.ts';
@@ -50,6 +51,7 @@ export async function createWorkerDeps(
   const archives = join(home, 'cache', 'environments');
   if (existsSync(archives)) removeTree(archives).catch(() => {});
   const controllerBlobs = new FileBlobs(join(home, 'blobs'), clock);
+  const peers = new BlobPeers({ clock, cache, credentials });
   const system =
     portableSystem === null
       ? await linuxAdapters(context, host)
@@ -67,6 +69,7 @@ export async function createWorkerDeps(
     providers: localProviders(home, identity.nodeId, env, clock),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),
     cache,
+    blobSender: peers,
     sleep: { suspend: host.suspend, wakeInterfaces, wake },
     lendingFile: new JsonLendingFile(home),
     approvedLendingRules: host.approvedLendingRules,
@@ -89,6 +92,8 @@ export async function createWorkerDeps(
         cache,
         linkOwnBlob: (sha256) => cache.linkFrom(controllerBlobs, sha256),
         ownController,
+        peers,
+        log: context.log,
         cap: transferCap,
         nodeId: identity.nodeId,
         hasSeveralControllers: () => context.membership().controllers.length > 1,

@@ -27,6 +27,7 @@ import { orphans as orphanEndpoints } from './api/orphans.ts';
 import { tasks as taskEndpoints } from './api/tasks.ts';
 import type { JobArrays } from './arrays/controller/arrays.ts';
 import { Checkpoints } from './checkpoints/controller.ts';
+import { BlobSources } from './controller/blob-sources.ts';
 import { FileOperations } from './controller/files.ts';
 import { Images } from './controller/images.ts';
 import { LiveTaskOperations } from './controller/live-tasks.ts';
@@ -204,6 +205,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
       checkpoints,
     }),
     logs: new LogOperations(logs, tasks, logQuota),
+    blobSources: new BlobSources({ nodeDirectory, links }),
     images: new Images({
       nodeDirectory,
       links,

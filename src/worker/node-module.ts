@@ -15,7 +15,7 @@ import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import { lowDiskIdleMs } from '../storage/model/trees.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
-import type { Blobs } from '../storage/ports/blobs.ts';
+import type { BlobSender, Blobs } from '../storage/ports/blobs.ts';
 import type { WorkFiles } from '../storage/ports/work-files.ts';
 import type { CurrentLending } from './model/executor.ts';
 import { allowedLevels } from './model/isolation-settings.ts';
@@ -34,6 +34,7 @@ export interface WorkerModuleAdapters {
   readonly directories: AttemptDirectories;
   /** Downloaded input files. */
   readonly cache: Blobs;
+  readonly blobSender: BlobSender;
   readonly workFiles: WorkFiles;
   readonly replicaStore: ReplicaStore;
   readonly sharedDirectories: SharedDirectories;
@@ -55,11 +56,11 @@ interface TasksDeps {
 }
 
 export function tasksModule(
-  { config, clock, log, membership }: NodeContext,
+  { config, clock, log, membership, ports }: NodeContext,
   adapters: WorkerModuleAdapters,
   { hooks, link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
-  const { driver, gpus, directories, cache, workFiles } = adapters;
+  const { driver, gpus, directories, cache, blobSender, workFiles } = adapters;
   const worker = new Worker({
     hooks,
     driver,
@@ -135,6 +136,10 @@ export function tasksModule(
       attempt_list_request: async () => ({ attempts: worker.summaries() }),
       retained_list_request: (request) => retained.list(request),
       retained_files_request: (request) => void retained.send(request),
+      blob_ticket_request: async ({ sha256, node_id: nodeId }) => ({
+        ticket: await blobSender.issueTicket(sha256, nodeId),
+        port: ports.https,
+      }),
       log_request: (request) => void worker.sendOutput(request),
       async cache_deleted({ account, name }) {
         await driver.removeCache(cacheOf(account, name));
@@ -148,7 +153,7 @@ export function tasksModule(
     onHeartbeat: () => void freeDiskSpace().then(() => metricsSampler.measure()),
     endWorkloads: () => worker.endAll(),
   };
-  return { ...module, worker, applyLending };
+  return { ...module, worker, blobSender, applyLending };
 }
 
 /** Converts the lending state to the form that the executor uses. */

@@ -113,6 +113,7 @@ export const lines: readonly string[] = [
   line('retained_files_request', { ...ref, path: 'a', packed: false, stream_id: 's' }),
   line('attempt_deleted', ref),
   line('attempt_list_request', {}),
+  line('blob_ticket_request', { sha256: 'a'.repeat(64), node_id: 'n' }),
   line('ping_request', {}),
   line('state_request', { nonce: 'n' }),
   line('node_log_request', { stream_id: 's', level: 'info', lines: 10, follow: true, since_ms: 5 }),

@@ -246,6 +246,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/internal/connections/none', 'node'],
   ['POST', '/internal/streams/none', 'node'],
   ['GET', `/internal/tasks/${missing}/stdin?attempt=1`, 'node'],
+  ['POST', `/internal/blobs/${hash}/source`, 'node'],
   ['GET', `/internal/tasks/${missing}/image?attempt=1`, 'node'],
   ['POST', '/api/v1/node/promote', 'local', {}],
   ['GET', '/api/v1/nodes/nothing/upgrade', 'viewer'],

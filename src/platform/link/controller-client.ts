@@ -16,11 +16,13 @@ import { urlToHttpOptions } from 'node:url';
 import { checkNodeIdentity, readPeerCertificate } from '../../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { imageHeaders } from '../../domain/runtimes/image-reference.ts';
+import { type BlobSource, BlobSourceResponse } from '../../domain/tasks/blob-source.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';
 import { HttpLimitError, sendRequest } from '../../lib/net/http-request.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log } from '../../lib/ports/log.ts';
 import type { Channel, ProxyChoice } from '../../lib/ports/network.ts';
 import { Type } from '../../lib/schema.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
@@ -37,6 +39,7 @@ import type {
 
 interface ControllerFilesOptions {
   readonly clock: Clock;
+  readonly log?: Log;
   readonly credentials: () => TlsCredentials;
   /** Returns the controller that this node has an open control link to, or null. */
   readonly target: () => ControllerTarget | null;
@@ -48,6 +51,11 @@ interface ControllerFilesOptions {
   };
   /** Puts a blob in the cache without a copy, if this node stores it as a controller. */
   readonly linkOwnBlob?: (sha256: string) => Promise<boolean>;
+  /** Exchanges blobs with other nodes. Default: every blob comes from the controller. */
+  readonly peers?: {
+    expect(sha256: string, download: Promise<unknown>): void;
+    open(source: BlobSource): Promise<Readable>;
+  };
   /** Returns the controller that runs in this process, if there is one. */
   readonly ownController?: () => OwnController | undefined;
   /** Limits the rate of inputs, outputs and images. Default: no limit. */
@@ -64,6 +72,8 @@ const defaultResponseTimeoutMs = 30_000;
 /** With several controllers, a download is retried for this long, which covers a failover. */
 const failoverMsMax = 30_000;
 const retryMs = 2000;
+/** A smaller blob arrives from the controller in less time than a ticket and a handshake take. */
+const peerDownloadBytesMin = 1 << 20;
 /** A file up to this size stays in memory between hashing and sending, so that it is read once. */
 const bufferedUploadBytesMax = 4 << 20;
 /** Sending a file of this size costs no more than checking whether the controller has it. */
@@ -118,18 +128,40 @@ export class HttpsControllerFiles implements ControllerClient {
   }
 
   async #fetchUnlessCached(sha256: string, sizeBytes: number): Promise<string> {
-    const { cache, linkOwnBlob } = this.#options;
+    const { cache, linkOwnBlob, peers } = this.#options;
     if ((await cache.stat(sha256)) === undefined && !(await linkOwnBlob?.(sha256))) {
-      const download = async () => {
-        const body = await this.#call('GET', `/api/v1/blobs/${sha256}`);
-        await cache.put(sha256, this.#capped(body), sizeBytes);
-      };
-      await this.#acrossFailover(
-        download,
-        this.#options.hasSeveralControllers?.() ? failoverMsMax : 0,
-      );
+      const download = this.#download(sha256, sizeBytes);
+      peers?.expect(sha256, download);
+      await download;
     }
     return cache.pathOf(sha256);
+  }
+
+  async #download(sha256: string, sizeBytes: number): Promise<void> {
+    const { cache, log, hasSeveralControllers } = this.#options;
+    try {
+      if (await this.#downloadFromPeer(sha256, sizeBytes)) return;
+    } catch (error) {
+      const { message: problem, details } = toMusterError(error);
+      log?.info('no other node sent the input; using the controller', { problem, details });
+    }
+    const download = async () => {
+      const body = await this.#call('GET', `/api/v1/blobs/${sha256}`);
+      await cache.put(sha256, this.#capped(body), sizeBytes);
+    };
+    await this.#acrossFailover(download, hasSeveralControllers?.() ? failoverMsMax : 0);
+  }
+
+  /** Resolves with false if the controller names no other node. The cache verifies the content. */
+  async #downloadFromPeer(sha256: string, sizeBytes: number): Promise<boolean> {
+    const { cache, peers } = this.#options;
+    if (peers === undefined || sizeBytes < peerDownloadBytesMin) return false;
+    const path = `/internal/blobs/${sha256}/source`;
+    const found = await this.#json('POST', path, undefined, { 'content-length': '0' });
+    if (!matches(BlobSourceResponse, found) || found.source === null) return false;
+    const body = await peers.open(found.source);
+    await cache.put(sha256, body, sizeBytes).finally(() => body.destroy());
+    return true;
   }
 
   async openBlob(sha256: string, sizeBytes: number): Promise<Readable> {

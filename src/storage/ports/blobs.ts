@@ -1,5 +1,6 @@
 /** The interface to the content-addressed store for task files. */
 import type { Readable } from 'node:stream';
+import type { TLSSocket } from 'node:tls';
 
 /** An open content-addressed file. The stream must be read to its end or destroyed. */
 export interface BlobContent {
@@ -53,6 +54,14 @@ export interface LocalBlobs extends Blobs {
   markUsed(sha256: string, usedAt: number): Promise<void>;
   /** Deletes the blob. Succeeds even if it is not stored. */
   remove(sha256: string): Promise<void>;
+}
+
+/** Sends the blobs of a node's cache to other nodes. */
+export interface BlobSender {
+  /** Authorises one download by one node. Rejects with NOT_FOUND unless the blob is cached or arriving. */
+  issueTicket(sha256: string, nodeId: string): Promise<string>;
+  /** Serves a connection from another node. Returns false if it must be closed. */
+  accept(socket: TLSSocket): boolean;
 }
 
 export interface BlobStored {

@@ -1,7 +1,10 @@
 /** Internal routes that nodes call to deliver task output and to fetch images and standard input. */
 
 import { imageHeaders } from '../../domain/runtimes/image-reference.ts';
+import { BlobSourceResponse } from '../../domain/tasks/blob-source.ts';
+import { Sha256 } from '../../domain/tasks/spec.ts';
 import { Type } from '../../lib/schema.ts';
+import { requireNode } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { success } from '../../platform/http/envelope.ts';
@@ -19,6 +22,7 @@ import {
   sendChunks,
   streamingRoutes,
 } from '../../platform/http/streams.ts';
+import type { BlobSources } from '../controller/blob-sources.ts';
 import type { FileOperations } from '../controller/files.ts';
 import type { Images } from '../controller/images.ts';
 import type { LogOperations } from '../controller/logs/logs.ts';
@@ -27,6 +31,7 @@ const StreamQuery = Type.Object({ offset_bytes: Type.Integer({ minimum: 0, defau
 const AttemptQuery = Type.Object({ attempt: Type.Integer({ minimum: 1 }) }, closed);
 
 interface InternalOperations {
+  readonly blobSources: BlobSources;
   readonly files: FileOperations;
   readonly images: Images;
   readonly logs: LogOperations;
@@ -59,6 +64,24 @@ export function internalTaskRoutes(
   });
   stdinRoute(app, operations, stopping);
   imageRoute(app, operations, stopping);
+  blobSourceRoute(app, operations);
+}
+
+function blobSourceRoute(app: App, { blobSources }: InternalOperations): void {
+  app.post(
+    '/internal/blobs/:sha256/source',
+    {
+      schema: {
+        ...routeMetadata('internal', 'Get a ticket to download a file from another node', 'node'),
+        params: Type.Object({ sha256: Sha256 }),
+        response: jsonResponses(200, BlobSourceResponse),
+      },
+    },
+    async (request) => {
+      const source = await blobSources.find(request.params.sha256, requireNode(request.caller));
+      return success(request, { source });
+    },
+  );
 }
 
 function imageRoute(app: App, operations: InternalOperations, stopping: AbortSignal): void {

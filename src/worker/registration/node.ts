@@ -32,6 +32,7 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { features, portableFeatures } from '../../scheduler/placement/demand.ts';
 import { allowUnisolatedCommand } from '../../scheduler/placement/isolation-gap.ts';
+import { blobPeersFeature } from '../../storage/model/link-messages.ts';
 import { allowsUnisolated } from '../model/isolation-settings.ts';
 
 export interface RegistrationAdapters {
@@ -103,6 +104,7 @@ export function registration(
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
+      blobPeersFeature,
       gatewayAuthFeature,
       pingFeature,
       signedStateFeature,
