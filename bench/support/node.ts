@@ -85,3 +85,8 @@ export function cpuMilliseconds(pid: number): number {
 export function writtenBytes(pid: number): number {
   return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1] ?? 0);
 }
+
+/** Returns the number of bytes that a process has read from files, including cached ones. */
+export function readBytes(pid: number): number {
+  return Number(/^rchar: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1] ?? 0);
+}
