@@ -25,6 +25,8 @@ const answerMsDefault = 60_000;
  * forever.
  */
 const bytesPerMsMin = 16;
+/** A larger frame fills a TLS record by itself, so it is not copied into a batch. */
+const batchedBytesMax = 16 << 10;
 
 export interface MemoryClientResponse {
   readonly handle: Handle;
@@ -42,6 +44,8 @@ export class MemoryClient {
   readonly #responseTimeoutMs: number;
   readonly #responseBytesMax: number;
   #requestId = 0;
+  /** Requests from this turn of the event loop. They share one write, and thereby TLS records. */
+  readonly #unsent: Uint8Array[] = [];
   /**
    * When the server last made progress, by completing a response or by sending part of one at the
    * minimum rate.
@@ -140,8 +144,17 @@ export class MemoryClient {
     const { promise, resolve, reject } = Promise.withResolvers<MemoryClientResponse>();
     this.#pending.set(requestId, { resolve, reject, sinceMs: performance.now() });
     if (this.#timer === undefined) this.#scheduleTimeoutCheck(this.#responseTimeoutMs);
-    this.#socket.write(encodeFrame({ command, handle, requestId }, payload));
+    const frame = encodeFrame({ command, handle, requestId }, payload);
+    if (frame.length > batchedBytesMax) {
+      this.#flush();
+      this.#socket.write(frame);
+    } else if (this.#unsent.push(frame) === 1) setImmediate(() => this.#flush());
     return await promise;
+  }
+
+  #flush(): void {
+    const frames = this.#unsent.splice(0);
+    if (frames.length > 0 && this.isOpen) this.#socket.write(Buffer.concat(frames));
   }
 
   get isOpen(): boolean {
@@ -149,6 +162,7 @@ export class MemoryClient {
   }
 
   close(): void {
+    this.#flush();
     this.#socket.destroy();
   }
 

@@ -33,6 +33,13 @@ const sizeBytes = 200_000;
 const offset = 49_149;
 const responses = new ResponseBuffer();
 const anna = { since: 0, owner: 'user:anna' };
+const unexpected = () => assert.fail('unexpected request to the cluster');
+const clusterClient = {
+  identify: unexpected,
+  route: unexpected,
+  canForward: false,
+  forward: unexpected,
+};
 
 /** One incarnation of a node, from its start until it crashes. */
 interface Machine {
@@ -62,6 +69,8 @@ class World {
   record: ReplicaRecord | null = null;
   /** Disables latency spikes. */
   isCalm = false;
+  /** Number of messages that primaries have sent to backups. */
+  messageCount = 0;
 
   constructor(seed: number) {
     this.random = new Random(seed);
@@ -169,6 +178,7 @@ class World {
     return {
       send: (payload) => {
         const message = copyOf(payload);
+        this.messageCount += 1;
         pass(false, () => {
           const code = to.replicas.received(from.id, handle, message, anna);
           if (!this.mute.has(to.id)) pass(true, () => (code < 0 ? close() : events.confirmed()));
@@ -196,13 +206,6 @@ class World {
       isOver = true;
       cancel();
       done(reply);
-    };
-    const unexpected = () => assert.fail('unexpected request to the cluster');
-    const clusterClient = {
-      identify: unexpected,
-      route: unexpected,
-      canForward: false,
-      forward: unexpected,
     };
     const wire = {
       write: (bytes: Uint8Array, length: number) => {
@@ -485,4 +488,31 @@ test('arbitrary COPY messages do not affect other regions', () => {
     }),
     { numRuns: 200 },
   );
+});
+
+test('pipelined reads share one barrier, and the socket pauses only for further input', () => {
+  const world = new World(1);
+  world.isCalm = true;
+  const handle = allocated(world);
+  assert.ok(world.primary);
+  let responseBytes = 0;
+  let pauses = 0;
+  const wire = {
+    write: (_: Uint8Array, length: number) => {
+      responseBytes += length;
+      return length;
+    },
+    pause: () => void (pauses += 1),
+    resume: () => {},
+    end: () => assert.fail('the session ended'),
+  };
+  const deps = { regions: world.primary.regions, clusterClient, responses, wire };
+  const session = new MemorySession(deps, 'user:anna', true);
+  const read = encodeFrame({ command: commands.READ, handle }, encodeRead(offset, 8));
+  world.messageCount = 0;
+  session.received(Buffer.concat(Array.from({ length: 16 }, () => read)), 0);
+  assert.deepEqual([world.messageCount, responseBytes, pauses], [1, 0, 0]);
+  session.received(read, 0);
+  assert.deepEqual([world.messageCount, responseBytes, pauses], [1, 0, 1]);
+  world.until('all reads have responses', () => responseBytes === 17 * (headerBytes + 8));
 });

@@ -234,11 +234,15 @@ export class Replication {
     this.#findBackup(primary);
   }
 
-  /** Like `whenReplicated`, for several regions. Reports the lowest code. */
+  /**
+   * Like `whenReplicated`, for the regions of a batch of requests. The requests for one region share
+   * one barrier. Reports the lowest code.
+   */
   whenAllReplicated(handles: readonly Handle[], done: (code: number) => void): void {
-    let left = handles.length;
+    const regions = new Map(handles.map((handle) => [handle.key, handle]));
+    let left = regions.size;
     let worst = 0;
-    for (const handle of handles) {
+    for (const handle of regions.values()) {
       this.whenReplicated(handle, (code) => {
         left -= 1;
         worst = Math.min(worst, code);

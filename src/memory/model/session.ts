@@ -17,7 +17,8 @@
  *
  * Invariants:
  * - Requests run in order, and responses are sent in the same order.
- * - At most one wait is pending. The socket is paused while the session is waiting or blocked.
+ * - At most one wait is pending. The socket is paused while the session is waiting or blocked. During a
+ *   wait for the backup, the pause begins only when more input arrives.
  * - A change to a persistent or replicated region is acknowledged only once the disk or the backup has it.
  *   The same applies to any response that reveals such a change.
  * - All sessions share one response buffer, so a session flushes it before returning to the event loop.
@@ -175,6 +176,7 @@ export class MemorySession {
     let { count } = changes;
     // Offset of the first response that must be held back, or -1.
     let from = -1;
+    let awaitsOnlyBackup = false;
     while (state.isReady && this.#step()) {
       if (state.streamedWrite !== null && from < 0) {
         // Skip the chunks of a streamed write. Only the last chunk has a response, and that response
@@ -188,6 +190,7 @@ export class MemorySession {
       if (from < 0) from = state.output.responses.lastStart;
       if (this.#head !== null || this.#canShareWait(from)) continue;
       this.#holdUntilDurable(from, isStored);
+      awaitsOnlyBackup = isStored;
       ({ count } = changes);
       from = -1;
     }
@@ -196,6 +199,9 @@ export class MemorySession {
     const isPaused = state.isBlocked || state.isWaiting;
     this.#timer?.endTurn(isPaused || this.#head !== null || state.streamedWrite !== null);
     if (isPaused === this.#isPaused) return;
+    // Most clients send nothing while they wait for the backup, so pausing would be wasted work.
+    if (awaitsOnlyBackup && state.isWaiting && !state.isBlocked && state.input.bufferedBytes === 0)
+      return;
     this.#isPaused = isPaused;
     if (isPaused) state.wire.pause();
     else state.wire.resume();
