@@ -79,6 +79,8 @@ export async function run(): Promise<void> {
     await execute('gcc', ['-O2', '-o', program, source, ...libraries]);
     const redis = await startRedis(directory);
     stops.unshift(redis.stop);
+    const replicated = await startReplicatedRedis(directory);
+    stops.unshift(replicated.stop);
     const port = await freePort('127.0.0.1');
     const env = { MUSTER_MEMORY_PORT: String(port), MUSTER_MEMORY_LEND: '1g' };
     // The node accepts only TLS on ::1, and plain TCP on 127.0.0.1.
@@ -98,6 +100,9 @@ export async function run(): Promise<void> {
       [
         { ...redis, name: 'redis', isTls: false },
         { ...muster, name: 'muster', prepare },
+      ],
+      [
+        { ...replicated, name: 'redis, replica and WAIT', isTls: false },
         {
           ...muster,
           name: 'muster, 2 replicas',
@@ -153,8 +158,12 @@ async function compare(
         `  client ${(clientMicros / tookMicros).toFixed(2)} of a core` +
         (inFlight === 1 ? `  p50 ${p50}, p99 ${p99.toFixed()} µs` : ''),
     );
+    const shape = `${bytes.toLocaleString('en')} bytes, ${connections} × ${inFlight} requests in flight`;
+    if (name.includes('replicas') && operation === 'write') {
+      const title = `Replicated write throughput (${shape}), relative to Redis with a replica and WAIT`;
+      record(title, rate / peer, '×', { min: 0.7 });
+    }
     if (name.startsWith('muster') && operation === 'read') {
-      const shape = `${bytes.toLocaleString('en')} bytes, ${connections} × ${inFlight} requests in flight`;
       record(
         `Remote memory read throughput (${shape}${name.slice('muster'.length)}), relative to Redis`,
         rate / peer,
@@ -165,7 +174,20 @@ async function compare(
   }
 }
 
-async function startRedis(directory: string) {
+/** Starts a primary and a replica. Each write is followed by WAIT, so it is acknowledged by both. */
+async function startReplicatedRedis(directory: string) {
+  const primary = await startRedis(directory, { 'repl-diskless-sync-delay': 0 });
+  const replica = await startRedis(directory, { replicaof: `127.0.0.1 ${primary.port}` });
+  const wait = command('WAIT', '1', '0');
+  const prepare = async (bytes: number): Promise<Prepared> => {
+    const { write, ...rest } = await primary.prepare(bytes);
+    const request = Buffer.concat([write.request, wait]);
+    return { ...rest, write: { request, responseBytes: write.responseBytes + ':1\r\n'.length } };
+  };
+  return { ...primary, prepare, stop: () => [replica.stop(), primary.stop()] };
+}
+
+async function startRedis(directory: string, settings: Record<string, string | number> = {}) {
   const port = await freePort('127.0.0.1');
   const tlsPort = await freePort('127.0.0.1');
   const { certificateFor } = await testCertificates();
@@ -176,7 +198,9 @@ async function startRedis(directory: string) {
   writeFileSync(certificate, certificatePem);
   const options = {
     bind: '127.0.0.1 ::1',
+    ...settings,
     port,
+    dir: directory,
     save: '',
     appendonly: 'no',
     'tls-port': tlsPort,
@@ -198,11 +222,6 @@ async function startRedis(directory: string) {
 }
 
 async function prepareRedis(port: number, bytes: number): Promise<Prepared> {
-  const command = (...args: readonly (string | Buffer)[]) =>
-    Buffer.concat([
-      Buffer.from(`*${args.length}\r\n`),
-      ...args.flatMap((word) => [Buffer.from(`$${word.length}\r\n`), Buffer.from(word), crlf]),
-    ]);
   const write = command('SET', 'key', Buffer.alloc(bytes, 'x'));
   const socket = connect(port, '127.0.0.1');
   socket.write(write);
@@ -217,6 +236,11 @@ async function prepareRedis(port: number, bytes: number): Promise<Prepared> {
   };
 }
 const crlf = Buffer.from('\r\n');
+const command = (...args: readonly (string | Buffer)[]) =>
+  Buffer.concat([
+    Buffer.from(`*${args.length}\r\n`),
+    ...args.flatMap((word) => [Buffer.from(`$${word.length}\r\n`), Buffer.from(word), crlf]),
+  ]);
 
 /** Allocates a region that every connection authenticated with `key` can use. */
 async function prepareMuster(
