@@ -33,6 +33,7 @@ import { wake, wakeInterfaces } from '../sleep/machine.ts';
 import { BlobPeers } from '../storage/blob-peers.ts';
 import { FileBlobs } from '../storage/blob-store.ts';
 import { ProcessWorkFiles } from '../storage/work-files.ts';
+import { listenForTicket } from '../tasks/terminals/ticket-listener.ts';
 import type { Host } from './host.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
 import type { WorkerAdapters } from './node/worker-modules.ts';
@@ -68,6 +69,7 @@ export async function createWorkerDeps(
     transferCap,
     providers: localProviders(home, identity.nodeId, env, clock),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),
+    listenForTicket: () => listenForTicket(textOf(context.config, 'bind'), credentials(), clock),
     cache,
     blobSender: peers,
     sleep: { suspend: host.suspend, wakeInterfaces, wake },

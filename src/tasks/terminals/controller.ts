@@ -291,7 +291,15 @@ function terminalTimeout(idleMs: number): MusterError {
 interface ConnectionOperationsDeps {
   readonly audit: Audit;
   readonly links: Links;
+  readonly nodeDirectory: NodeDirectory;
   readonly tasks: TaskOperations;
+}
+
+interface ConnectOptions {
+  /** The port's name in the task's spec. Default: the first port. */
+  readonly port?: string;
+  /** Whether the node should also offer a direct connection. */
+  readonly direct?: boolean;
 }
 
 /** Forwards client connections to the ports of tasks, over channels that the nodes open. */
@@ -308,9 +316,13 @@ export class ConnectionOperations {
   /**
    * Relays a connection until either side closes it. Errors are sent to the client as a text
    * message.
-   * @param port The port's name in the task's spec. Default: the first port.
    */
-  async run(caller: Caller, id: string, port: string | undefined, client: Channel): Promise<void> {
+  async run(
+    caller: Caller,
+    id: string,
+    { port, direct }: ConnectOptions,
+    client: Channel,
+  ): Promise<void> {
     const { audit } = this.#deps;
     try {
       requireRole(caller, 'submitter');
@@ -325,7 +337,8 @@ export class ConnectionOperations {
           const name = port ?? names[0];
           if (name === undefined || !names.includes(name)) throw noSuchPort(names);
           const { id: taskId, attempt } = task;
-          return { nodeId: task.nodeId, data: { task_id: taskId, attempt, port: name } };
+          const offer = direct && directHostOf(this.#deps.nodeDirectory.find(task.nodeId));
+          return { nodeId: task.nodeId, data: { task_id: taskId, attempt, port: name, ...offer } };
         },
       );
       await this.#quota.withSlot(caller, async () => {
@@ -361,6 +374,11 @@ export class ConnectionOperations {
   deliver(caller: Caller, connectionId: string, channel: Channel): void {
     if (!this.#calls.deliver(connectionId, requireNode(caller), channel)) channel.close();
   }
+}
+
+/** Clients never connect to an untrusted node, and cannot connect to an outbound-only node. */
+function directHostOf({ address, isUntrusted, isOutbound }: ReturnType<NodeDirectory['find']>) {
+  return address === null || isUntrusted || isOutbound ? {} : { direct_host: address };
 }
 
 function notRunning(state: string): MusterError {

@@ -10,11 +10,13 @@ import { connectToPort } from '../../worker/node/hooks/host-ports.ts';
 import type { Worker } from '../../worker/node/worker.ts';
 import { serveConnection } from './node/port-forwarding.ts';
 import { NodeTerminals } from './node/terminals.ts';
+import type { TicketListener } from './ports.ts';
 
 export interface TerminalAdapters {
   readonly driver: WorkerDriver;
   readonly terminals: Terminals;
   readonly ownPorts: LocalPorts;
+  listenForTicket(): Promise<TicketListener>;
 }
 
 interface TerminalsDeps {
@@ -40,7 +42,10 @@ export function terminalsModule(
       connection_request(request) {
         const dial = () => client.openChannel('connections', request.connection_id);
         const connect = () => connectToPort(worker, adapters.ownPorts, request);
-        void serveConnection(dial, connect).catch((error: unknown) => {
+        const { direct_host: host } = request;
+        const direct =
+          host === undefined ? null : { host, listen: () => adapters.listenForTicket() };
+        void serveConnection(dial, connect, direct).catch((error: unknown) => {
           log.debug('a forwarded connection failed', { problem: toMusterError(error).message });
         });
       },

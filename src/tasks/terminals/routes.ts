@@ -170,6 +170,9 @@ const Query = Type.Object({
       description: 'Port name. Defaults to the first port',
     }),
   ),
+  direct: Type.Optional(
+    Type.Boolean({ description: 'Also request a direct connection to the task’s node' }),
+  ),
 });
 
 /**
@@ -187,7 +190,10 @@ function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
           'Open a connection to a port of a running task',
           'owner',
           'A WebSocket. Binary messages carry the data. The text message `end` signals end of input. ' +
-            'Any other text message is the reason why the connection failed.',
+            'With `direct`, a trusted node that accepts inbound connections first sends the text message ' +
+            '`{"host":…,"port":N,"certificate_sha256":…,"ticket":…}`. A TLS client that sends the ticket to ' +
+            'that address within 10 seconds gets a second connection to the port, which ends when the ' +
+            'WebSocket closes. Any other text message is the reason why the connection failed.',
         ),
         params: IdParams,
         querystring: Query,
@@ -201,7 +207,7 @@ function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
         requireSameOriginForAnyMethod(raw);
       }
       const channel = await acceptChannel(channels, request, reply, stopping);
-      await connections.run(caller, params.id, query.port, channel);
+      await connections.run(caller, params.id, query, channel);
     },
   );
   deliveryRoute(app, deps, 'connection', connections);

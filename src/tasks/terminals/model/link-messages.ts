@@ -44,6 +44,8 @@ export const terminalMessages = defineMessages({
       ...AttemptRef,
       connection_id: Id,
       port: text(taskLimits.portNameLengthMax),
+      /** The node's address. If set, the node also offers the client a direct connection there. */
+      direct_host: Type.Optional(text(256)),
     },
   },
 });

@@ -1,9 +1,10 @@
-/** The node's side of port forwarding: connects a TCP socket to a channel to the controller. */
+/** The node's side of port forwarding: connects a task's port to the controller, or to the client. */
 import type { Duplex } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Channel } from '../../../lib/ports/network.ts';
 import { endOfBytes } from '../model/control.ts';
+import type { TicketListener } from '../ports.ts';
 
 /**
  * Relays a socket over a channel, with half-close, until both directions end or the channel closes.
@@ -23,19 +24,55 @@ async function relayConnection(socket: Duplex, channel: Channel): Promise<void> 
   const done = Promise.all([sent, finished(socket).catch(() => undefined)]);
   await Promise.race([done, channel.closed]);
   socket.destroy();
-  channel.close();
+}
+
+/**
+ * Connects the holder of the ticket to the port. The connection ends with the channel, so the
+ * controller's permission checks and quotas apply to it too. Never rejects.
+ */
+async function serveDirectly(
+  { accepted }: TicketListener,
+  connect: () => Promise<Duplex>,
+  channel: Channel,
+): Promise<void> {
+  const client = await accepted;
+  if (client === null) return;
+  const ended = finished(client).catch(() => undefined);
+  const socket = await connect().catch(() => null);
+  if (socket !== null) {
+    socket.on('error', () => client.end());
+    client.pipe(socket).pipe(client);
+    await Promise.race([ended, channel.closed]);
+    socket.destroy();
+  }
+  client.destroy();
+}
+
+/** How to offer a direct connection. */
+export interface DirectAccess {
+  /** The address at which clients reach this node. */
+  readonly host: string;
+  listen(): Promise<TicketListener>;
 }
 
 /** Handles a `connection_request`. Errors are sent to the client as a text message. */
 export async function serveConnection(
   dial: () => Promise<Channel>,
   connect: () => Promise<Duplex>,
+  direct: DirectAccess | null,
 ): Promise<void> {
   const channel = await dial();
+  // Without a listener, the client uses the relay.
+  const listener = await direct?.listen().catch(() => undefined);
+  const served = listener && serveDirectly(listener, connect, channel);
   try {
+    if (listener) await channel.send(JSON.stringify({ host: direct?.host, ...listener.offer }));
     await relayConnection(await connect(), channel);
   } catch (error) {
     await channel.send(toMusterError(error).message);
-    channel.close();
   }
+  listener?.close();
+  // The direct connection may still be delivering the last output of a task that has exited.
+  await served;
+  channel.close();
 }
