@@ -15,7 +15,7 @@ from distributed import Client
 import muster
 
 WORKERS, ROUNDS = 2, 3
-TINY_CALLS, BATCH_CALLS = 400_000, 10_000
+TINY_CALLS, BATCH_CALLS = 400_000, 50_000
 
 
 def identity(value):

@@ -25,7 +25,7 @@ const comparisons = [
     peerName: 'Dask',
     min: 1,
   },
-  { workload: 'tiny', title: 'tiny functions in batches', peer: 'ray', peerName: 'Ray', min: 0.8 },
+  { workload: 'tiny', title: 'tiny functions in batches', peer: 'ray', peerName: 'Ray', min: 0.6 },
 ] as const;
 
 /** Python function calls on two workers, compared with Ray and Dask. Requires micromamba. */

@@ -193,9 +193,10 @@ class Client:
         calls = Calls(
             self._functions,
             function,
-            zip(*items),
+            items[0] if len(items) == 1 else zip(*items),
             spec_of(self._api, options),
             workers=max(1, workers),
+            is_unary=len(items) == 1,
             returns_exceptions=return_exceptions,
             progress=progress,
         )

@@ -70,10 +70,10 @@ class _Submissions(Dispatcher):
 
     def _store(self, start: int, response: Response) -> None:
         try:
-            ((ok, value),) = decode(self._functions[start], response)
+            (value,), failed = decode(self._functions[start], response)
         except Exception as error:
-            ok, value = False, error
-        self._finish(start, value if ok else None, None if ok else value)
+            value, failed = error, [0]
+        self._finish(start, None if failed else value, value if failed else None)
 
     def _finish(self, number: int, result: Any = None, error: Optional[BaseException] = None) -> None:
         with self._changed:

@@ -12,19 +12,19 @@ import time
 from collections import deque
 from contextlib import closing
 from itertools import islice
-from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional
+from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional, Sequence, Union
 
 from . import _modules, _worker
 from ._api import UNREACHABLE_SECONDS, Api, MusterError, segment
-from ._pickles import Function
-from ._stream import ReadTimeout, Stream
+from ._pickles import Function, PickledCalls
+from ._stream import DirectStream, ReadTimeout, Stream, connect_directly
 from ._tasks import ENDED
 
 _LENGTH = struct.Struct(">Q")
-_COUNT = struct.Struct(">I")
 #: Target duration of a batch of calls. The batch size adapts to it.
 _BATCH_SECONDS = 0.1
-_BATCH_CALLS_MAX = 10_000
+_BATCH_CALLS_MAX = 50_000
+_BATCH_GROWTH_MAX = 16.0
 #: If the input iterator is slow, a partial batch is sent after this time.
 _GATHER_SECONDS = 0.05
 #: Limits on buffered out-of-order results.
@@ -42,6 +42,8 @@ _SHUTDOWN_SECONDS = 3.0
 _QUEUE_CHECK_SECONDS = 0.5
 #: How long the client relies on a node's trust before it checks again.
 _TRUST_CHECK_SECONDS = 1.0
+
+_AnyStream = Union[Stream, DirectStream]
 
 
 class RemoteError(Exception):
@@ -72,7 +74,7 @@ class Worker:
         self._api = api
         self._token = secrets.token_hex(_worker.TOKEN_BYTES // 2)
         self._attempt = 0
-        self._stream: Optional[Stream] = None
+        self._stream: Optional[_AnyStream] = None
         self._function: Any = None
         self._version = (0, 0)
         self._allows_untrusted = bool(spec.get("allow_untrusted"))
@@ -119,15 +121,22 @@ class Worker:
             pause = min(1.0, pause * 1.5)
 
     def _open_stream(self, attempt: int) -> None:
-        stream = self._api.stream(self._path + "/connect", {"port": "calls"})
+        """Connects through the controller, and then directly if the node is trusted and reachable."""
+        relay = self._api.stream(self._path + "/connect", {"port": "calls", "direct": "true"})
         try:
-            stream.send(self._token.encode())
-            major, minor = stream.read(_LENGTH.size + 2, 10.0)[_LENGTH.size :]
+            self._greet(relay)
+            self._attempt, self._function = attempt, None
+            self._check_trust()
+            direct = connect_directly(relay, self._greet) if self._is_trusted else None
         except BaseException:
-            stream.close()
+            relay.close()
             raise
-        self._stream, self._attempt, self._function, self._version = stream, attempt, None, (major, minor)
-        self._check_trust()
+        self._stream = direct or relay
+
+    def _greet(self, stream: _AnyStream) -> None:
+        stream.send(self._token.encode())
+        major, minor = stream.read(_LENGTH.size + 2, 10.0)[_LENGTH.size :]
+        self._version = (major, minor)
 
     def _check_trust(self) -> None:
         """Determines whether the connection leads to a trusted node. The controller decides this, not the worker."""
@@ -144,39 +153,42 @@ class Worker:
             # A node whose trust is unknown is treated as untrusted.
             pass
 
-    def call(
-        self, function: Function, calls: bytes, has_code: bool, stopped: threading.Event
-    ) -> tuple[bytearray, bool]:
-        """Sends a batch of calls. Returns the response and whether it is from a trusted node.
-
-        ``has_code`` is whether the calls contain bytecode. Raises the same exceptions as ``connect``.
-        """
+    def call(self, function: Function, calls: PickledCalls, stopped: threading.Event) -> Response:
+        """Sends a batch of calls and returns the response. Raises the same exceptions as ``connect``."""
         while True:
             attempt, stream = self._attempt, self._stream
             try:
                 if stream is None:
                     raise ConnectionError
-                if has_code or function.has_code:
+                if calls.has_code or function.has_code:
                     _check_version(self._version)
                 if self._function is None:
                     _send(stream, b"p", _modules.pickled_packages())
                 if self._function is not function:
-                    _send(stream, b"f", *function.pickles)
+                    _send(stream, b"f", *function.pickles, buffers=function.buffers)
                     self._function = function
                 was_trusted = self._is_trusted
-                _send(stream, b"c" if was_trusted else b"d", calls)
-                response = self._receive(stream, stopped)
+                _send(stream, b"c" if was_trusted else b"d", calls.content, buffers=calls.buffers)
+                response = self._receive_response(stream, was_trusted, stopped)
                 if time.monotonic() - self._trust_checked_at > _TRUST_CHECK_SECONDS:
                     self._check_trust()
                 if was_trusted and not self._is_trusted:
                     # Trust was withdrawn during the calls, so the pickle must not be loaded.
                     continue
-                return response, was_trusted
+                return response
             except OSError:
                 self.disconnect()
             self.connect(stopped, attempt)
 
-    def _receive(self, stream: Stream, stopped: threading.Event) -> bytearray:
+    def _receive_response(self, stream: _AnyStream, is_trusted: bool, stopped: threading.Event) -> Response:
+        message, head = self._receive(stream, stopped), _worker.RESPONSE_HEAD
+        call_count, buffer_count = head.unpack_from(message)
+        if buffer_count > 0 and not is_trusted:
+            raise _malformed()
+        buffers = [self._receive(stream, stopped) for _ in range(buffer_count)]
+        return Response(call_count, memoryview(message)[head.size :], is_trusted, buffers)
+
+    def _receive(self, stream: _AnyStream, stopped: threading.Event) -> bytearray:
         size: Optional[int] = None
         last_response = time.monotonic()
         while True:
@@ -247,10 +259,16 @@ def _worker_source() -> str:
     return spec.loader.get_source(spec.name)  # type: ignore[union-attr]
 
 
-def _send(stream: Stream, kind: bytes, *parts: bytes) -> None:
+def _malformed() -> MusterError:
+    return MusterError("INTERNAL", "malformed response from a worker")
+
+
+def _send(stream: _AnyStream, kind: bytes, *parts: Any, buffers: Sequence[Any] = ()) -> None:
+    for buffer in buffers:
+        _send(stream, b"b", buffer)
     size = sum(map(len, parts))
     head = _LENGTH.pack(size + 1) + kind
-    if size < 65536:
+    if size < _worker.LARGE_BYTES:
         stream.send(b"".join((head, *parts)))
     else:
         stream.send(head, *parts)
@@ -270,14 +288,19 @@ class Response(NamedTuple):
     call_count: int
     content: Any = b""
     is_trusted: bool = False
+    buffers: Sequence[bytearray] = ()
     #: Set instead of the content for a single call that failed outside the function.
     error: Optional[Exception] = None
+
+    @property
+    def size(self) -> int:
+        return len(self.content) + sum(map(len, self.buffers))
 
 
 class Batch(NamedTuple):
     #: Index of the first call.
     start: int
-    calls: list[tuple[Any, ...]]
+    calls: list[Any]
     #: Number of times that a worker has died while running exactly this batch.
     crashes: int = 0
 
@@ -478,15 +501,15 @@ class Dispatcher(abc.ABC):
         """Returns the number of calls that the worker has finished."""
         start, items, _ = batch
         try:
-            calls, has_code = function.dump_calls(items)
+            calls = function.dump_calls(items)
         except MusterError as error:
             self._handle_failure(batch, error)
             return 0
         try:
-            response, is_trusted = worker.call(function, calls, has_code, self._stopped)
-            done: int = _COUNT.unpack_from(response)[0] or len(items)
+            response = worker.call(function, calls, self._stopped)
+            done = response.call_count or len(items)
             if done > len(items):
-                raise MusterError("INTERNAL", "malformed response from a worker")
+                raise _malformed()
         except _WorkerExited as exited:
             self._handle_crash(batch, exited)
             raise
@@ -496,7 +519,7 @@ class Dispatcher(abc.ABC):
         if done < len(items):
             # The batch ran longer than expected. Requeue the rest so that other workers can take it.
             self._requeue([Batch(start + done, items[done:])])
-        self._store(start, Response(done, memoryview(response)[_COUNT.size :], is_trusted))
+        self._store(start, response._replace(call_count=done))
         return done
 
     def _requeue(self, batches: list[Batch]) -> None:
@@ -529,16 +552,19 @@ class Calls(Dispatcher):
         self,
         pool: Functions,
         function: Callable[..., Any],
-        calls: Iterable[tuple[Any, ...]],
+        calls: Iterable[Any],
         spec: dict[str, Any],
         *,
         workers: int,
+        is_unary: bool = False,
         returns_exceptions: bool = False,
         progress: Optional[Callable[[int], Any]] = None,
     ) -> None:
         super().__init__(pool, spec)
-        self._function = Function(function, bool(spec.get("allow_untrusted")))
+        self._function = Function(function, bool(spec.get("allow_untrusted")), is_unary)
         self._source = iter(calls)
+        #: Reading from these types cannot block, so it needs no deadline.
+        self._is_in_memory = type(calls) in (list, tuple, range)
         self._workers = workers
         self._returns_exceptions = returns_exceptions
         self._progress = progress
@@ -552,21 +578,21 @@ class Calls(Dispatcher):
 
     def results(self) -> Iterator[Any]:
         with closing(self._batches()) as batches:
-            for batch in batches:
-                for ok, value in batch:
-                    if not ok and not self._returns_exceptions:
-                        raise value
-                    yield value
+            for values, failed in batches:
+                if failed and not self._returns_exceptions:
+                    yield from values[: failed[0]]
+                    raise values[failed[0]]
+                yield from values
 
     def result(self) -> Any:
         """Returns the result of the only call. Unlike a generator, this method can raise StopIteration."""
-        (((ok, value),),) = self._batches()
-        if not ok:
+        (((value,), failed),) = self._batches()
+        if failed:
             raise value
         return value
 
-    def _batches(self) -> Generator[list[tuple[bool, Any]], None, None]:
-        """Yields batches in order. Each call is ``(True, result)`` or ``(False, exception)``."""
+    def _batches(self) -> Generator[tuple[list[Any], list[int]], None, None]:
+        """Yields batches in order, as ``decode`` returns them."""
         self._start_threads(self._workers)
         next_index, reported = 0, 0
         try:
@@ -580,7 +606,7 @@ class Calls(Dispatcher):
                             return
                         self._changed.wait()
                     response = self._responses.pop(next_index, Response(0))
-                    self._buffered_bytes -= len(response.content)
+                    self._buffered_bytes -= response.size
                     finished = self._finished
                 if self._progress is not None and finished != reported:
                     reported = finished
@@ -599,10 +625,10 @@ class Calls(Dispatcher):
     def _feed(self) -> None:
         while self._needs_input:
             deadline = time.monotonic() + _GATHER_SECONDS
-            calls: list[tuple[Any, ...]] = []
             # Worker threads change the batch size at any time.
             size = self._batch_calls
-            for call in islice(self._source, size):
+            calls = list(islice(self._source, size)) if self._is_in_memory else []
+            for call in islice(self._source, size - len(calls)):
                 calls.append(call)
                 if time.monotonic() > deadline:
                     break
@@ -618,27 +644,32 @@ class Calls(Dispatcher):
         started = time.monotonic()
         done = self._send(worker, self._function, batch)
         if done > 0 and (done >= self._batch_calls or done < len(batch.calls)):
-            target = int(done * min(4.0, _BATCH_SECONDS / max(time.monotonic() - started, 1e-6)))
+            target = int(done * min(_BATCH_GROWTH_MAX, _BATCH_SECONDS / max(time.monotonic() - started, 1e-6)))
             self._batch_calls = max(1, min(_BATCH_CALLS_MAX, target))
 
     def _store(self, start: int, response: Response) -> None:
         with self._changed:
             self._responses[start] = response
-            self._buffered_bytes += len(response.content)
+            self._buffered_bytes += response.size
             self._finished += response.call_count
             self._changed.notify_all()
 
 
-def decode(function: Function, response: Response) -> list[tuple[bool, Any]]:
-    """Returns ``(True, result)`` or ``(False, exception)`` for each call."""
+def decode(function: Function, response: Response) -> tuple[list[Any], list[int]]:
+    """Returns the result or exception of each call, and the sorted indexes of the calls that failed."""
     if response.error is not None:
-        return [(False, response.error)]
-    results, batch_error = function.load(response.content, response.is_trusted)
+        return [response.error], [0]
+    outcome, batch_error = function.load(response.content, response.is_trusted, response.buffers)
     if batch_error is not None:
         raise _exception(function, batch_error, response.is_trusted)
-    if len(results) != response.call_count:
-        raise MusterError("INTERNAL", "malformed response from a worker")
-    return [each if each[0] else (False, _exception(function, each[1], response.is_trusted)) for each in results]
+    values, errors = outcome
+    if type(values) is not list or type(errors) is not dict or len(values) != response.call_count:
+        raise _malformed()
+    for index, error in errors.items():
+        if type(index) is not int or not 0 <= index < len(values):
+            raise _malformed()
+        values[index] = _exception(function, error, response.is_trusted)
+    return values, sorted(errors)
 
 
 def _exception(function: Function, encoded: tuple[list[bytes], str, str], is_trusted: bool) -> BaseException:

@@ -9,7 +9,7 @@ import io
 import pickle
 import sys
 import types
-from typing import Any, NamedTuple, Optional
+from typing import Any, Iterable, NamedTuple, Optional
 
 from . import _data, _modules
 from . import _worker as _imported
@@ -33,7 +33,9 @@ def _pickler_class() -> Any:
         """Records what a pickle refers to, and covers standard types that cloudpickle copies incorrectly."""
 
         def __init__(self, file: io.BytesIO, sent: Optional[dict[int, Any]]) -> None:
-            super().__init__(file, _worker.PROTOCOL)
+            buffers: list[memoryview] = []
+            super().__init__(file, _worker.PROTOCOL, _worker.collect_large(buffers))
+            self.buffers = buffers
             #: The definitions that were sent with the function, or None while the function is pickled.
             self._sent = sent
             #: The classes and functions that were pickled by value, each with its key.
@@ -88,29 +90,42 @@ def _pickler_class() -> Any:
     return Pickler
 
 
+class PickledCalls(NamedTuple):
+    content: bytes
+    #: Views of the large arrays among the arguments.
+    buffers: list[memoryview]
+    #: Whether the calls contain bytecode.
+    has_code: bool
+
+
 class Function:
     """A function, pickled for sending to workers, and the codec for its arguments and results.
 
     A class or function that is pickled by value is called a definition. Results refer to definitions by key.
     A copy would make cloudpickle overwrite the methods of the original class in this process.
+
+    A call is a tuple of arguments or, with ``is_unary``, the only argument.
     """
 
-    def __init__(self, function: Any, allows_untrusted: bool) -> None:
+    def __init__(self, function: Any, allows_untrusted: bool, is_unary: bool = False) -> None:
         if not callable(function):
             raise TypeError(f"{type(function).__name__} object is not callable")
         self._definitions: dict[int, Any] = {}
         self._sent: Optional[dict[int, Any]] = None
         content, pickler = self._dump(function, "the function or a value that it uses")
         self._sent = dict(self._definitions)
+        self._is_unary = is_unary
+        # These are copies, so that all workers get the same values even if the program changes an array later.
+        self.buffers = [bytes(buffer) for buffer in pickler.buffers]
         self.has_code = bool(pickler.code)
         names = pickler.modules.union(*map(_modules.imports_in, pickler.code))
         modules = _modules.collect(names, includes_loaded=not allows_untrusted)
         self.pickles = (pickle.dumps((sys.version_info[:2], modules), _worker.PROTOCOL), content)
 
-    def dump_calls(self, calls: list[tuple[Any, ...]]) -> tuple[bytes, bool]:
-        """Returns the pickle and whether it contains bytecode. Raises MusterError if pickling fails."""
-        content, pickler = self._dump(calls, "an argument")
-        return content, bool(pickler.code)
+    def dump_calls(self, calls: list[Any]) -> PickledCalls:
+        """Raises MusterError if pickling fails."""
+        content, pickler = self._dump((calls, self._is_unary), "an argument")
+        return PickledCalls(content, pickler.buffers, bool(pickler.code))
 
     def _dump(self, value: Any, subject: str) -> tuple[bytes, Any]:
         file = io.BytesIO()
@@ -124,10 +139,10 @@ class Function:
         self._definitions.update(pickler.definitions)
         return file.getvalue(), pickler
 
-    def load(self, data: Any, is_trusted: bool) -> Any:
+    def load(self, data: Any, is_trusted: bool, buffers: Iterable[Any] = ()) -> Any:
         """Decodes a response. Only a trusted node's response is a pickle, which can run code in this process."""
         if is_trusted:
-            return _worker.Unpickler(data, self._definitions).load()
+            return _worker.Unpickler(data, self._definitions, buffers).load()
         try:
             return _data.loads(data, self._find_class)
         except Exception as error:

@@ -1,18 +1,32 @@
-"""A byte stream to a task's port, tunnelled over a WebSocket."""
+"""A byte stream to a task's port, relayed by the controller over a WebSocket or connected directly to the task's node."""
 
 from __future__ import annotations
 
 import base64
+import contextlib
+import hashlib
 import http.client
+import json
 import os
 import re
 import socket
+import ssl
 import struct
-from typing import Optional, Union
+import time
+from typing import Callable, Optional, Union
 
 _CHUNK_BYTES = 256 << 10
 #: Fits a frame's header together with a small response.
 _HEADER_READ_BYTES = 4096
+#: A node that does not accept a TCP connection within this time counts as unreachable.
+_DIRECT_CONNECT_SECONDS = 1.0
+_DIRECT_HANDSHAKE_SECONDS = 5.0
+#: How long the client uses only the relay for a node that was unreachable.
+_DIRECT_RETRY_SECONDS = 300.0
+#: A direct stream responds to the relay's pings at this interval.
+_KEEP_ALIVE_SECONDS = 1.0
+#: For each unreachable host, the time of the next direct connection attempt.
+_retry_at: dict[str, float] = {}
 _CONTINUATION, _TEXT, _BINARY, _CLOSE, _PING, _PONG = 0, 1, 2, 8, 9, 10
 
 
@@ -29,6 +43,8 @@ class Stream:
         self._raw = bytearray()
         self._content = bytearray()
         self._frame_bytes_left = 0
+        #: The node's offer of a direct connection, as JSON. It arrives before any data.
+        self.offer: Optional[bytes] = None
 
     def send(self, *parts: Union[bytes, memoryview]) -> None:
         for part in parts:
@@ -90,6 +106,8 @@ class Stream:
             timeout = self._socket.gettimeout()
             self._frame(_PONG, bytes(content))
             self._socket.settimeout(timeout)
+        elif kind == _TEXT and content.startswith(b"{"):
+            self.offer = bytes(content)
         elif kind in (_TEXT, _CLOSE):
             raise ConnectionError(content.decode("utf-8", "replace") if kind == _TEXT else "stream closed")
 
@@ -111,6 +129,88 @@ class Stream:
         if not chunk:
             raise ConnectionError("connection lost")
         return chunk
+
+
+class DirectStream:
+    """Like ``Stream``, but over TLS to the node. The node closes it when the relayed stream that it belongs to closes.
+
+    It allocates memory before the data arrives, so it must lead to a trusted node.
+    """
+
+    def __init__(self, connection: socket.socket, relay: Stream) -> None:
+        self._socket = connection
+        self._relay = relay
+        self._kept_alive_at = time.monotonic()
+        #: The result of an unfinished ``read``, and its number of received bytes.
+        self._content = bytearray()
+        self._received = 0
+
+    def send(self, *parts: Union[bytes, memoryview]) -> None:
+        self._socket.settimeout(60)
+        for part in parts:
+            view = memoryview(part)
+            for start in range(0, len(view), _CHUNK_BYTES):
+                self._keep_alive()
+                self._socket.sendall(view[start : start + _CHUNK_BYTES])
+
+    def read(self, length: int, timeout: Optional[float] = None) -> bytearray:
+        if len(self._content) != length:
+            self._content, self._received = bytearray(length), 0
+        self._socket.settimeout(timeout)
+        with memoryview(self._content) as view:
+            while self._received < length:
+                self._keep_alive()
+                try:
+                    count = self._socket.recv_into(view[self._received :])
+                except socket.timeout:
+                    raise ReadTimeout from None
+                if count == 0:
+                    raise ConnectionError("connection lost")
+                self._received += count
+        content, self._content, self._received = self._content, bytearray(), 0
+        return content
+
+    def close(self) -> None:
+        self._socket.close()
+        self._relay.close()
+
+    def _keep_alive(self) -> None:
+        if time.monotonic() - self._kept_alive_at < _KEEP_ALIVE_SECONDS:
+            return
+        self._kept_alive_at = time.monotonic()
+        # The end of the relayed stream is not an error, because a last response may still be arriving here.
+        with contextlib.suppress(ReadTimeout, OSError):
+            self._relay.read(1, 0.001)
+
+
+def connect_directly(relay: Stream, greet: Callable[[DirectStream], None]) -> Optional[DirectStream]:
+    """Accepts the offer of a trusted node. Returns None if there is no offer, or if connecting or ``greet`` fails."""
+    if relay.offer is None:
+        return None
+    offer = json.loads(relay.offer)
+    if time.monotonic() < _retry_at.get(offer["host"], float("-inf")):
+        return None
+    # The offer arrived over an authenticated connection, so its hash identifies the node.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    try:
+        with contextlib.ExitStack() as opened:
+            address = (offer["host"], offer["port"])
+            plain = opened.enter_context(socket.create_connection(address, _DIRECT_CONNECT_SECONDS))
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            plain.settimeout(_DIRECT_HANDSHAKE_SECONDS)
+            secure = opened.enter_context(context.wrap_socket(plain))
+            if hashlib.sha256(secure.getpeercert(True) or b"").hexdigest() != offer["certificate_sha256"]:
+                raise ssl.SSLError("the node presented an unexpected certificate")
+            secure.sendall(offer["ticket"].encode())
+            direct = DirectStream(secure, relay)
+            greet(direct)
+            opened.pop_all()
+    except (OSError, ReadTimeout):
+        _retry_at[offer["host"]] = time.monotonic() + _DIRECT_RETRY_SECONDS
+        return None
+    return direct
 
 
 def upgrade(connection: http.client.HTTPConnection, target: str, headers: dict[str, str]) -> tuple[int, bytes]:

@@ -3,7 +3,8 @@
 A client connects to the worker's port and sends its token, and the worker responds with its Python version.
 Each message is a length (u64) followed by its content. The first byte of a request is its type: ``p`` holds the
 packages that all functions need, ``f`` sets the function, ``c`` and ``d`` are batches of calls with pickled and
-data-only results, and ``e`` ends the worker.
+data-only results, ``b`` is an out-of-band buffer (PEP 574) of the next pickle, and ``e`` ends the worker. A response
+starts with ``RESPONSE_HEAD``, and each of its out-of-band buffers follows as a message of its own.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ import threading
 import time
 import traceback
 import types
-from typing import Any, Callable, Iterator, Optional
+from typing import Any, Callable, Iterable, Iterator, Optional, Sequence
 
 # Pickles refer to this module by name, so the client and the worker must use the same one.
 __name__ = "muster_worker"
@@ -33,8 +34,10 @@ __name__ = "muster_worker"
 TOKEN_BYTES = 32
 PROTOCOL = 5
 _LENGTH = struct.Struct(">Q")
-#: Number of calls that a response covers. 0 means that the whole batch failed.
-_COUNT = struct.Struct(">I")
+#: The number of calls that a response covers, or 0 if the whole batch failed, and its number of buffers.
+RESPONSE_HEAD = struct.Struct(">II")
+#: Smaller data is cheaper to copy than to send separately.
+LARGE_BYTES = 64 << 10
 _BATCH_SECONDS_MAX = 0.2
 #: The worker exits after this many seconds without a request.
 IDLE_SECONDS = 60.0
@@ -49,9 +52,21 @@ def definition(key: int) -> Any:
     raise pickle.UnpicklingError(f"unresolved definition {key}")
 
 
+def collect_large(buffers: list[memoryview]) -> Callable[[pickle.PickleBuffer], bool]:
+    """Returns a ``buffer_callback`` that appends large buffers to the list instead of copying them into the pickle."""
+
+    def is_in_band(buffer: pickle.PickleBuffer) -> bool:
+        view = buffer.raw()
+        if len(view) >= LARGE_BYTES:
+            buffers.append(view)
+        return len(view) < LARGE_BYTES
+
+    return is_in_band
+
+
 class Unpickler(pickle.Unpickler):
-    def __init__(self, data: Any, definitions: dict[int, Any]) -> None:
-        super().__init__(data if isinstance(data, io.BytesIO) else io.BytesIO(data))
+    def __init__(self, data: Any, definitions: dict[int, Any], buffers: Iterable[Any]) -> None:
+        super().__init__(data if isinstance(data, io.BytesIO) else io.BytesIO(data), buffers=buffers)
         self._definitions = definitions
 
     def find_class(self, module: str, name: str) -> Any:
@@ -189,7 +204,7 @@ def _restore(namespace: dict[str, Any], name: str, value: Any) -> None:
 class _Session:
     """One function of the client, with the classes and functions that were sent by value."""
 
-    def __init__(self, message: bytes, packages: dict[str, Any], sources: _Sources) -> None:
+    def __init__(self, message: bytes, buffers: list[bytearray], packages: dict[str, Any], sources: _Sources) -> None:
         content = io.BytesIO(message)
         version, modules = pickle.load(content)
         # This also unloads cloudpickle, and with it the classes that it has tracked for the previous function.
@@ -198,11 +213,11 @@ class _Session:
         self._definitions: dict[int, Any] = {}
         self._keys: dict[int, int] = {}
         self._pickler = _result_pickler(self._keys, version)
-        self.function = self.load(content)
+        self.function = self.load(content, buffers)
 
-    def load(self, content: bytes | io.BytesIO) -> Any:
+    def load(self, content: bytes | io.BytesIO, buffers: list[bytearray]) -> Any:
         with self._sources.importing():
-            value, members, definitions = Unpickler(content, self._definitions).load()
+            value, members, definitions = Unpickler(content, self._definitions, buffers).load()
         for member, attributes in members:
             vars(member).update(attributes)
         for key, each in definitions:
@@ -210,10 +225,14 @@ class _Session:
             self._definitions[key], self._keys[id(each)] = each, key
         return value
 
-    def dump_pickle(self, value: Any) -> bytes:
+    def dump_pickle(self, value: Any, buffers: Optional[list[memoryview]] = None) -> bytes:
         file = io.BytesIO()
-        self._pickler(file, PROTOCOL).dump(value)
+        self._pickler(file, PROTOCOL, None if buffers is None else collect_large(buffers)).dump(value)
         return file.getvalue()
+
+    def dump_response(self, value: Any, is_data_only: bool) -> tuple[bytes, list[memoryview]]:
+        buffers: list[memoryview] = []
+        return self.dump_data(value) if is_data_only else self.dump_pickle(value, buffers), buffers
 
     def dump_data(self, value: Any) -> bytes:
         return _dump_data(value, self._keys)
@@ -248,23 +267,32 @@ class _Client:
         self.is_connected = True
         #: The requests that have begun to arrive, and those that are finished.
         self.started_count = self.handled_count = 0
+        #: The out-of-band buffers of the next request.
+        self.buffers: list[bytearray] = []
 
-    def send(self, start: bytes, rest: bytes = b"") -> None:
+    def respond(self, call_count: int, content: bytes, buffers: Sequence[memoryview] = ()) -> None:
+        self.send(RESPONSE_HEAD.pack(call_count, len(buffers)), content)
+        for buffer in buffers:
+            self.send(b"", buffer)
+
+    def send(self, start: bytes, rest: bytes | memoryview = b"") -> None:
         head = _LENGTH.pack(len(start) + len(rest)) + start
         try:
             # A small response is one packet, and a large one is not copied.
-            for part in (head + rest,) if len(rest) < 65536 else (head, rest):
+            for part in (head + rest,) if len(rest) < LARGE_BYTES else (head, rest):
                 self.connection.sendall(part)
         except OSError:
             # The client will reconnect and resend the request.
             self.is_connected = False
 
-    def read(self) -> tuple[bytes, bytes]:
+    def read(self) -> tuple[bytes, Any]:
         """Returns the type and the content of the next request."""
         size = _LENGTH.unpack(self.stream.read(_LENGTH.size))[0]
         self.started_count += 1
-        kind, content = self.stream.read(1), self.stream.read(size - 1)
-        if len(kind) + len(content) < size:
+        kind = self.stream.read(1)
+        # An array uses its buffer as its memory, so a buffer must be writable.
+        content: Any = bytearray(size - 1) if kind == b"b" else self.stream.read(size - 1)
+        if len(kind) + (self.stream.readinto(content) if kind == b"b" else len(content)) < size:
             raise EOFError
         return kind, content
 
@@ -274,11 +302,11 @@ class _Worker:
         self._token = token
         self._memory_bytes = memory_bytes
         self._sources = _Sources()
-        self._work: queue.SimpleQueue[tuple[_Client, bytes, bytes]] = queue.SimpleQueue()
+        self._work: queue.SimpleQueue[tuple[_Client, bytes, Any]] = queue.SimpleQueue()
         self._clients: set[_Client] = set()
         self._idle_since = time.monotonic()
         self._packages: dict[str, Any] = {}
-        self._function = b""
+        self._function: tuple[bytes, list[bytearray]] = (b"", [])
         self._session: Optional[_Session] = None
         self._initial = (os.getcwd(), dict(os.environ), list(sys.path))
 
@@ -336,40 +364,36 @@ class _Worker:
             return False
         return hmac.compare_digest(token, self._token)
 
-    def _handle(self, client: _Client, kind: bytes, content: bytes) -> None:
+    def _handle(self, client: _Client, kind: bytes, content: Any) -> None:
+        if kind == b"b":
+            client.buffers.append(content)
+            return
+        buffers, client.buffers = client.buffers, []
         if kind == b"p":
             self._packages = pickle.loads(content)
             return
         if kind == b"f":
-            self._function, self._session = content, None
+            self._function, self._session = (content, buffers), None
             return
         is_data_only = kind == b"d"
         try:
             if self._session is None:
                 self._reset()
-                self._session = _Session(self._function, self._packages, self._sources)
+                self._session = _Session(*self._function, self._packages, self._sources)
             session = self._session
-            calls = session.load(content)
+            calls, is_unary = session.load(content, buffers)
         except BaseException as error:
             dump: Callable[[Any], bytes] = functools.partial(_dump_data, keys={}) if is_data_only else pickle.dumps
-            client.send(_COUNT.pack(0), dump((None, _encode_error(error, dump))))
+            client.respond(0, dump((None, _encode_error(error, dump))))
             return
         dump = session.dump_data if is_data_only else session.dump_pickle
-        started = time.perf_counter()
-        results = []
-        for arguments in calls:
-            try:
-                results.append((True, session.function(*arguments)))
-            except BaseException as error:
-                results.append((False, _encode_error(error, dump)))
-            if time.perf_counter() - started > _BATCH_SECONDS_MAX:
-                # The client requeues the remaining calls.
-                break
+        results, errors = _call_batch(session.function, calls, is_unary, dump)
         try:
-            response = dump((results, None))
+            response = session.dump_response(((results, errors), None), is_data_only)
         except Exception:
-            response = dump(([_sendable(result, dump, is_data_only) for result in results], None))
-        client.send(_COUNT.pack(len(results)), response)
+            _fail_unsendable(results, errors, dump, is_data_only)
+            response = session.dump_response(((results, errors), None), is_data_only)
+        client.respond(len(results), *response)
         if self._memory_bytes > 0 and _memory_used() > _MEMORY_FRACTION_MAX * self._memory_bytes:
             os._exit(0)
 
@@ -382,6 +406,25 @@ class _Worker:
             os.environ.update(environment)
         sys.path[:] = path
         sys.modules["__main__"] = types.ModuleType("__main__")
+
+
+def _call_batch(
+    function: Any, calls: list[Any], is_unary: bool, dump: Callable[[Any], bytes]
+) -> tuple[list[Any], dict[int, Any]]:
+    """Returns the results, and the encoded errors by index. The client requeues calls for which time ran out."""
+    now = time.perf_counter
+    deadline = now() + _BATCH_SECONDS_MAX
+    results: list[Any] = []
+    errors: dict[int, Any] = {}
+    for call in calls:
+        try:
+            results.append(function(call) if is_unary else function(*call))
+        except BaseException as error:
+            errors[len(results)] = _encode_error(error, dump)
+            results.append(None)
+        if now() > deadline:
+            break
+    return results, errors
 
 
 def _encode_error(error: BaseException, dump: Callable[[Any], bytes]) -> tuple[list[bytes], str, str]:
@@ -415,15 +458,18 @@ def _dump_exception(error: BaseException, dump: Callable[[Any], bytes]) -> bytes
         return dump(copy)
 
 
-def _sendable(result: tuple[bool, Any], dump: Callable[[Any], bytes], is_data_only: bool) -> tuple[bool, Any]:
-    try:
-        dump(result)
-        return result
-    except Exception as error:
-        message = f"cannot pickle the result: {error}; return a value such as a list, not a generator or file"
-        if is_data_only:
-            message = f"an untrusted node cannot return this result: {error}; convert it, or remove allow_untrusted"
-        return False, _encode_error(TypeError(message), dump)
+def _fail_unsendable(
+    results: list[Any], errors: dict[int, Any], dump: Callable[[Any], bytes], is_data_only: bool
+) -> None:
+    """Replaces each result that cannot be encoded with an error."""
+    for index, result in enumerate(results):
+        try:
+            dump(result)
+        except Exception as error:
+            message = f"cannot pickle the result: {error}; return a value such as a list, not a generator or file"
+            if is_data_only:
+                message = f"an untrusted node cannot return this result: {error}; convert it, or remove allow_untrusted"
+            results[index], errors[index] = None, _encode_error(TypeError(message), dump)
 
 
 def _memory_used() -> int:

@@ -1,11 +1,14 @@
 """Tests of the function worker pool. They need no cluster."""
 
+import pickle
 import threading
 import unittest
 from itertools import count
 from typing import Any
 
-from muster._functions import Calls, Functions
+from muster import MusterError, _data
+from muster._functions import Calls, Functions, Response, decode
+from muster._pickles import Function
 
 
 class _Api:
@@ -77,6 +80,20 @@ class Workers(unittest.TestCase):
         calls = Calls(self.pool, abs, items(), {}, workers=1)
         calls._feed()
         self.assertFalse(calls._input_exhausted)
+
+
+class Batches(unittest.TestCase):
+    def test_large_arrays_are_not_copied_into_the_pickle(self) -> None:
+        data = bytearray(1 << 20)
+        calls = Function(len, False, is_unary=True).dump_calls([pickle.PickleBuffer(data), pickle.PickleBuffer(b"x")])
+        self.assertLess(len(calls.content), 1000)
+        self.assertEqual([buffer.obj is data for buffer in calls.buffers], [True])
+
+    def test_malformed_batches_from_an_untrusted_node_are_rejected(self) -> None:
+        error = ([], "text", "stack")
+        for outcome in (("a", {}), ([], {}), ([1], []), ([1], {1: error}), ([1], {-1: error}), ([1], {"0": error})):
+            content = _data.dumps((outcome, None), lambda kind: None)
+            self.assertRaisesRegex(MusterError, "malformed", decode, Function(len, True), Response(1, content))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ import sys
 import threading
 import typing
 import unittest
+import unittest.mock
 import xml.etree.ElementTree
 
 import muster
@@ -224,6 +225,30 @@ class Functions(unittest.TestCase):
         pandas.testing.assert_frame_equal(cluster.run(table, 3), table(3))
         self.assertEqual(cluster.run(subprocess.run, ["true"]).args, ["true"])
         self.assertEqual(cluster.run(lambda n: lambda x: x + n, 1)(2), 3)
+
+    def relayed_bytes(self):
+        """Sends an array to a new worker and back. Returns the bytes that passed through the controller."""
+        import numpy
+
+        relay, counts = muster._stream.Stream, []
+        send, receive = relay.send, relay._receive
+        counted_send = lambda stream, *parts: (counts.extend(map(len, parts)), send(stream, *parts))
+        counted_receive = lambda stream, size: (chunk := receive(stream, size), counts.append(len(chunk)))[0]
+        array = numpy.asfortranarray(numpy.arange(1 << 18).reshape(512, 512))
+        with unittest.mock.patch.multiple(relay, send=counted_send, _receive=counted_receive):
+            with muster.connect() as client:
+                (result,) = client.map(lambda it: it.__iadd__(array), [array])
+        numpy.testing.assert_array_equal(result, 2 * array)
+        self.assertTrue(result.flags.writeable and result.flags.f_contiguous)
+        return sum(counts)
+
+    def test_call_data_does_not_pass_through_the_controller(self):
+        self.assertLess(self.relayed_bytes(), 1000)
+
+    def test_calls_to_an_unreachable_node_use_the_relay(self):
+        self.addCleanup(muster._stream._retry_at.clear)
+        with unittest.mock.patch("socket.create_connection", side_effect=TimeoutError):
+            self.assertGreater(self.relayed_bytes(), 6 << 20)
 
     def test_idle_workers_make_room_for_queued_tasks(self):
         cpus = {node.name: node.cpus for node in cluster.nodes.list()}
