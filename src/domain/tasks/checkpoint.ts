@@ -92,6 +92,7 @@ export function findTornFile(
     if (modifiedAt < Math.max(since, exit.endedAt - recentMs)) return false;
     const storedBytes = sizes.get(path);
     if (storedBytes === undefined) return wasKilled;
-    return createdAt < since && (wasKilled || sizeBytes < storedBytes);
+    // `since` has whole milliseconds, so a file of the same millisecond may be in the stored checkpoint.
+    return Math.floor(createdAt) <= since && (wasKilled || sizeBytes < storedBytes);
   });
 }
