@@ -387,14 +387,14 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'policy: a task that an admit rule rejects is placed',
     file: rules,
-    from: '!(policy?.rejection ?? policy?.refusal(node))',
-    to: '!policy?.refusal(node)',
+    from: '(policy.rejection ?? (fallbackPolicy(node, demand) ?? policy).refusal(node))',
+    to: '(fallbackPolicy(node, demand) ?? policy).refusal(node)',
   },
   {
     name: 'policy: a place rule that depends on the load is ignored',
     file: rules,
-    from: '!(policy?.rejection ?? policy?.refusal(node))',
-    to: '!policy?.rejection',
+    from: '(policy.rejection ?? (fallbackPolicy(node, demand) ?? policy).refusal(node))',
+    to: 'policy.rejection',
   },
   {
     name: 'policy: a change does not apply to queued tasks',
