@@ -1,9 +1,11 @@
 /** Checks the code that runs as root on a node against the list in src/privileged/loaded-files.txt. */
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { test } from 'node:test';
 import { parseSync } from 'oxc-parser';
+import { privilegedOperations } from '../../src/privileged/protocol.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const listPath = 'src/privileged/loaded-files.txt';
@@ -67,5 +69,21 @@ test('every listed file is still loaded', () => {
     listed.filter((path) => !loaded.has(path)),
     [],
     `remove these from ${listPath}`,
+  );
+});
+
+/** Lower these when code moves out of the privileged process. An addition must first make room. */
+const linesMax = 36_000;
+const operationsMax = 65;
+
+test('the privileged process does not grow', () => {
+  const sources = listed.filter((path) => path.startsWith('src/'));
+  const text = sources.map((path) => readFileSync(join(root, path), 'utf8')).join('');
+  const lines = text.split('\n').length;
+  assert.ok(lines <= linesMax, `root loads ${lines} lines, and the limit is ${linesMax}`);
+  const operations = Object.keys(privilegedOperations).length;
+  assert.ok(
+    operations <= operationsMax,
+    `${operations} operations, and the limit is ${operationsMax}`,
   );
 });
