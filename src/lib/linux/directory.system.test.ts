@@ -218,8 +218,13 @@ for (const [name, resolver, skip] of resolvers) {
       using nested = directory.openDirectory('a/b');
       const inherited = execFileSync('ls', ['-l', '/proc/self/fd/'], { encoding: 'utf8' });
       assert.ok(!inherited.includes(inside), inherited);
-      const open = execFileSync('ls', ['-l', `/proc/${process.pid}/fd/`], { encoding: 'utf8' });
-      assert.equal(open.split(inside).length - 1, 2, open);
+      // The descriptor of the listing itself is closed before its entry is read.
+      const open = fs
+        .readdirSync('/proc/self/fd')
+        .map((fd) => `/proc/self/fd/${fd}`)
+        .filter((path) => fs.existsSync(path))
+        .map((path) => fs.readlinkSync(path));
+      assert.equal(open.filter((path) => path.includes(inside)).length, 2, open.join());
       assert.equal(nested.realPath(), join(fs.realpathSync(inside), 'a/b'));
     });
   });
