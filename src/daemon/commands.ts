@@ -50,6 +50,14 @@ export { backUpAsRoot } from '../privileged/backup.ts';
 
 const scannerBytesMax = 512 << 20;
 
+/**
+ * Whether this is the second run of a command with which root starts a node in the foreground. The first run
+ * has already asked for and recorded the owner's decisions. See `dropPrivileges`.
+ */
+export function hasDroppedRoot(): boolean {
+  return process.getuid?.() === serviceUids.daemon;
+}
+
 /** Records an owner's decision in the configuration file, and returns its path. */
 export async function recordConsent(
   home: string,

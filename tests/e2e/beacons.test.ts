@@ -250,12 +250,14 @@ describe('two clusters on one LAN', () => {
 
   test('muster join in a terminal prompts for a cluster', async () => {
     const node = await bed.node('laptop');
-    let terminal = node.startAtTerminal(['join']);
+    // As root, the command runs a second time without privileges, and must then neither prompt nor record.
+    const command = ['join', '--allow-upgrades'];
+    let terminal = node.startAtTerminal(command);
     await until('the cluster prompt appears', () => {
       // Discovery lasts little longer than one beacon interval, so it may miss one of the clusters.
       if (/Request to join .*\? \[y\/N\]/.test(terminal.stdout)) {
         terminal.child.stdin?.write('n\r');
-        terminal = node.startAtTerminal(['join']);
+        terminal = node.startAtTerminal(command);
       }
       return terminal.stdout.includes('Select a cluster [1-2]');
     });

@@ -57,6 +57,8 @@ interface CommandsModule {
   /** Returns the key that verifies upgrades of an installed executable, or null if none is pinned. */
   readPinnedKey(executable: string): Promise<PinnedKey | null>;
   pinKey(executable: string, key: string): Promise<void>;
+  /** Whether root has already run this command, and has recorded the owner's decisions. */
+  hasDroppedRoot(): boolean;
   /** Turns a setting on, and returns the path of the configuration file. */
   recordConsent(
     home: string,

@@ -2,11 +2,9 @@
 import type { Cli } from '../../cli/cli.ts';
 
 export async function allowRemoteUpgrades(cli: Cli, configPath: string | null): Promise<void> {
-  const path = await (await cli.daemonCode.commands()).recordConsent(
-    cli.home,
-    configPath,
-    'upgrade.remote',
-  );
+  const commands = await cli.daemonCode.commands();
+  if (commands.hasDroppedRoot()) return;
+  const path = await commands.recordConsent(cli.home, configPath, 'upgrade.remote');
   await cli.note(
     `cluster admins can replace Muster on this machine, and so run code as the user that starts it; to undo this, remove upgrade.remote from ${path}`,
   );
