@@ -27,7 +27,7 @@ import { readSecretSetting, type SecretFileSetting } from '../platform/config/se
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import type { Workloads } from '../privileged/workloads.ts';
-import { runSuspendCommand } from '../sleep/machine.ts';
+import { runSuspendCommand } from '../sleep/suspend.ts';
 import { type DaemonArguments, readConfig } from './config.ts';
 
 export interface Host {

@@ -32,7 +32,9 @@ import { replicaFilesIn } from '../services/replica-files.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
 import { BlobPeers } from '../storage/blob-peers.ts';
 import { FileBlobs } from '../storage/blob-store.ts';
+import { logReader } from '../storage/follow-file.ts';
 import { ProcessWorkFiles } from '../storage/work-files.ts';
+import { imageIdsIn } from '../tasks/receipts/image-ids.ts';
 import { listenForTicket } from '../tasks/terminals/ticket-listener.ts';
 import type { Host } from './host.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
@@ -66,6 +68,8 @@ export async function createWorkerDeps(
   const transferCap = transferRate === undefined ? undefined : new TransferCap(transferRate, clock);
   return {
     ...system,
+    readLog: logReader(system.directories, clock),
+    imageIds: imageIdsIn(join(home, 'image-ids'), system.directories),
     transferCap,
     providers: localProviders(home, identity.nodeId, env, clock),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),

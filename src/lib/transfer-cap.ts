@@ -6,9 +6,6 @@ interface Clock {
   after(delayMs: number, run: () => void): unknown;
 }
 
-/** The lowest cap. Below it, concurrent transfers could be idle for long enough to time out. */
-export const transferBytesPerSecondMin = 16 << 10;
-
 /** Each transfer moves this fraction of a second's bytes at a time, so that all of them make progress. */
 const slicesPerSecond = 50;
 /** The burst, in slices. It compensates for timers that fire late. */

@@ -2,6 +2,7 @@
 
 import { createHash, X509Certificate } from 'node:crypto';
 import { authFailureReporter } from '../accounts/node.ts';
+import { defaultLentFraction } from '../domain/memory/limits.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import { addressText } from '../lib/ip-address.ts';
@@ -16,7 +17,7 @@ import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { Worker } from '../worker/node/worker.ts';
 import { NodeMemory, type NodeMemoryDeps } from './node.ts';
-import { defaultLentFraction, type MemoryClusterRequest, type MemoryProcesses } from './ports.ts';
+import type { MemoryClusterRequest, MemoryProcesses } from './ports.ts';
 
 export interface MemoryAdapters {
   readonly memories: MemoryProcesses;

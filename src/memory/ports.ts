@@ -16,9 +16,6 @@ import type { RequestCounts } from './model/request-stats.ts';
 /** The default port of the memory server. */
 export const defaultMemoryPort = 9999;
 
-/** The fraction of memory that is lent unless the owner configures an amount. */
-export const defaultLentFraction = 0.25;
-
 /**
  * Prefix of a ticket, a short-lived credential that a controller hands out for use in place of an
  * API key.

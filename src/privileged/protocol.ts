@@ -244,10 +244,6 @@ export const privilegedOperations = {
       }),
     }),
   ).returns<void>(),
-  'files.saveImageId': operation(
-    fields({ directory, id: Type.String({ maxLength: 1024 }) }),
-  ).returns<void>(),
-  'files.imageIdOf': operation(fields({ directory })).returns<string | undefined>(),
   'files.progressOf': operation(fields({ directory })).returns<string | null>(),
   'files.locate': operation(fields({ key })).returns<string | undefined>(),
   'files.beginSetup': operation(fields({ directory })).returns<void>(),
@@ -265,16 +261,10 @@ export const privilegedOperations = {
   ).returns<void>(),
   /** Only needed if `driver.exited` had no summary. */
   'files.summarize': operation(fields({ directory })).returns<ExitSummary>(),
-  /** With `follow`, the log stays open until the daemon calls `files.endLog` with that number. */
-  'files.readLog': operation(
-    fields({
-      directory,
-      stream,
-      offsetBytes: Count,
-      ...optional({ tailBytes: Count, follow: Count }),
-    }),
-  ).returns<WithBody & { readonly offsetBytes: number }>(),
-  'files.endLog': operation(fields({ follow: Count })).returns<void>(),
+  /** Sends the log's descriptor over the socket. The body is `LogFile.changes`. */
+  'files.openLog': operation(fields({ directory, stream, isFollowed: Flag, socket })).returns<
+    (WithBody & { readonly startBytes: number }) | undefined
+  >(),
   'files.clearWork': operation(fields({ directory })).returns<void>(),
   'files.retire': operation(
     fields({ keys: Type.Array(key), keep: fields({ output: Flag, work: Flag }) }),

@@ -1,11 +1,12 @@
 /** Creates the launcher of the gateway and the memory servers from the owner's settings. */
+
+import { defaultLentFraction } from '../domain/memory/limits.ts';
 import { findCgroups } from '../drivers/process/daemon-cgroups.ts';
 import { directoryDigest } from '../drivers/process/uid-range.ts';
 import { usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { parseSize } from '../lib/size.ts';
 import { firstUnprivilegedPort } from '../lib/system/unprivileged-command.ts';
 import { UnprivilegedServers } from '../lib/system/unprivileged-servers.ts';
-import { defaultLentFraction } from '../memory/ports.ts';
 import type { WorkloadSettings } from './workloads.ts';
 
 /**

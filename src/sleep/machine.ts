@@ -1,33 +1,10 @@
-/** Suspends this machine, and sends Wake-on-LAN packets to others. */
+/** Sends Wake-on-LAN packets to other machines. */
 
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { networkInterfaces } from 'node:os';
-import { MusterError } from '../lib/errors.ts';
-import { describeFailure, runProgram, userEnvironment } from '../lib/system/programs.ts';
 import { type WakeInterface, wakeInterfacesMax } from './model/link-messages.ts';
 import { broadcastAddress, magicPacket, wakeDestinations, wakePort } from './model/wake-on-lan.ts';
-
-/**
- * The timeout of the suspend command, during which the node has no control link. Time asleep does not
- * count.
- */
-const suspendCommandMsMax = 300_000;
-
-/** Runs the `worker.suspend_command` setting, and waits for it. Rejects with UNAVAILABLE. */
-export async function runSuspendCommand([program = '', ...args]: readonly string[]): Promise<void> {
-  try {
-    await runProgram(program, args, {
-      env: userEnvironment(),
-      timeoutMs: suspendCommandMsMax,
-    });
-  } catch (error) {
-    throw new MusterError('UNAVAILABLE', 'the suspend command failed', {
-      details: describeFailure(error).slice(0, 512),
-      suggestion: 'check the setting worker.suspend_command',
-    });
-  }
-}
 
 export function wakeInterfaces(): readonly WakeInterface[] {
   return Object.values(networkInterfaces())

@@ -22,10 +22,11 @@ import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { until } from '../../tests/support/until.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
-import { progressFile } from '../domain/tasks/spec.ts';
+import { progressFile } from '../domain/tasks/mount-points.ts';
 import { createSystemClock, nextTurn } from '../lib/system/clock.ts';
 import { FileAttemptDirectories } from './attempt-directories.ts';
 import { collectFiles } from './confined/collect-files.ts';
+import { logReader } from './follow-file.ts';
 import { assignment, keepsOutput, useAttemptDirectories } from './testing/attempt-directories.ts';
 
 const { root, clock, started, filesOf } = useAttemptDirectories();
@@ -524,7 +525,10 @@ test('following a log yields every byte, even if the file is created later', asy
   const directory = await directories.create(assignment('a'));
   const ended = Promise.withResolvers<void>();
   const stream = (
-    await directories.readLog(directory, 'stdout', { offsetBytes: 2, ended: ended.promise })
+    await logReader(directories, clock)(directory, 'stdout', {
+      offsetBytes: 2,
+      ended: ended.promise,
+    })
   ).body;
   const seen: Buffer[] = [];
   stream.on('data', (chunk: Buffer) => seen.push(chunk));
@@ -545,7 +549,7 @@ test('without following, the stream ends after the existing content', async () =
   const directory = await directories.create(assignment('a'));
   await writeFile(join(directory, 'stderr'), 'oops');
   const chunks = await (
-    await directories.readLog(directory, 'stderr', { offsetBytes: 1, ended: null })
+    await logReader(directories, clock)(directory, 'stderr', { offsetBytes: 1, ended: null })
   ).body.toArray();
   assert.equal(Buffer.concat(chunks).toString(), 'ops');
 });
@@ -555,7 +559,10 @@ test('destroying a follower closes the file', async () => {
   const directory = await directories.create(assignment('a'));
   await writeFile(join(directory, 'stdout'), 'x');
   const stream = (
-    await directories.readLog(directory, 'stdout', { offsetBytes: 0, ended: new Promise(() => {}) })
+    await logReader(directories, clock)(directory, 'stdout', {
+      offsetBytes: 0,
+      ended: new Promise(() => {}),
+    })
   ).body;
   await once(stream, 'data');
   stream.destroy();
@@ -572,11 +579,13 @@ test('a log is read in full even if its attempt is retired before the file is op
   const directories = await started();
   const directory = await directories.create(assignment('quick'));
   await writeFile(join(directory, 'stdout'), 'all of it');
-  const stream = (await directories.readLog(directory, 'stdout', { offsetBytes: 0, ended: null }))
-    .body;
+  const stream = (
+    await logReader(directories, clock)(directory, 'stdout', { offsetBytes: 0, ended: null })
+  ).body;
   await directories.retire({ taskId: 'quick', attempt: 1 }, keepsOutput);
   assert.equal(String(Buffer.concat(await stream.toArray())), 'all of it');
-  const late = (await directories.readLog(directory, 'stdout', { offsetBytes: 4, ended: null }))
-    .body;
+  const late = (
+    await logReader(directories, clock)(directory, 'stdout', { offsetBytes: 4, ended: null })
+  ).body;
   assert.equal(String(Buffer.concat(await late.toArray())), 'of it');
 });

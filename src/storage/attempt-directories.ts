@@ -2,12 +2,14 @@
  * The on-disk directories of attempts on a node: inputs, working files, logs and their cleanup. This code
  * is privileged. It leaves the content of `work/` to file processes, apart from the progress file.
  */
+
+import { constants } from 'node:fs';
 import { basename, join, relative } from 'node:path/posix';
 import { Readable } from 'node:stream';
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
+import { progressFile } from '../domain/tasks/mount-points.ts';
 import type { OutputTail } from '../domain/tasks/outcome.ts';
-import { progressFile } from '../domain/tasks/spec.ts';
 import { writableCopiesDirectory } from '../drivers/images/model/image-paths.ts';
 import { hasOverlay, readTrees } from '../drivers/mounts/work-overlay.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
@@ -27,15 +29,13 @@ import { serviceUids } from '../lib/system/service-users.ts';
 import type { Ending } from '../scheduler/attempt-result.ts';
 import { AccountDirectories } from './account-directories.ts';
 import { type AttemptStorage, confinedStorage, type DirectoryHandle } from './attempt-storage.ts';
-import { followFile } from './follow-file.ts';
 import type { HoldQuery } from './hold-files.ts';
 import { endsWithFiles, startsWithFiles } from './model/work-use.ts';
 import type {
   AttemptDirectories,
   ExitSummary,
   FileProcessFacts,
-  LogRange,
-  LogStream,
+  LogFile,
   Pauses,
   RetainedAttempt,
   RetainedParts,
@@ -50,8 +50,6 @@ const trashMs = 1000;
 
 /** Marks an attempt whose process is the setup command. The file exists only until the directory is reset. */
 const setupMarkName = 'before-setup';
-const imageIdName = 'image-id';
-const imageIdBytesMax = 1024;
 /** Limit on the JSON files in an attempt's directory. */
 const recordBytesMax = 64 << 20;
 /** How long the report of an exit waits for the working directory to change its owner. */
@@ -253,16 +251,6 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await attempt.replaceFile('ending.json', JSON.stringify(ending), 0o600);
   }
 
-  async saveImageId(directory: string, id: string): Promise<void> {
-    using attempt = this.#open(directory);
-    await attempt.replaceFile(imageIdName, id, 0o600);
-  }
-
-  async imageIdOf(directory: string): Promise<string | undefined> {
-    using attempt = this.#open(directory);
-    return (await attempt.read(imageIdName, imageIdBytesMax))?.bytes.toString();
-  }
-
   async progressOf(directory: string): Promise<string | null> {
     using attempt = this.#find(directory);
     const end = await attempt?.read(`work/${progressFile}`, taskLimits.progressBytesMax, 'end');
@@ -422,24 +410,24 @@ export class FileAttemptDirectories implements AttemptDirectories {
     if (this.#has(directory)) await this.#discardAttempt(directory);
   }
 
-  async readLog(directory: string, stream: OutputStream, range: LogRange): Promise<LogStream> {
+  async openLog(
+    directory: string,
+    stream: OutputStream,
+    isFollowed: boolean,
+  ): Promise<LogFile | undefined> {
     // The attempt may have been retired since the caller located it.
-    const attempt =
+    using attempt =
       this.#find(directory) ?? this.#find(join(this.#root, 'ended', basename(directory)));
-    if (!attempt) return { offsetBytes: range.offsetBytes, body: Readable.from([]) };
-    const begin = () => firstRetainedOffset(attempt, stream);
-    const tailOffset = logBytes(attempt, stream) - (range.tailBytes ?? Infinity);
-    const offsetBytes = Math.max(range.offsetBytes, tailOffset, begin());
-    return {
-      offsetBytes,
-      body: followFile(
-        { directory: attempt, name: stream },
-        offsetBytes,
-        range.ended,
-        this.#clock,
-        begin,
-      ),
-    };
+    if (!attempt) return undefined;
+    const changes = isFollowed ? changesOf(attempt, stream) : Readable.from([]);
+    try {
+      const flags = constants.O_RDONLY | (isFollowed ? constants.O_CREAT : 0);
+      const fd = attempt.openDescriptor(stream, 'file', flags);
+      return { fd, startBytes: firstRetainedOffset(attempt, stream), changes };
+    } catch {
+      changes.destroy();
+      return undefined;
+    }
   }
 
   /** Returns the path relative to the root. Throws unless it is the path of an attempt's directory. */
@@ -571,4 +559,13 @@ async function readPauses(root: DirectoryHandle, name: string): Promise<Pauses> 
   } catch {
     return { totalMs: 0, ranMs: null };
   }
+}
+
+/** See `LogFile.changes`. */
+function changesOf(attempt: DirectoryHandle, name: string): Readable {
+  const changes = new Readable({ read() {} });
+  const notify = () => changes.readableLength === 0 && changes.push('.');
+  const watcher = attempt.watch((changed) => (changed ?? name) === name && notify());
+  watcher.on('error', notify);
+  return changes.once('close', () => watcher.close());
 }

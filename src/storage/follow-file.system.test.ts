@@ -2,31 +2,38 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { until } from '../../tests/support/until.ts';
 import { discardOldestOutput, firstRetainedOffset } from '../drivers/process/oldest-output.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { followFile } from './follow-file.ts';
+import { FileAttemptDirectories } from './attempt-directories.ts';
+import { logReader } from './follow-file.ts';
+
+function attemptOf(t: TestContext) {
+  const root = mkdtempSync(join(tmpdir(), 'muster-follow-'));
+  t.after(() => rmSync(root, { recursive: true }));
+  const directory = join(root, 'active', 'task.1');
+  mkdirSync(directory, { recursive: true });
+  const clock = createSystemClock();
+  const readLog = logReader(new FileAttemptDirectories({ root, clock }), clock);
+  const follow = async (stream: 'stdout' | 'stderr', offsetBytes: number, ended: Promise<void>) =>
+    (await readLog(directory, stream, { offsetBytes, ended })).body;
+  return { directory, follow };
+}
 
 test('lines written in quick succession are all delivered without a further write', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const { directory, follow } = attemptOf(t);
   const never = new Promise<void>(() => {});
   for (let round = 0; round < 40; round += 1) {
-    const path = join(directory, String(round));
+    const path = join(directory, 'stdout');
     writeFileSync(path, '');
     const script = 'echo a >>"$0"; echo b >>"$0"; echo c >>"$0"';
     spawn('sh', ['-c', script, path], { stdio: 'ignore' });
-    const stream = followFile(
-      { directory: Directory.open(directory), name: String(round) },
-      0,
-      never,
-      createSystemClock(),
-    );
+    const stream = await follow('stdout', 0, never);
     let seen = '';
     stream.on('data', (bytes: Buffer) => {
       seen += bytes.toString();
@@ -37,30 +44,16 @@ test('lines written in quick succession are all delivered without a further writ
 });
 
 test('a sandbox start error is withheld until the attempt ends or more output arrives', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const { directory, follow } = attemptOf(t);
   const path = join(directory, 'stderr');
   writeFileSync(join(directory, 'stdout'), 'x');
   const seen = async (first: string, settle: () => void) => {
     writeFileSync(path, first);
     const { promise, resolve } = Promise.withResolvers<void>();
-    const stream = followFile(
-      { directory: Directory.open(directory), name: 'stderr' },
-      0,
-      promise,
-      createSystemClock(),
-    );
+    const stream = await follow('stderr', 0, promise);
     const text = stream.reduce((all, bytes) => all + String(bytes), '');
     // Once this later read has delivered data, the first stream has read its file too.
-    await once(
-      followFile(
-        { directory: Directory.open(directory), name: 'stdout' },
-        0,
-        promise,
-        createSystemClock(),
-      ),
-      'data',
-    );
+    await once(await follow('stdout', 0, promise), 'data');
     settle();
     resolve();
     return await text;
@@ -72,8 +65,7 @@ test('a sandbox start error is withheld until the attempt ends or more output ar
 });
 
 test('an oversized log loses its oldest lines without disturbing a reader at the end', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'muster-follow-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const { directory, follow } = attemptOf(t);
   const lines = Array.from({ length: 300_000 }, (_, index) => `line ${index}\n`);
   writeFileSync(join(directory, 'stdout'), lines.slice(0, 200_000).join(''));
   writeFileSync(join(directory, 'stderr'), '');
@@ -82,6 +74,7 @@ test('an oversized log loses its oldest lines without disturbing a reader at the
   using attempt = Directory.open(directory);
   const begin = () => firstRetainedOffset(attempt, 'stdout');
   assert.equal(begin(), 0);
+  const slow = await follow('stdout', 0, Promise.resolve());
   if (!(await discardOldestOutput(directory, bound)))
     return t.skip('this file system cannot punch holes');
   const after = statSync(join(directory, 'stdout'));
@@ -91,16 +84,11 @@ test('an oversized log loses its oldest lines without disturbing a reader at the
   const read = async (offset: number) => {
     let text = '';
     const ended = Promise.resolve();
-    const file = followFile(
-      { directory: Directory.open(directory), name: 'stdout' },
-      offset,
-      ended,
-      createSystemClock(),
-      begin,
-    );
+    const file = await follow('stdout', offset, ended);
     for await (const bytes of file) text += String(bytes);
     return text;
   };
+  assert.ok(!Buffer.concat(await slow.toArray()).includes(0), 'a slow reader skips the hole');
   const whole = lines.join('');
   const left = await read(0);
   // The remainder starts at a line boundary, runs to the end and keeps its offsets.

@@ -1,9 +1,11 @@
 /** Streams a growing log file, like `tail -f`. */
-import type { FileHandle } from 'node:fs/promises';
-import { PassThrough, pipeline, type Readable } from 'node:stream';
+
+import { closeSync, fstatSync, read } from 'node:fs';
+import { PassThrough, pipeline, Readable } from 'node:stream';
+import { promisify } from 'node:util';
 import type { Clock } from '../lib/ports/clock.ts';
 import { pause } from '../lib/system/clock.ts';
-import type { DirectoryHandle } from './attempt-storage.ts';
+import type { AttemptDirectories, LogFile, ReadLog } from './ports/attempt-directories.ts';
 
 const chunkBytes = 64 << 10;
 /**
@@ -19,41 +21,46 @@ const settleMs = 20;
  */
 const startErrorPattern = /^(bwrap|\S*runner\.sh|\S*\/start): [^\n]*\n?$/;
 
-/**
- * Streams a file from an offset. If `ended` is null, reads only the current content. Otherwise
- * follows the file, which may not exist yet, until `ended` resolves, and then reads to EOF.
- * The directory may be renamed meanwhile. The stream closes the handle and the file when it ends.
- *
- * @param startOffsetBytes Returns the offset of the first retained byte. Earlier bytes read as zeros.
- */
-export function followFile(
-  { directory, name }: { readonly directory: DirectoryHandle; readonly name: string },
-  offsetBytes: number,
-  ended: Promise<void> | null,
-  clock: Clock,
-  startOffsetBytes: () => number = () => 0,
-): Readable {
-  const stop = new AbortController();
-  const stream = new PassThrough();
-  stream.once('close', () => stop.abort());
-  // Errors are reported on the returned stream.
-  const deps = { stop: stop.signal, clock, startOffsetBytes, directory };
-  pipeline(chunks(name, offsetBytes, ended, deps), stream, () => directory[Symbol.dispose]());
-  return stream;
+const readAt = promisify(read);
+
+/** The content is read in this process, so it never passes through the privileged process. */
+export function logReader(directories: Pick<AttemptDirectories, 'openLog'>, clock: Clock): ReadLog {
+  return async (directory, stream, { ended, ...range }) => {
+    const file = await directories.openLog(directory, stream, ended !== null);
+    if (!file) return { offsetBytes: range.offsetBytes, body: Readable.from([]) };
+    const tailOffset = fstatSync(file.fd).size - (range.tailBytes ?? Infinity);
+    const offsetBytes = Math.max(range.offsetBytes, tailOffset, file.startBytes);
+    const currentStart = async () => {
+      const current = await directories.openLog(directory, stream, false);
+      if (current) close(current);
+      return current?.startBytes ?? 0;
+    };
+    const stop = new AbortController();
+    const body = new PassThrough().once('close', () => stop.abort());
+    file.changes.on('error', (error) => body.destroy(error));
+    const deps = { stop: stop.signal, clock, currentStart };
+    // Errors are reported on the body.
+    pipeline(chunks(file, offsetBytes, ended, deps), body, () => {});
+    return { offsetBytes, body };
+  };
+}
+
+function close({ fd, changes }: LogFile): void {
+  changes.destroy();
+  closeSync(fd);
 }
 
 async function* chunks(
-  name: string,
+  file: LogFile,
   offsetBytes: number,
   ended: Promise<void> | null,
   deps: {
     readonly stop: AbortSignal;
     readonly clock: Clock;
-    readonly startOffsetBytes: () => number;
-    readonly directory: DirectoryHandle;
+    readonly currentStart: () => Promise<number>;
   },
 ): AsyncGenerator<Buffer> {
-  const { stop, clock, startOffsetBytes, directory } = deps;
+  const { stop, clock, currentStart } = deps;
   let hasEnded = ended === null;
   // A change during a read resolves this promise, so no change is missed.
   let change = Promise.withResolvers<void>();
@@ -63,26 +70,20 @@ async function* chunks(
     hasEnded = true;
     wake();
   });
-  const watcher = hasEnded
-    ? null
-    : directory.watch((changed) => {
-        if (changed === null || changed === name) wake();
-      });
-  watcher?.on('error', wake);
-  let file: FileHandle | undefined;
+  file.changes.on('data', wake);
   let position = offsetBytes;
   let isSettled = false;
   try {
     for (;;) {
       const wasEnded = hasEnded || stop.aborted;
       change = Promise.withResolvers<void>();
-      file ??= await directory.openFile(name).catch(() => undefined);
       for (;;) {
         const buffer = Buffer.allocUnsafe(chunkBytes);
-        const bytesRead = file ? (await file.read(buffer, 0, chunkBytes, position)).bytesRead : 0;
+        const { bytesRead } = await readAt(file.fd, buffer, 0, chunkBytes, position);
         if (bytesRead === 0) break;
-        if (buffer[0] === 0 && position < startOffsetBytes()) {
-          position = startOffsetBytes();
+        const start = buffer[0] === 0 ? await currentStart() : 0;
+        if (position < start) {
+          position = start;
           continue;
         }
         const isFirst = position === 0 && !wasEnded;
@@ -97,7 +98,6 @@ async function* chunks(
         : Promise.race([notified, pause(clock, settleMs).then(() => true)]));
     }
   } finally {
-    watcher?.close();
-    await file?.close();
+    close(file);
   }
 }

@@ -90,7 +90,7 @@ class PathDirectory implements DirectoryHandle {
   }
 
   openDescriptor(path: RelativePath, _type: unknown, flags: number): number {
-    return fs.openSync(this.#at(path), flags);
+    return fs.openSync(this.#at(path), flags, 0o600);
   }
 
   async read(path: RelativePath, bytesMax: number, part: number | 'end' = 0) {

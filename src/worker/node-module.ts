@@ -14,7 +14,7 @@ import type { ControllerClient } from '../platform/link/ports.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import { lowDiskIdleMs } from '../storage/model/trees.ts';
-import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
+import type { AttemptDirectories, ReadLog } from '../storage/ports/attempt-directories.ts';
 import type { BlobSender, Blobs } from '../storage/ports/blobs.ts';
 import type { WorkFiles } from '../storage/ports/work-files.ts';
 import type { CurrentLending } from './model/executor.ts';
@@ -36,6 +36,7 @@ export interface WorkerModuleAdapters {
   readonly cache: Blobs;
   readonly blobSender: BlobSender;
   readonly workFiles: WorkFiles;
+  readonly readLog: ReadLog;
   readonly replicaStore: ReplicaStore;
   readonly sharedDirectories: SharedDirectories;
   /** Default environment variables of every attempt: PATH and LANG. */
@@ -67,6 +68,7 @@ export function tasksModule(
     gpus,
     directories,
     workFiles,
+    readLog: adapters.readLog,
     failureDelayMs: isEphemeral(config) ? ephemeralFailureDelayMs : 0,
     replicaStore: adapters.replicaStore,
     onServingChanged,

@@ -17,6 +17,7 @@ import { driverLimits } from '../../src/domain/runtimes/limits.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
+import { logReader } from '../../src/storage/follow-file.ts';
 import { ProcessWorkFiles } from '../../src/storage/work-files.ts';
 import { until } from '../support/until.ts';
 import {
@@ -190,7 +191,7 @@ export function symlinkAttackTests(subject: DriverSubject, level: IsolationLevel
     await until('the attack script has run', async () => (await mine()).isFile());
     const ended = exited.then(() => undefined);
     const followers = Array.from({ length: 6 }, () =>
-      directories.readLog(directory, 'stdout', { offsetBytes: 0, ended }),
+      logReader(directories, createSystemClock())(directory, 'stdout', { offsetBytes: 0, ended }),
     );
     await directories.savePauses(directory, { totalMs: 1, ranMs: null });
     await world.driver.renewLease(key, 600_000);

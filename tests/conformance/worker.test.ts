@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -27,6 +28,7 @@ import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
 import { replicaFilesIn } from '../../src/services/replica-files.ts';
 import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
 import { withWorkDirectories } from '../../src/storage/attempt-driver.ts';
+import { logReader } from '../../src/storage/follow-file.ts';
 import { ProcessWorkFiles } from '../../src/storage/work-files.ts';
 import { Worker } from '../../src/worker/node/worker.ts';
 import type { WorkerDeps } from '../../src/worker/node/worker-deps.ts';
@@ -66,6 +68,8 @@ class Rig {
     const shared = {
       driver: remote?.driver ?? withWorkDirectories(driver, directories),
       directories: remote?.directories ?? directories,
+      readLog: logReader(remote?.directories ?? directories, clock),
+      imageIds: { save: async () => {}, find: async () => undefined },
       workFiles: new ProcessWorkFiles({ directories: remote?.directories ?? directories, clock }),
       // No task in these tests transfers files to or from a controller.
       files: {} as WorkerDeps['files'],
@@ -501,6 +505,21 @@ test('a task makes at most three calls to the privileged process, and gets its r
   );
   // The daemon replies to each event. A task that is not short also has one for its start.
   assert.ok(reply.length <= 2 * tasks.length, `${reply.length} events`);
+
+  // The daemon follows a log through a descriptor, also if it begins before the launch.
+  rig.assign('followed', 'echo first; until [ -e go ]; do sleep 0.05; done; echo second');
+  const key = { taskId: 'followed', attempt: 1 };
+  const work = join(attemptsDirectory, 'active', 'followed.1', 'work');
+  await until('the directory exists', async () => existsSync(work));
+  const { body } = await rig.worker.readLog(key, 'stdout', {
+    offsetBytes: 0,
+    ended: new Promise(() => {}),
+  });
+  assert.equal(String(await once(body, 'data')), 'first\n');
+  const [second] = await Promise.all([once(body, 'data'), writeFile(join(work, 'go'), '')]);
+  assert.equal(String(second), 'second\n');
+  body.destroy();
+  await rig.resultOf('followed');
 });
 
 const assignment = (taskId: string) =>

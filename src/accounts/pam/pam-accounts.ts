@@ -21,8 +21,8 @@ import {
 } from '../../lib/system/programs.ts';
 import { type Config, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { HostSigninFacts } from '../model/host-signin.ts';
+import { PasswordCheckLimiter } from '../password-check-limiter.ts';
 import type { HostAccounts, HostAuthResult } from '../ports.ts';
-import { PasswordCheckLimiter } from '../scrypt-passwords.ts';
 import type { PamProtocol } from './helper.ts';
 import { type PamRequest, type PamResponse, pamCodes } from './protocol.ts';
 

@@ -24,7 +24,16 @@ import type { NodeWorkerDeps } from './worker-adapters.ts';
 /** Everything that the hooks need. Each hook declares the part that it uses. */
 export interface HookDeps
   extends Pick<NodeContext, 'clock'>,
-    Pick<NodeWorkerDeps, 'driver' | 'directories' | 'workFiles' | 'transferCap' | 'regionFiles'> {
+    Pick<
+      NodeWorkerDeps,
+      | 'driver'
+      | 'directories'
+      | 'workFiles'
+      | 'readLog'
+      | 'imageIds'
+      | 'transferCap'
+      | 'regionFiles'
+    > {
   readonly log: Log;
   readonly identity: Pick<NodeContext['identity'], 'nodeId' | 'sign'>;
   readonly forwardOutput: NodeContext['telemetry']['forwardOutput'];

@@ -12,6 +12,7 @@ import type { WatcherModuleAdapters } from '../../observability/alerts/node-modu
 import type { LinkAdapters } from '../../platform/link/node-module.ts';
 import type { VolumeAdapters } from '../../services/volumes/node-module.ts';
 import type { SleepModuleAdapters } from '../../sleep/node-module.ts';
+import type { ImageIds } from '../../tasks/receipts/ports.ts';
 import type { TerminalAdapters } from '../../tasks/terminals/node-module.ts';
 import type { WorkerModuleAdapters } from '../../worker/node-module.ts';
 import type { RegistrationAdapters } from '../../worker/registration/node.ts';
@@ -36,6 +37,7 @@ export interface NodeWorkerDeps
    * it.
    */
   regionFiles(): Promise<RegionFiles>;
+  readonly imageIds: ImageIds;
   /** Absent unless `worker.transfer_rate_max` is set. */
   readonly transferCap?: TransferCap | undefined;
 }

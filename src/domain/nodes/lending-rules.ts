@@ -240,3 +240,6 @@ function capacityError(what: string, details: string): MusterError {
     suggestion: 'lend a smaller amount, or all of it',
   });
 }
+
+/** The lowest cap. Below it, concurrent transfers could be idle for long enough to time out. */
+export const transferBytesPerSecondMin = 16 << 10;

@@ -1,11 +1,11 @@
 /** A machine owner's rules for tasks, which a node reports when it registers. */
 
 import { type Static, Type } from '../../lib/schema.ts';
-import { transferBytesPerSecondMin } from '../../lib/transfer-cap.ts';
 import { apiRoles } from '../roles.ts';
 import { microvmModes } from '../runtimes/microvm.ts';
 import { hostNetworkRules, networkFeatures } from '../runtimes/network-mode.ts';
 import { ociFeatures } from '../runtimes/oci-features.ts';
+import { transferBytesPerSecondMin } from './lending-rules.ts';
 
 export const NodePolicy = Type.Object({
   /** The lowest role whose tasks the node runs. */

@@ -91,3 +91,6 @@ function overlapProblem(path: string, others: readonly string[]): string | undef
   if (outer === undefined) return undefined;
   return `is inside the mount point ${JSON.stringify(outer)}. Mounts cannot be nested in /var/tmp, which is the same directory as /tmp: choose a directory such as /data`;
 }
+
+/** Name of the file in the working directory to which a task can write its progress. */
+export const progressFile = '.muster-progress';

@@ -132,9 +132,6 @@ export const OutputFile = Type.Object(
 );
 export type OutputFile = Static<typeof OutputFile>;
 
-/** Name of the file in the working directory to which a task can write its progress. */
-export const progressFile = '.muster-progress';
-
 /** Notification channels, with the same names as for alerts. */
 export const taskNotificationChannels = [
   'all',

@@ -1,6 +1,6 @@
 /** Sets up an attempt directory: its permissions and its start script. */
 
-import type { Stats } from 'node:fs';
+import { closeSync, constants, type Stats } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
@@ -34,10 +34,10 @@ export async function openDirectory(
   using attempt = Directory.open(directory);
   const outputs = hasPipes ? [] : ['stdout', 'stderr'];
   const directories = hasTemporary ? ['tmp'] : [];
-  await Promise.all([
-    ...directories.map((name) => attempt.makeDirectory(name, 0o700)),
-    ...outputs.map((name) => attempt.writeFile(name, '', 0o600)),
-  ]);
+  // A log is emptied instead of replaced, because the daemon may already be following it.
+  const flags = constants.O_CREAT | constants.O_WRONLY | constants.O_TRUNC;
+  for (const name of outputs) closeSync(attempt.openDescriptor(name, 'file', flags));
+  await Promise.all(directories.map((name) => attempt.makeDirectory(name, 0o700)));
   if (uid === undefined) return;
   await Promise.all([
     ...[...directories, ...outputs].map((name) => attempt.chown(name, uid, uid)),

@@ -2,16 +2,16 @@
 import { toMusterError } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { ReadLog } from '../../storage/ports/attempt-directories.ts';
 import type { Attempt, AttemptHook } from '../../worker/node/attempt-hook.ts';
 
 interface Deps {
   readonly forwardOutput: Telemetry['forwardOutput'];
-  readonly directories: Pick<AttemptDirectories, 'readLog'>;
+  readonly readLog: ReadLog;
   readonly log: Log;
 }
 
-export function logForwardingHook({ forwardOutput, directories, log }: Deps): AttemptHook {
+export function logForwardingHook({ forwardOutput, readLog, log }: Deps): AttemptHook {
   /** Forwards what the replica writes from now on. Never rejects. */
   async function forward({ assignment, directory, ended }: Attempt): Promise<undefined> {
     const { taskId, attempt, spec } = assignment;
@@ -19,7 +19,7 @@ export function logForwardingHook({ forwardOutput, directories, log }: Deps): At
     try {
       for (const stream of ['stdout', 'stderr'] as const) {
         const range = { offsetBytes: 0, tailBytes: 0, ended };
-        const { body } = await directories.readLog(directory, stream, range);
+        const { body } = await readLog(directory, stream, range);
         forwardOutput({ service: spec.name ?? taskId, taskId, attempt, stream }, body);
       }
     } catch (error) {

@@ -3,7 +3,8 @@
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import type { DialLine, HttpsTarget } from '../../lib/ports/network.ts';
-import { outboundCauseOf, timingOf } from '../config/model/config.ts';
+import { outboundCauseOf } from '../config/model/config.ts';
+import { timingOf } from '../config/model/timing.ts';
 import type { NodeContext } from '../node/context.ts';
 import type { NodeModule } from '../node/module.ts';
 import { handle, mergeLinkHandlers } from './api.ts';

@@ -1,8 +1,14 @@
 /** The daemon's proxy for the attempt directories, which only the privileged process can access. */
 
+import { closeSync } from 'node:fs';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
+import {
+  createSocketPair,
+  receiveMessage,
+  tooManyFiles,
+} from '../../lib/system/descriptor-passing.ts';
 import type { AttemptDirectories, ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import { offerSocket } from '../socket-handover.ts';
 import type { PrivilegedConnection } from './connection.ts';
@@ -29,7 +35,6 @@ export function remoteDirectories(
   };
   let isStarted = false;
   let isWritable = true;
-  let lastFollow = 0;
   connection.onReconnect(async (channel) => {
     if (isStarted) await channel.call('files.start', {});
   });
@@ -66,8 +71,6 @@ export function remoteDirectories(
     unfinished: () => connection.call('files.unfinished', {}),
     savePauses: (directory, pauses) => connection.call('files.savePauses', { directory, pauses }),
     saveEnding: (directory, ending) => connection.call('files.saveEnding', { directory, ending }),
-    saveImageId: (directory, id) => connection.call('files.saveImageId', { directory, id }),
-    imageIdOf: (directory) => connection.call('files.imageIdOf', { directory }),
     progressOf: (directory) => connection.call('files.progressOf', { directory }),
     locate: (key) => connection.call('files.locate', { key: keyOf(key) }),
     beginSetup: (directory) => connection.call('files.beginSetup', { directory }),
@@ -88,18 +91,22 @@ export function remoteDirectories(
       summaries.delete(directory);
       return summary ?? (await connection.call('files.summarize', { directory }));
     },
-    async readLog(directory, stream, { offsetBytes, tailBytes, ended }) {
-      const follow = ++lastFollow;
-      const request = {
-        directory,
-        stream,
-        offsetBytes,
-        ...(tailBytes !== undefined && { tailBytes }),
-        ...(ended && { follow }),
-      };
-      const log = await connection.call('files.readLog', request);
-      ended?.then(() => connection.call('files.endLog', { follow })).catch(() => {});
-      return log;
+    async openLog(directory, stream, isFollowed) {
+      const channel = await connection.channel();
+      const pair = createSocketPair();
+      if (pair === undefined) throw tooManyFiles();
+      try {
+        const socket = offerSocket(connection.home, pair[1]);
+        const log = await channel.call('files.openLog', { directory, stream, isFollowed, socket });
+        if (!log) return undefined;
+        const message = receiveMessage(pair[0]);
+        if (typeof message === 'object' && message.fd !== undefined)
+          return { fd: message.fd, startBytes: log.startBytes, changes: log.body };
+        log.body.destroy();
+        throw tooManyFiles();
+      } finally {
+        for (const fd of pair) closeSync(fd);
+      }
     },
     clearWork: (directory) => connection.call('files.clearWork', { directory }),
     retire(key, keep) {

@@ -14,7 +14,7 @@ import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { usableCpus, usableMemoryBytes } from '../../lib/linux/process-limits.ts';
-import { closedByClock } from '../../nodes/lending/model/lending-gate.ts';
+import { closedByClock } from '../../nodes/lending/model/clock-rules.ts';
 
 const fileName = 'reservation.json';
 const fileBytesMax = 256;

@@ -1,7 +1,9 @@
 /** The privileged process's handlers for the `files.*` operations on attempt directories. */
 
+import { closeSync } from 'node:fs';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
+import { sendMessage } from '../../lib/system/descriptor-passing.ts';
 import { OfferedSockets } from '../socket-handover.ts';
 import { assertAttemptDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
@@ -21,11 +23,6 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     assertAttemptDirectory(context.attemptsDirectory, directory);
     return directory;
   };
-  /**
-   * The functions that end the logs being followed, keyed by the `follow` number that the daemon
-   * chose.
-   */
-  const followedLogs = new Map<number, () => void>();
   const sockets = new OfferedSockets(context.home);
   void context.daemon.closed.then(() => sockets.close());
   return {
@@ -46,8 +43,6 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
       directories.savePauses(checked(directory), pauses),
     'files.saveEnding': ({ directory, ending }) =>
       directories.saveEnding(checked(directory), ending),
-    'files.saveImageId': ({ directory, id }) => directories.saveImageId(checked(directory), id),
-    'files.imageIdOf': ({ directory }) => directories.imageIdOf(checked(directory)),
     'files.progressOf': ({ directory }) => directories.progressOf(checked(directory)),
     'files.locate': ({ key }) => directories.locate(key),
     'files.beginSetup': ({ directory }) => directories.beginSetup(checked(directory)),
@@ -62,22 +57,15 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     },
     'files.evictTrees': (eviction) => directories.evictTrees(eviction),
     'files.summarize': ({ directory }) => directories.summarize(checked(directory)),
-    async 'files.readLog'({ directory, stream, follow, ...range }) {
-      checked(directory);
-      if (follow === undefined)
-        return await directories.readLog(directory, stream, { ...range, ended: null });
-      const { promise: ended, resolve } = Promise.withResolvers<void>();
-      followedLogs.set(follow, resolve);
-      try {
-        const log = await directories.readLog(directory, stream, { ...range, ended });
-        log.body.once('close', () => followedLogs.delete(follow));
-        return log;
-      } catch (error) {
-        followedLogs.delete(follow);
-        throw error;
-      }
+    async 'files.openLog'({ directory, stream, isFollowed, socket }) {
+      using offered = sockets.take(socket);
+      const log = await directories.openLog(checked(directory), stream, isFollowed);
+      if (log === undefined) return undefined;
+      // The daemon reports a descriptor that does not arrive.
+      sendMessage(offered.fd, { byte: 0, fd: log.fd });
+      closeSync(log.fd);
+      return { startBytes: log.startBytes, body: log.changes };
     },
-    'files.endLog': ({ follow }) => followedLogs.get(follow)?.(),
     'files.clearWork': ({ directory }) => directories.clearWork(checked(directory)),
     async 'files.retire'({ keys, keep }) {
       for (const key of keys) {

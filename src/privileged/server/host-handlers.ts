@@ -8,7 +8,7 @@ import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { readConfigFile } from '../../platform/config/config-file.ts';
 import { type ConfigSources, commandOf, textOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
-import { runSuspendCommand } from '../../sleep/machine.ts';
+import { runSuspendCommand } from '../../sleep/suspend.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 

@@ -3,14 +3,13 @@
  * sticky sessions.
  */
 
-import { isPrivateDomain, isWithin } from '../../domain/cluster/certificates.ts';
 import { isUserName } from '../../domain/roles.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import type { GatewaySettings } from '../../gateway/model/settings.ts';
-import { isDomainName } from '../../lib/domain-name.ts';
+import { isDomainName, isPrivateDomain, isWithin } from '../../lib/domain-name.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Wire } from '../../lib/schema.ts';
 import { pinned } from '../../scheduler/placement/selector.ts';

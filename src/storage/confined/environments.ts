@@ -7,8 +7,8 @@
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { progressFile } from '../../domain/tasks/mount-points.ts';
 import { isDownloadCache } from '../../domain/tasks/setup.ts';
-import { progressFile } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
 import { chunksOf } from './file-content.ts';

@@ -88,6 +88,16 @@ export interface LogStream {
   readonly body: Readable;
 }
 
+/** An open log. The caller must close `fd` and destroy `changes`. */
+export interface LogFile {
+  /** Read-only. */
+  readonly fd: number;
+  /** The offset of the first retained byte. Earlier bytes read as zeros. */
+  readonly startBytes: number;
+  /** Has data after each write to a followed log. Only the owner of the file can watch it. */
+  readonly changes: Readable;
+}
+
 /** Stores the files of a node's running and finished attempts. */
 export interface AttemptDirectories {
   /** Creates the directory layout, and empties the trash left by previous daemons. */
@@ -114,10 +124,6 @@ export interface AttemptDirectories {
   savePauses(directory: string, pauses: Pauses): Promise<void>;
   /** Persists why the attempt is being stopped, for a daemon that later adopts it. */
   saveEnding(directory: string, ending: Ending): Promise<void>;
-  /** Persists the id of the attempt's image for its receipt, which a later daemon may have to sign. */
-  saveImageId(directory: string, id: string): Promise<void>;
-  /** Resolves with undefined if no id was saved. */
-  imageIdOf(directory: string): Promise<string | undefined>;
   /** The last complete line that a running attempt wrote to `progressFile`, or null. */
   progressOf(directory: string): Promise<string | null>;
   /** The directory of a running or finished attempt, or undefined if it is no longer retained. */
@@ -148,6 +154,17 @@ export interface AttemptDirectories {
   findRetained(key: AttemptKey): Promise<RetainedAttempt>;
   /** Deletes everything that is retained of a finished attempt. */
   delete(key: AttemptKey): Promise<void>;
-  /** Streams a part of stdout or stderr. */
-  readLog(directory: string, stream: 'stdout' | 'stderr', range: LogRange): Promise<LogStream>;
+  /** Undefined if there is no such log. A log that is followed is created if it is missing. */
+  openLog(
+    directory: string,
+    stream: 'stdout' | 'stderr',
+    isFollowed: boolean,
+  ): Promise<LogFile | undefined>;
 }
+
+/** Streams a part of stdout or stderr. */
+export type ReadLog = (
+  directory: string,
+  stream: 'stdout' | 'stderr',
+  range: LogRange,
+) => Promise<LogStream>;

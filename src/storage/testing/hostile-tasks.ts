@@ -6,7 +6,7 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { progressFile } from '../../domain/tasks/spec.ts';
+import { progressFile } from '../../domain/tasks/mount-points.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { FileAttemptDirectories } from '../attempt-directories.ts';
 import type { WorkKey } from '../ports/work-files.ts';
@@ -128,8 +128,8 @@ async function hostileSources(scene: Scene): Promise<void> {
     const files = [{ path: 'x', source, sizeBytes: 1, mode: 0o644 }];
     await assert.rejects(text(workFiles.stream(key, files, true).body), Error, source);
   }
-  const range = { offsetBytes: 0, ended: null };
-  await assert.rejects(directories.readLog(scene.outside, 'stdout', range), {
+
+  await assert.rejects(directories.openLog(scene.outside, 'stdout', false), {
     code: 'INVALID_ARGUMENT',
   });
 }

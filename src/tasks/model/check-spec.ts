@@ -8,11 +8,12 @@ import { isTemporaryName } from '../../domain/tasks/checkpoint.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import {
   checkMountPoints,
+  progressFile,
   syntaxProblem,
   uploadsDirectory,
 } from '../../domain/tasks/mount-points.ts';
 import { checkMultiNode } from '../../domain/tasks/multi-node.ts';
-import { inputOfImage, progressFile, type TaskSpec } from '../../domain/tasks/spec.ts';
+import { inputOfImage, type TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf, writesToShare } from '../../domain/tasks/storage-spec.ts';
 import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';

@@ -3,13 +3,15 @@ import { createHash, createHmac, randomBytes } from 'node:crypto';
 import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../../domain/tasks/outcome.ts';
 import { inputOfImage } from '../../domain/tasks/spec.ts';
-import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { ReadLog } from '../../storage/ports/attempt-directories.ts';
 import type { AttemptHook, ExitedAttempt } from '../../worker/node/attempt-hook.ts';
 import { signedBytes } from './model/envelope.ts';
 import { statementText, wantsReceipt } from './model/statement.ts';
+import type { ImageIds } from './ports.ts';
 
 interface Deps {
-  readonly directories: Pick<AttemptDirectories, 'saveImageId' | 'imageIdOf' | 'readLog'>;
+  readonly imageIds: ImageIds;
+  readonly readLog: ReadLog;
   readonly identity: Pick<NodeIdentity, 'nodeId' | 'sign'>;
 }
 
@@ -22,7 +24,7 @@ export function receiptHook(deps: Deps): AttemptHook {
     name: 'receipt',
     async prepare({ assignment, directory }, { image }) {
       if (image !== undefined && wantsReceipt(assignment.spec))
-        await deps.directories.saveImageId(directory, image);
+        await deps.imageIds.save(directory, image);
     },
     async exited(attempt, report) {
       const { assignment, exit, isUnfinished } = attempt;
@@ -41,7 +43,7 @@ export async function withReceipt(
   const { taskId, attempt, spec } = assignment;
   // An image file is an input, so the receipt has its digest already.
   const isFromRegistry = spec.image !== undefined && inputOfImage(spec.image) === null;
-  const imageId = isFromRegistry ? await deps.directories.imageIdOf(directory) : undefined;
+  const imageId = isFromRegistry ? await deps.imageIds.find(directory) : undefined;
   const [imageSha256] = /[0-9a-f]{64}/.exec(imageId ?? '') ?? [];
   const facts: ReceiptFacts = {
     started_at: Math.max(0, Math.round(exit.startedAt)),
@@ -59,11 +61,11 @@ export async function withReceipt(
   return { ...outcome, receipt: { ...facts, signature: signature.toString('base64') } };
 }
 
-async function stdoutSha256({ directories }: Deps, directory: string, outcome: AttemptOutcome) {
+async function stdoutSha256({ readLog }: Deps, directory: string, outcome: AttemptOutcome) {
   const hash = createHash('sha256');
   const tail = Buffer.from(outcome.stdout?.tail_base64 ?? '', 'base64');
   if (tail.length === (outcome.stdout?.size_bytes ?? 0)) return hash.update(tail).digest('hex');
-  const { body } = await directories.readLog(directory, 'stdout', { offsetBytes: 0, ended: null });
+  const { body } = await readLog(directory, 'stdout', { offsetBytes: 0, ended: null });
   // The log is a stream of bytes.
   for await (const chunk of body) hash.update(chunk as Uint8Array);
   return hash.digest('hex');

@@ -6,9 +6,9 @@ import { type IsolationLevel, isSandboxed } from '../../domain/runtimes/isolatio
 import type { NetworkMode } from '../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { progressFile } from '../../domain/tasks/mount-points.ts';
 import { rankCommand, rankVariables } from '../../domain/tasks/multi-node.ts';
 import { setupVariables } from '../../domain/tasks/setup.ts';
-import { progressFile } from '../../domain/tasks/spec.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { Launch } from '../../drivers/ports.ts';

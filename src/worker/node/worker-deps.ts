@@ -6,7 +6,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import type { GpuProbe, SharedPath, SharedPathRequest } from '../../nodes/inventory/ports.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { ControllerFiles } from '../../platform/link/ports.ts';
-import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { AttemptDirectories, ReadLog } from '../../storage/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../storage/ports/work-files.ts';
 import type { Lending } from '../model/executor.ts';
 import type { ReplicaStore } from '../ports.ts';
@@ -23,6 +23,7 @@ export interface WorkerDeps {
   readonly gpus: Pick<GpuProbe, 'access'>;
   readonly directories: AttemptDirectories;
   readonly workFiles: WorkFiles;
+  readonly readLog: ReadLog;
   readonly replicaStore: ReplicaStore;
   readonly files: ControllerFiles;
   readonly clock: Clock;

@@ -710,7 +710,7 @@ export class Worker {
     const { directories } = this.#deps;
     const directory = this.#find(key)?.directory ?? (await directories.locate(key));
     if (directory === undefined) return { offsetBytes: range.offsetBytes, body: Readable.from([]) };
-    return await directories.readLog(directory, stream, range);
+    return await this.#deps.readLog(directory, stream, range);
   }
 
   /** Handles a `log_request` by streaming the log to the controller. Never rejects. */

@@ -20,9 +20,9 @@ import {
   configuredReach,
   listOf,
   textOf,
-  timingOf,
   transferRateOf,
 } from '../../platform/config/model/config.ts';
+import { timingOf } from '../../platform/config/model/timing.ts';
 import {
   gatewayAuthFeature,
   pingFeature,

@@ -12,8 +12,8 @@ import {
   listOf,
   outboundCauseOf,
   textOf,
-  timingOf,
 } from '../../../platform/config/model/config.ts';
+import { timingOf } from '../../../platform/config/model/timing.ts';
 import type { BeaconReception } from '../../gossip/model/doctor-query.ts';
 import type { ClusterContext } from '../../node/context.ts';
 import type { NetworkView } from '../api.ts';

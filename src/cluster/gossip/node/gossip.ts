@@ -19,8 +19,8 @@ import {
   isKeyPinned,
   outboundCauseOf,
   textOf,
-  timingOf,
 } from '../../../platform/config/model/config.ts';
+import { timingOf } from '../../../platform/config/model/timing.ts';
 import { joinAddressOf } from '../../identity/node/membership.ts';
 import type { ClusterContext } from '../../node/context.ts';
 import type { MemberView } from '../api.ts';

@@ -1,6 +1,6 @@
 /** The X.509 name constraints that limit which names and addresses the cluster CA may certify. */
 import { BlockList, isIPv4, isIPv6 } from 'node:net';
-import { homeDomains, isWithin } from '../../../domain/cluster/certificates.ts';
+import { homeDomains, isWithin } from '../../../lib/domain-name.ts';
 import type { x509Library } from './library.ts';
 
 /**

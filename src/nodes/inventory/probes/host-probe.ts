@@ -10,9 +10,9 @@ import {
   virtualInterfaceNames,
 } from '../../../cluster/discovery/interface-files.ts';
 import { isPermittedAddress } from '../../../cluster/pki/x509/name-constraints.ts';
-import { isPrivateDomain } from '../../../domain/cluster/certificates.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import type { MachineProfile, SystemMetrics } from '../../../domain/nodes/inventory.ts';
+import { isPrivateDomain } from '../../../lib/domain-name.ts';
 import { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LocalAddresses } from '../../../lib/ports/network.ts';

@@ -11,7 +11,7 @@ import {
 } from '../../../domain/nodes/lending-rules.ts';
 import type { Shares } from '../../../domain/nodes/shares.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { withExpiredPause } from './lending-gate.ts';
+import { withExpiredPause } from './clock-rules.ts';
 
 /**
  * A change that the machine's owner makes with the CLI. It names a single shared directory, because a list

@@ -3,10 +3,11 @@
  * tasks.
  */
 
-import { Hours, momentText, type ZoneOffset } from '../../../domain/nodes/hours.ts';
+import type { ZoneOffset } from '../../../domain/nodes/hours.ts';
 import type { LendingRules, LendingState } from '../../../domain/nodes/lending-rules.ts';
 import type { Resources } from '../../../domain/nodes/resources.ts';
 import { formatDuration } from '../../../lib/duration.ts';
+import { byClock, withExpiredPause } from './clock-rules.ts';
 
 /**
  * After a battery or temperature rule was violated, how long it must hold again before lending
@@ -88,43 +89,6 @@ export class LendingGate {
       return over !== null && sinceMs < resumeDelayMs ? [`${over} within the last minute`] : [];
     });
   }
-}
-
-/** Returns why the on/off switch or the hours forbid new tasks, or null if they do not. */
-export function closedByClock(
-  rules: LendingRules,
-  wallMs: number,
-  zone: ZoneOffset,
-): string | null {
-  return byClock({ wallMs, zone }, withExpiredPause(rules, wallMs)).reasons[0] ?? null;
-}
-
-interface ByClock {
-  readonly reasons: readonly string[];
-  readonly nextChangeAt: number | null;
-}
-
-/** Evaluates the on/off switch and the hours, and computes when their result next changes. */
-function byClock({ wallMs, zone }: Omit<LocalMoment, 'nowMs'>, rules: LendingRules): ByClock {
-  const { is_on: isOn, off_until: untilMs } = rules;
-  if (!isOn && untilMs === null) return { reasons: [turnedOffReason], nextChangeAt: null };
-  const hours = rules.hours === null ? null : Hours.parse(rules.hours);
-  // If lending is paused, evaluate the hours from the end of the pause.
-  const fromMs = isOn ? wallMs : (untilMs ?? wallMs);
-  const isWithin = hours === null || hours.allow(fromMs, zone);
-  const changeMs = !isOn && isWithin ? fromMs : (hours?.nextChange(fromMs, zone) ?? null);
-  if (isOn && isWithin) return { reasons: [], nextChangeAt: changeMs };
-  const next = changeMs === null ? '' : `, next at ${momentText(changeMs, wallMs, zone)}`;
-  const reason = isOn ? `outside lending hours (${rules.hours})` : turnedOffReason;
-  return { reasons: [`${reason}${next}`], nextChangeAt: changeMs };
-}
-
-const turnedOffReason = 'lending is turned off';
-
-/** Turns lending back on if a timed pause has expired. */
-export function withExpiredPause(rules: LendingRules, wallMs: number): LendingRules {
-  const isOver = !rules.is_on && rules.off_until !== null && rules.off_until <= wallMs;
-  return isOver ? { ...rules, is_on: true, off_until: null } : rules;
 }
 
 /** Sensor readings for the rules. A value is absent if the machine cannot measure it. */

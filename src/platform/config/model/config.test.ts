@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import { beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
 import { profiles } from '../../../domain/cluster/gossip-profile.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { type ConfigSources, listOf, loadConfig, textOf, timingOf } from './config.ts';
+import { type ConfigSources, listOf, loadConfig, textOf } from './config.ts';
+import { timingOf } from './timing.ts';
 
 function load(sources: Partial<ConfigSources> & { toml?: string }) {
   const { toml, ...rest } = sources;

@@ -1,21 +1,16 @@
 /** Merges and validates a node's settings from flags, environment variables and `muster.toml`. */
 
 import { parse, TomlError } from 'smol-toml';
-import { type BeaconTiming, beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
-import { isPrivateDomain } from '../../../domain/cluster/certificates.ts';
 import { isGossipKey } from '../../../domain/cluster/gossip-key.ts';
-import { type Profile, profiles } from '../../../domain/cluster/gossip-profile.ts';
 import type { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
-import { lendable } from '../../../domain/nodes/lending-rules.ts';
-import { defaultTiming } from '../../../domain/tasks/timing.ts';
-import { isDomainName } from '../../../lib/domain-name.ts';
+import { lendable, transferBytesPerSecondMin } from '../../../domain/nodes/lending-rules.ts';
+import { isDomainName, isPrivateDomain } from '../../../lib/domain-name.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ipToBytes, isServerAddress, withDefaultPort } from '../../../lib/ip-address.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
-import { transferBytesPerSecondMin } from '../../../lib/transfer-cap.ts';
 import { platformLimits } from '../../limits.ts';
 import { isPostgresUrl, parsePostgresUrl } from '../../store/model/postgres-url.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';
@@ -377,32 +372,6 @@ function invalid(setting: Setting, value: ConfigValue, problem: string): MusterE
 export function transferRateOf(config: Config): number | undefined {
   const { text } = config['worker.transfer_rate_max'];
   return text === null ? undefined : parseSize(text);
-}
-
-/** The timing of a node's three liveness mechanisms: the control link, gossip and beacons. */
-interface NodeTiming {
-  /** The heartbeat interval of the control link. */
-  readonly heartbeatMs: number;
-  readonly gossip: Profile;
-  readonly beacons: BeaconTiming;
-}
-
-/** Nodes on battery or on a metered connection send heartbeats less often. */
-const meteredHeartbeatMs = 60_000;
-
-/** `profile` sets all timings. `gossip.profile` and `beacon.profile` override their own part. */
-export function timingOf(config: Config): NodeTiming {
-  const isMetered = textOf(config, 'profile') === 'metered';
-  const gossip = config['gossip.profile'].text ?? (isMetered ? 'calm' : 'lan');
-  const beacons = config['beacon.profile'].text ?? (isMetered ? 'metered' : 'lan');
-  const named = gossip === 'wan' || gossip === 'local' || gossip === 'calm' ? gossip : 'lan';
-  return {
-    heartbeatMs: isMetered ? meteredHeartbeatMs : defaultTiming.heartbeatMs,
-    // Only the node itself can reclaim its name after being declared dead, so let it rejoin from a
-    // new address without a waiting period.
-    gossip: { ...profiles[named], deadNodeReclaimMs: 1 },
-    beacons: beaconTimings[beacons === 'metered' ? 'metered' : 'lan'],
-  };
 }
 
 /** Throws INVALID_CONFIG if the setting is outside the range that etcd's timeouts allow. */

@@ -3,7 +3,6 @@ import { generateKeyPairSync, sign } from 'node:crypto';
 import { assignedSpec, type TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { newRecord, success } from '../../../scheduler/testing/cluster.ts';
-import type { AttemptDirectories } from '../../../storage/ports/attempt-directories.ts';
 import { withReceipt } from '../attempt-hook.ts';
 
 const { privateKey, publicKey } = generateKeyPairSync('ed25519');
@@ -19,10 +18,8 @@ export async function signedTask(spec: Partial<TaskSpec> = {}): Promise<TaskReco
       nodeId: signingNode.id,
       sign: (bytes: Uint8Array) => sign(null, bytes, privateKey),
     },
-    // The task has no standard output, so no other method is called.
-    directories: {
-      imageIdOf: async () => `sha256:${'c'.repeat(64)}`,
-    } as unknown as AttemptDirectories,
+    imageIds: { save: async () => {}, find: async () => `sha256:${'c'.repeat(64)}` },
+    readLog: () => Promise.reject(new Error('the task has no output')),
   };
   const attempt = {
     assignment: { taskId: task.id, attempt: 1, spec: assignedSpec(task), leaseMs: 0 },
