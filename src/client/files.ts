@@ -2,15 +2,37 @@
 
 import { createHash, randomBytes } from 'node:crypto';
 import { constants } from 'node:fs';
-import { chmod, type FileHandle, lstat, mkdir, open, realpath, rename, rm } from 'node:fs/promises';
-import { basename, join } from 'node:path/posix';
+import {
+  chmod,
+  type FileHandle,
+  lstat,
+  lutimes,
+  mkdir,
+  open,
+  readlink,
+  realpath,
+  rename,
+  rm,
+  symlink,
+  utimes,
+} from 'node:fs/promises';
+import { basename, join, relative } from 'node:path/posix';
 import { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import {
+  destinationOf,
+  isInnerLink,
+  isRegularFile,
+  type Link,
+  type StoredEntry,
+  wholeMs,
+} from '../domain/tasks/file-tree.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
-import type { FileRef } from '../domain/tasks/spec.ts';
-import { localPath, textOfName } from '../lib/byte-names.ts';
+import { type FileRef, type TreeEntry } from '../domain/tasks/spec.ts';
+import { bytesOfPath, localPath, textOfName } from '../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { withSlashes } from '../lib/operating-system.ts';
+import { assertStorable, withSlashes } from '../lib/operating-system.ts';
+import { unpackTimes } from '../lib/packed-times.ts';
 import { readTar } from '../lib/tar-reader.ts';
 import { fileError, isConnectionReset, networkFailure, notAFileError } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
@@ -21,10 +43,10 @@ import { retryDuringFailover } from './reconnecting.ts';
 export type OnBytes = (count: number) => void;
 
 /** A task input whose hash has not been computed yet. */
-export type UnhashedFile = Omit<FileRef, 'sha256'>;
+export type UnhashedFile = Omit<TreeEntry, 'sha256'>;
 
 /**
- * Returns the size and mode of a local file, and checks that it can be a task input.
+ * Returns the size, mode and time of a local file, and checks that it can be a task input.
  * @param path Destination path in the work directory.
  * @throws NOT_FOUND, PERMISSION_DENIED, INVALID_ARGUMENT (not a regular file) or PAYLOAD_TOO_LARGE.
  */
@@ -37,12 +59,18 @@ export async function inspectFile(local: string | Buffer, path: string): Promise
       details: `${local} has ${stats.size} bytes; at most ${taskLimits.blobBytesMax} are allowed`,
     });
   }
-  return { path, mode: stats.mode & 0o777, size_bytes: stats.size };
+  return {
+    path,
+    mode: stats.mode & 0o777,
+    size_bytes: stats.size,
+    modified_at_ms: wholeMs(stats.mtimeMs),
+  };
 }
 
-/** Like `inspectFile`, but also reads the file to compute its hash. */
+/** Like `inspectFile`, but computes the hash, and omits the time, which only `inputs` accept. */
 export async function describeFile(local: string | Buffer, path: string): Promise<FileRef> {
-  return { ...(await inspectFile(local, path)), ...(await hashFile(local)) };
+  const { modified_at_ms: _, ...file } = await inspectFile(local, path);
+  return { ...file, ...(await hashFile(local)) };
 }
 
 export function openInput(local: string | Buffer): Promise<FileHandle> {
@@ -216,7 +244,7 @@ const zeros = Buffer.alloc(1 << 20);
  * An output file to download. If `sha256` is omitted, the caller must verify the content in another
  * way.
  */
-type SavedFile = Omit<FileRef, 'sha256'> & { readonly sha256?: string };
+type SavedFile = Omit<StoredEntry, 'sha256'> & { readonly sha256?: string };
 
 function notWritten(path: string, details: string): MusterError {
   return new MusterError('PERMISSION_DENIED', `the output '${path}' was not written`, { details });
@@ -297,12 +325,85 @@ export async function saveOutput(
       await handle.close();
     }
     await chmod(temporary, (file.mode ?? 0o644) & 0o777);
+    if (file.modified_at_ms !== undefined)
+      await utimes(temporary, new Date(), new Date(file.modified_at_ms));
     await rename(temporary, target);
     return String(target);
   } catch (error) {
     content?.destroy();
     if (temporary) await rm(temporary, { force: true });
     throw downloadError(error, root);
+  }
+}
+
+/**
+ * Saves the directories and symbolic links of one download, and never writes outside `root`. A link may lead
+ * only to a path that the caller has selected, so it cannot redirect a later download to other files.
+ */
+export class LayoutWriter {
+  readonly #root: string;
+  readonly #isSelected: (path: string) => boolean;
+  readonly #links: Link[] = [];
+  readonly #times = new Map<string | Buffer, number>();
+
+  constructor(root: string, isSelected: (path: string) => boolean) {
+    this.#root = root;
+    this.#isSelected = isSelected;
+  }
+
+  /** Add a directory before saving its files. */
+  async add({ path, link: target, modified_at_ms: timeMs }: SavedFile): Promise<void> {
+    if (target !== undefined) return void this.#links.push({ path, target });
+    const { top, place } = await this.#locate(path);
+    // Replace a link from an earlier download. Otherwise the new files would overwrite those at its target.
+    const earlier = await readlink(place, 'buffer').catch(() => undefined);
+    if (earlier && this.#isAllowed({ path, target: textOfName(earlier) })) await rm(place);
+    const directory = localPath(top, await directoryFor(top, `${path}/entry`));
+    if (!(await isDirectory(directory))) throw notWritten(path, `${place} is not a directory`);
+    if (timeMs !== undefined) this.#times.set(directory, timeMs);
+  }
+
+  /** Call this after saving the files. Resolves with descriptions of the links that it did not create. */
+  async finish(): Promise<readonly string[]> {
+    const skipped: string[] = [];
+    for (const link of this.#links) {
+      const problem = this.#isAllowed(link)
+        ? await this.#createLink(link)
+        : 'the target is not part of the download';
+      if (problem !== undefined) skipped.push(`${link.path} -> ${link.target} (${problem})`);
+    }
+    // A directory that already existed may belong to another user.
+    for (const [directory, timeMs] of this.#times)
+      await lutimes(directory, new Date(), new Date(timeMs)).catch(() => {});
+    return skipped;
+  }
+
+  #isAllowed(link: Link): boolean {
+    const destination = destinationOf(link);
+    return isInnerLink(link) && destination !== '' && this.#isSelected(destination);
+  }
+
+  async #createLink(link: Link): Promise<string | undefined> {
+    const { parent, place } = await this.#locate(link.path);
+    if (await isDirectory(place)) throw notWritten(link.path, `${place} is a directory`);
+    // If a parent is a link itself, the same `..` would lead somewhere else.
+    const isMoved = join(parent, basename(link.path)) !== link.path;
+    const target = isMoved ? relative(`/${parent}`, `/${destinationOf(link)}`) || '.' : link.target;
+    assertStorable(destinationOf(link));
+    await rm(place, { force: true });
+    try {
+      await symlink(Buffer.from(bytesOfPath(target)), place);
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof Error && 'code' in error && error.code === 'EPERM')) throw error;
+      return 'links cannot be created here';
+    }
+  }
+
+  async #locate(path: string) {
+    const top = withSlashes(await realpath(this.#root));
+    const parent = await directoryFor(top, path);
+    return { top, parent, place: localPath(top, join(parent, basename(path))) };
   }
 }
 
@@ -351,18 +452,28 @@ export async function saveOutputs(
   root: string,
   {
     isWanted,
+    layout,
     onBytes = () => {},
     signal,
   }: {
     readonly isWanted: (path: string) => boolean;
+    /** Receives the directories and links. */
+    readonly layout?: LayoutWriter;
     readonly onBytes?: OnBytes;
     readonly signal?: AbortSignal;
   },
 ): Promise<void> {
+  const [times = []] = file.packed_times
+    ? unpackTimes(Buffer.from(file.packed_times, 'base64'), 1)
+    : [];
+  let position = 0;
   const content = await fetchContent();
   try {
-    await unpack(verifyChunks(file, onBytes)(content), async (inner, bytes) => {
+    await unpack(verifyChunks(file, onBytes)(content), async (packed, bytes) => {
+      const timeMs = times[position++];
+      const inner = timeMs === undefined ? packed : { ...packed, modified_at_ms: timeMs };
       if (!isWanted(inner.path)) return;
+      if (!isRegularFile(inner)) return await layout?.add(inner);
       await saveOutput(async () => bytes, inner, root, signal === undefined ? {} : { signal });
     });
   } catch (error) {
@@ -396,11 +507,7 @@ function verifyChunks(file: SavedFile, onBytes: OnBytes) {
   };
 }
 
-export interface PackedFile {
-  readonly path: string;
-  readonly size_bytes: number;
-  readonly mode: number;
-}
+export type PackedFile = UnhashedFile & { readonly mode: number };
 
 /** Unpacks an archive of output files. `save` must read either all of the content or none of it. */
 export async function unpack(
@@ -419,10 +526,20 @@ export async function unpack(
   for await (const part of parts) {
     // Skip content that `save` did not read.
     if (part instanceof Uint8Array) continue;
-    const { name, type, sizeBytes, mode } = part;
-    if (type !== '0')
-      throw new Error('the archive is damaged: it contains an entry that is not a regular file');
-    const file = { path: textOfName(Buffer.from(name, 'latin1')), size_bytes: sizeBytes, mode };
+    const { name, type, sizeBytes, mode, link, changedAt } = part;
+    if (!['0', '2', '5'].includes(type))
+      throw new Error(
+        'the archive is damaged: it contains an entry that is not a regular file, a directory or a symbolic link',
+      );
+    const textOf = (bytes: string) => textOfName(Buffer.from(bytes, 'latin1'));
+    const file = {
+      path: textOf(name),
+      size_bytes: sizeBytes,
+      mode,
+      ...(changedAt > 0 && { modified_at_ms: changedAt * 1000 }),
+      ...(type === '5' && { directory: true }),
+      ...(type === '2' && { link: textOf(link) }),
+    };
     await save(file, Readable.from(contentOf(sizeBytes), { objectMode: false }));
   }
 }

@@ -4,7 +4,8 @@
  */
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
-import type { FileRef } from '../domain/tasks/spec.ts';
+import { isRegularFile, noContent } from '../domain/tasks/file-tree.ts';
+import type { TreeEntry } from '../domain/tasks/spec.ts';
 import { MusterError } from '../lib/errors.ts';
 import { forEachConcurrently } from '../lib/slots.ts';
 import { inBatches, writeBlobBatch } from '../storage/model/blob-batch.ts';
@@ -29,7 +30,7 @@ export interface Input {
 }
 
 interface HashedInput extends Input {
-  readonly file: FileRef;
+  readonly file: TreeEntry;
 }
 
 export interface UploadOptions {
@@ -53,10 +54,13 @@ export async function uploadFiles(
   client: MusterClient,
   inputs: readonly Input[],
   options: UploadOptions,
-): Promise<FileRef[]> {
+): Promise<TreeEntry[]> {
   const { onBytes } = options;
   // The items of a job array often name the same file.
-  const copies = Map.groupBy(inputs, keyOf);
+  const copies = Map.groupBy(
+    inputs.filter(({ file }) => isRegularFile(file)),
+    keyOf,
+  );
   const hashes = new Map<string, string>();
   const small: HashedInput[] = [];
   await forEachConcurrently([...copies], concurrentFiles, async ([key, [input, ...others]]) => {
@@ -76,7 +80,10 @@ export async function uploadFiles(
     else
       for (const { localPath, file } of batch) await uploadFile(client, localPath, file, onBytes);
   }
-  return inputs.map((input) => ({ ...input.file, sha256: hashes.get(keyOf(input)) ?? '' }));
+  return inputs.map((input) => ({
+    ...input.file,
+    sha256: hashes.get(keyOf(input)) ?? noContent.sha256,
+  }));
 }
 
 function keyOf({ localPath, file }: Input): string {

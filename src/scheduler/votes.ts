@@ -1,14 +1,15 @@
 /** Compares the results of attempts, and counts their votes for a task with `verify`. */
+
+import { entriesOf, type StoredEntry } from '../domain/tasks/file-tree.ts';
 import type { AttemptOutcome } from '../domain/tasks/outcome.ts';
 import { stdoutName } from '../domain/tasks/outcome.ts';
-import type { OutputFile } from '../domain/tasks/spec.ts';
 import type { AttemptState } from '../domain/tasks/states.ts';
 
 /** The parts of a result that must be equal on all nodes. Standard error is not compared. */
-function partsOf({ exit_code, outputs = [], stdout, receipt }: AttemptOutcome) {
+function partsOf({ exit_code, outputs = [], output_metadata, stdout, receipt }: AttemptOutcome) {
   // Compare every entry of a path, because a node can list a path twice and readers may use either
   // entry.
-  const files = Map.groupBy(outputs, ({ path }) => path);
+  const files = Map.groupBy(entriesOf(outputs, output_metadata), ({ path }) => path);
   return new Map<string, string>([
     ...[...files].map(([path, entries]) => [path, entries.map(fileText).join()] as const),
     // The tail is what users see, so a node must not pair a correct digest with a wrong tail.
@@ -17,9 +18,16 @@ function partsOf({ exit_code, outputs = [], stdout, receipt }: AttemptOutcome) {
   ]);
 }
 
-/** The file properties that a client restores. The other permission bits depend on the node's umask. */
-function fileText({ sha256, size_bytes, packed_files, mode = 0 }: OutputFile): string {
-  return `${sha256} ${size_bytes} ${packed_files} ${mode & 0o100}`;
+/** The properties that must agree. Times differ, and the other permission bits depend on the node's umask. */
+function fileText({
+  sha256,
+  size_bytes,
+  packed_files,
+  mode = 0,
+  directory,
+  link,
+}: StoredEntry): string {
+  return `${sha256} ${size_bytes} ${packed_files} ${mode & 0o100} ${directory} ${JSON.stringify(link)}`;
 }
 
 /** Starts with a slash, like `stdoutName`, so that no output file can have this name. */

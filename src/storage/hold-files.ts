@@ -3,7 +3,8 @@
  * of a running task belong to that task. It reads no content and follows no symbolic link.
  */
 import { closeSync, constants, fstatSync, type Stats } from 'node:fs';
-import { isTemporaryName, type Link } from '../domain/tasks/checkpoint.ts';
+import { isLog, isTemporaryName } from '../domain/tasks/checkpoint.ts';
+import { type Link } from '../domain/tasks/file-tree.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import { bytesOfPath, textOfName } from '../lib/byte-names.ts';
 import { MusterError } from '../lib/errors.ts';
@@ -17,17 +18,15 @@ import {
 import type { Directory } from '../lib/linux/directory.ts';
 import { prepareWriterTest } from '../lib/linux/open-for-writing.ts';
 import type { SnapshotQuery } from './ports/attempt-directories.ts';
-import type { SnapshotFile } from './ports/work-files.ts';
+import type { Snapshot, SnapshotFile } from './ports/work-files.ts';
 
 export interface HoldQuery extends SnapshotQuery {
   /** Whether the directory is an overlay, into which no host file can be linked. */
   readonly isOverlay: boolean;
 }
 
-export interface HeldFiles {
+export interface HeldFiles extends Omit<Snapshot, 'id'> {
   readonly files: readonly (SnapshotFile & { readonly fd: number })[];
-  readonly links: readonly Link[];
-  readonly activity?: string;
 }
 
 interface Entry {
@@ -49,13 +48,14 @@ export function holdFiles(work: Directory, query: HoldQuery): HeldFiles {
   const owner = work.stat()?.uid;
   const files: HeldFiles['files'][number][] = [];
   const links: Link[] = [];
-  const versions: string[] = [];
-  for (const entry of entries) {
+  const versions = new Map<string, string>();
+  const hasWriter = query.isCheckpoint ? prepareWriterTest() : () => false;
+  for (const entry of entries.filter(isFileOrLink)) {
     const { path } = entry;
     if (entry.stats.isSymbolicLink()) {
       const target = unlessReplaced(work, entry, () => work.readLink(bytesOfPath(path)));
       if (target !== undefined) links.push({ path, target: textOfName(target) });
-      versions.push(target === undefined ? '' : versionOf(entry.stats));
+      versions.set(path, target === undefined ? '' : versionOf(entry.stats));
       continue;
     }
     const open = () => work.openDescriptor(bytesOfPath(path), 'file', constants.O_RDONLY);
@@ -71,23 +71,39 @@ export function holdFiles(work: Directory, query: HoldQuery): HeldFiles {
     }
     const { size: sizeBytes, birthtimeMs: createdAt, mtimeMs: modifiedAt } = stats;
     const version = versionOf(stats);
-    files.push({ path, fd, sizeBytes, mode: stats.mode & 0o777, version, createdAt, modifiedAt });
-    versions.push(version);
+    files.push({
+      path,
+      fd,
+      sizeBytes,
+      mode: stats.mode & 0o777,
+      version,
+      createdAt,
+      modifiedAt,
+      isOpen: hasWriter(fd),
+    });
+    versions.set(path, version);
   }
-  if (!query.isCheckpoint) return { files, links };
-  const hasWriter = prepareWriterTest();
-  const written = files.find(({ fd }) => hasWriter(fd));
-  if (written) return { files, links, activity: `${written.path} is open for writing` };
-  // Search again. The snapshot is consistent only if the second search finds exactly the same file
-  // versions.
-  const again = findEntries(work, query).map(({ stats }) => versionOf(stats));
-  if (again.join() === versions.join()) return { files, links };
-  return { files, links, activity: 'the directory changed while it was being read' };
+  const directories = entries
+    .filter(({ stats }) => stats.isDirectory())
+    .map(({ path, stats }) => ({ path, modifiedAt: stats.mtimeMs }));
+  const special = entries.filter((entry) => !isFileOrLink(entry) && !entry.stats.isDirectory());
+  const held = { files, links, directories, special: special.map(({ path }) => path) };
+  if (!query.isCheckpoint) return held;
+  // Search again. The snapshot is consistent only if the finished files are exactly the same.
+  const growing = new Set(files.flatMap(({ path, isOpen }) => (isOpen || isLog(path) ? path : [])));
+  const again = findEntries(work, query).filter(isFileOrLink);
+  const isSame = ({ path, stats }: Entry) =>
+    growing.has(path) || versions.get(path) === versionOf(stats);
+  if (again.length === versions.size && again.every(isSame)) return held;
+  return { ...held, activity: 'the directory changed while it was being read' };
 }
 
-/** Returns the matching files and symbolic links, sorted by path. */
+const isFileOrLink = ({ stats }: Entry) => stats.isFile() || stats.isSymbolicLink();
+
+/** Returns the matching entries, sorted by path. */
 function findEntries(work: Directory, { pattern, isCheckpoint }: SnapshotQuery): readonly Entry[] {
   const found: Entry[] = [];
+  const counts = { files: 0, directories: 0 };
   const effort = { steps: 0 };
   const todo: (Entry & { readonly states: readonly PatternState[] })[] = [];
   const top = work.stat();
@@ -107,9 +123,10 @@ function findEntries(work: Directory, { pattern, isCheckpoint }: SnapshotQuery):
         );
       const stats = work.stat(bytesOfPath(path));
       if (stats?.isDirectory()) todo.push({ path, stats, states });
-      else if ((stats?.isFile() || stats?.isSymbolicLink()) && states.some(isFullyMatched))
-        found.push({ path, stats });
-      if (found.length > taskLimits.snapshotFilesMax) throw tooManyFiles();
+      if (!stats || !states.some(isFullyMatched)) continue;
+      found.push({ path, stats });
+      if (++counts[stats.isDirectory() ? 'directories' : 'files'] > taskLimits.snapshotFilesMax)
+        throw tooManyFiles();
     }
   }
   return found.sort((a, b) => (a.path < b.path ? -1 : 1));

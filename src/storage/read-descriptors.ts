@@ -2,6 +2,7 @@
 import { fstatSync, read } from 'node:fs';
 import { Readable } from 'node:stream';
 import { promisify } from 'node:util';
+import { isRegularFile } from '../domain/tasks/file-tree.ts';
 import { bytesOfPath } from '../lib/byte-names.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Descriptor } from '../lib/linux/mount-api.ts';
@@ -13,7 +14,10 @@ import { matches } from '../lib/validate.ts';
 import type { FileStream, ProducedFile } from './ports/work-files.ts';
 import { descriptorsPerCallMax, workOutputs } from './work-protocol.ts';
 
-type Listed = Pick<ProducedFile, 'path' | 'sizeBytes' | 'mode'>;
+type Listed = Pick<
+  ProducedFile,
+  'path' | 'sizeBytes' | 'mode' | 'modifiedAt' | 'directory' | 'link'
+>;
 
 export interface FileSource<File> {
   /** Resolves with one descriptor for each file. */
@@ -34,16 +38,14 @@ export function streamOf<File extends Listed>(
   isPacked: boolean,
 ): FileStream {
   const files = isPacked ? listed : listed.slice(0, 1);
-  const headerOf = ({ path, sizeBytes, mode }: File) =>
-    tarHeader({ name: bytesOfPath(path), sizeBytes, mode });
   async function* chunks() {
     for (let start = 0; start < files.length; start += descriptorsPerCallMax) {
       const batch = files.slice(start, start + descriptorsPerCallMax);
       using held = new DisposableStack();
-      const opened = (await source.open(batch)).map((each) => held.use(each));
-      for (const [index, file] of batch.entries()) {
+      const opened = (await source.open(batch.filter(isRegularFile))).map((each) => held.use(each));
+      for (const file of batch) {
         if (isPacked) yield headerOf(file);
-        yield* contentOf(source, file, opened[index]?.fd);
+        if (isRegularFile(file)) yield* contentOf(source, file, opened.shift()?.fd);
         const padding = isPacked ? paddedBytes(file.sizeBytes) - file.sizeBytes : 0;
         if (padding > 0) yield new Uint8Array(padding);
       }
@@ -56,6 +58,17 @@ export function streamOf<File extends Listed>(
     sizeBytes: files.reduce((sum, file) => sum + sizeOf(file), isPacked ? tarEnd.length : 0),
     body: Readable.from(chunks(), { objectMode: false }),
   };
+}
+
+function headerOf({ path, sizeBytes, mode, modifiedAt = 0, directory, link }: Listed): Uint8Array {
+  return tarHeader({
+    name: bytesOfPath(path),
+    sizeBytes,
+    mode,
+    modifiedAt: Math.max(0, Math.floor(modifiedAt / 1000)),
+    ...(directory && { type: '5' }),
+    ...(link !== undefined && { type: '2', link: bytesOfPath(link) }),
+  });
 }
 
 async function* contentOf<File extends Listed>(

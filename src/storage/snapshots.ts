@@ -1,5 +1,6 @@
 /** The daemon's connections to the processes that hold snapshots of working directories. */
 import { fstatSync } from 'node:fs';
+import { isLog } from '../domain/tasks/checkpoint.ts';
 import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { connectWithDescriptors, type DescriptorChannel } from '../lib/rpc/descriptor-channel.ts';
@@ -62,7 +63,11 @@ export class Snapshots {
     return streamOf(
       {
         open: (batch) => receiveDescriptors(descriptors, () => open([...batch])),
-        isUnchanged: ({ version }, fd) => !isCheckpoint || versionOf(fstatSync(fd)) === version,
+        isUnchanged({ path, version, sizeBytes }, fd) {
+          if (!isCheckpoint) return true;
+          const now = fstatSync(fd);
+          return versionOf(now) === version || (isLog(path) && now.size > sizeBytes);
+        },
       },
       indexed,
       position === null,

@@ -5,14 +5,16 @@
  * in the usual cases, and otherwise the file process rejects the call, which is repeated after `lendWork`.
  */
 import { createHash, randomUUID } from 'node:crypto';
-import { openSync } from 'node:fs';
+import { createReadStream, openSync } from 'node:fs';
 import type { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import { MusterError } from '../lib/errors.ts';
 import { exactPattern } from '../lib/glob.ts';
 import { descriptor } from '../lib/linux/mount-api.ts';
+import { packedTimesBytesMax, unpackTimes } from '../lib/packed-times.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { connectWithDescriptors } from '../lib/rpc/descriptor-channel.ts';
 import { KeyedSlots, Slots } from '../lib/slots.ts';
@@ -23,19 +25,20 @@ import { type FileProcess, FileProcesses } from './file-processes.ts';
 import type { EvictionPressure, TreeKind } from './model/trees.ts';
 import { startsWithFiles } from './model/work-use.ts';
 import type { AttemptDirectories, SnapshotQuery } from './ports/attempt-directories.ts';
-import type {
-  Blob,
-  EnvironmentQuery,
-  FailedStart,
-  FileStream,
-  InputFile,
-  ProducedFile,
-  RetainedFiles,
-  Snapshot,
-  TreeLayout,
-  TreeUser,
-  WorkFiles,
-  WorkKey,
+import {
+  type Blob,
+  type EnvironmentQuery,
+  type FailedStart,
+  type FileStream,
+  type InputFile,
+  type LayoutEntry,
+  type ProducedFile,
+  type RetainedFiles,
+  type Snapshot,
+  type TreeLayout,
+  type TreeUser,
+  type WorkFiles,
+  type WorkKey,
 } from './ports/work-files.ts';
 import { checked, receiveDescriptors, streamOf } from './read-descriptors.ts';
 import { Snapshots } from './snapshots.ts';
@@ -91,16 +94,22 @@ export class ProcessWorkFiles implements WorkFiles {
     return this.#use(work, async ({ started }) => started.canMountTrees);
   }
 
-  syncTree(user: TreeUser, archives: readonly Blob[]): Promise<string> {
-    const hashes = archives.map(({ sha256 }) => sha256);
-    return this.#tree(user, 'sync', hashes, async (draft) => {
+  syncTree(user: TreeUser, archives: readonly Blob[], packedTimes?: Blob): Promise<string> {
+    return this.#tree(user, 'sync', syncContentOf(archives, packedTimes), async (draft) => {
       using downloads = prefetch(archives);
+      const times = packedTimes ? await readTimes(packedTimes) : [];
       const nowMs = this.#clock.wallNow();
       let entriesMax: number = taskLimits.syncEntriesMax;
-      for (const download of downloads.paths) {
+      for (const [at, download] of downloads.paths.entries()) {
         const path = await download;
         const entries = await this.#use(user.assignment, async (process) => {
-          const input = { draft, entriesMax, nowMs, descriptor: await send(process, path) };
+          const input = {
+            draft,
+            entriesMax,
+            nowMs,
+            times: times[at]?.slice(0, entriesMax) ?? [],
+            descriptor: await send(process, path),
+          };
           return checked(workOutputs.count, await process.channel.call('extract', input));
         });
         entriesMax = Math.max(0, entriesMax - entries);
@@ -109,11 +118,11 @@ export class ProcessWorkFiles implements WorkFiles {
   }
 
   inputTree(user: TreeUser, input: InputFile): Promise<string> {
-    const { sha256, path, mode } = input;
-    return this.#tree(user, 'input', [sha256, path, mode], async (draft) => {
+    const attributes = attributesOf(input);
+    return this.#tree(user, 'input', [input.sha256, attributes], async (draft) => {
       const cached = await input.fetch();
       await this.#use(user.assignment, async (process) => {
-        const file = { path, mode, descriptor: await send(process, cached) };
+        const file = { ...attributes, descriptor: await send(process, cached) };
         await process.channel.call('placeInDraft', { draft, file });
       });
     });
@@ -129,14 +138,18 @@ export class ProcessWorkFiles implements WorkFiles {
     content: unknown,
     fill: (draft: string) => Promise<void>,
   ): Promise<string> {
-    this.#bootId ??= readBootId().then((id) => (id === '-' ? randomUUID() : id));
-    const name = this.#pin(user, `${kind}-${digestOf([await this.#bootId, content])}`);
+    const name = this.#pin(user, await this.#treeName(kind, content));
     using _ = await this.#builds.take(`${name} ${user.assignment.account}`);
     const found = await this.#use(user.assignment, ({ channel }) =>
       channel.call('useTree', { name, nowMs: this.#clock.wallNow() }),
     );
     if (checked(workOutputs.trees, found).length === 0) await this.#build(user, name, fill);
     return name;
+  }
+
+  async #treeName(kind: TreeKind, content: unknown): Promise<string> {
+    this.#bootId ??= readBootId().then((id) => (id === '-' ? randomUUID() : id));
+    return `${kind}-${digestOf([await this.#bootId, content])}`;
   }
 
   async #build(user: TreeUser, name: string, fill: (draft: string) => Promise<void>) {
@@ -220,14 +233,21 @@ export class ProcessWorkFiles implements WorkFiles {
       await this.#inWork(key, async (process, work) => {
         const files = [];
         try {
-          for (const [index, { path, mode }] of inputs.slice(start, end).entries())
-            files.push({ path, mode, descriptor: await send(process, cached[index] ?? '') });
+          for (const [index, input] of inputs.slice(start, end).entries())
+            files.push({
+              ...attributesOf(input),
+              descriptor: await send(process, cached[index] ?? ''),
+            });
         } finally {
           // Make the call even after a failure, because it closes the descriptors that were sent.
           await process.channel.call('place', { work, files });
         }
       });
     }
+  }
+
+  async placeEntries(key: WorkKey, entries: readonly LayoutEntry[]): Promise<void> {
+    await this.#inWork(key, ({ channel }, work) => channel.call('placeEntries', { work, entries }));
   }
 
   async placeStream(key: WorkKey, path: string, body: Readable, mode: number): Promise<void> {
@@ -239,9 +259,14 @@ export class ProcessWorkFiles implements WorkFiles {
     await this.#use(key, ({ channel }) => channel.call('placeStream', input));
   }
 
-  async copyTrees(key: WorkKey, trees: readonly string[], except: readonly string[] = []) {
+  async copyTrees(
+    key: WorkKey,
+    trees: readonly string[],
+    except: readonly string[] = [],
+    keepsTimes = false,
+  ) {
     if (trees.length === 0) return;
-    const input = { trees, except, nowMs: this.#clock.wallNow() };
+    const input = { trees, except, keepsTimes, nowMs: this.#clock.wallNow() };
     await this.#inWork(key, ({ channel }, work) => channel.call('copyTrees', { ...input, work }));
   }
 
@@ -255,7 +280,14 @@ export class ProcessWorkFiles implements WorkFiles {
     return this.#collect(key, { globs });
   }
 
-  async #collect(key: WorkKey, query: { globs: readonly string[]; createdAt?: number }) {
+  collectTree(key: WorkKey, globs: readonly string[]): Promise<readonly ProducedFile[]> {
+    return this.#collect(key, { globs, isTree: true });
+  }
+
+  async #collect(
+    key: WorkKey,
+    query: { globs: readonly string[]; createdAt?: number; syncTree?: string; isTree?: boolean },
+  ) {
     const found = await this.#inWork(key, (process, work) =>
       process.channel.call('collect', { ...query, work, aliases: aliasesOf(process, work) }),
     );
@@ -296,7 +328,14 @@ export class ProcessWorkFiles implements WorkFiles {
       globs: [isPattern ? path : exactPattern(path)],
       // Skip synced files that the task did not change, because downloading them would overwrite the
       // user's later edits.
-      ...(isPattern && work.spec.sync && { createdAt }),
+      ...(isPattern &&
+        work.spec.sync && {
+          createdAt,
+          syncTree: await this.#treeName(
+            'sync',
+            syncContentOf(work.spec.sync.archives, work.spec.sync.times),
+          ),
+        }),
     });
     const inputPaths = new Set(work.spec.inputs?.map((input) => input.path));
     const isSelected = (file: ProducedFile) =>
@@ -337,6 +376,21 @@ export class ProcessWorkFiles implements WorkFiles {
       }
     });
   }
+}
+
+type Hashed = Pick<Blob, 'sha256'>;
+
+function syncContentOf(archives: readonly Hashed[], times: Hashed | undefined) {
+  return [archives.map(({ sha256 }) => sha256), times?.sha256];
+}
+
+async function readTimes(blob: Blob) {
+  const packed = await buffer(createReadStream(await blob.fetch(), { end: packedTimesBytesMax }));
+  return unpackTimes(packed, taskLimits.syncArchivesMax);
+}
+
+function attributesOf({ path, mode, modifiedAt }: InputFile) {
+  return { path, mode, ...(modifiedAt !== undefined && { modifiedAt }) };
 }
 
 /** The paths of a working directory in a sandbox, and on the host while its task was running. */

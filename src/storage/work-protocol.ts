@@ -12,7 +12,13 @@ const Texts = Type.Array(Text);
 const Links = Type.Array(Type.Object({ path: Text, target: Text }));
 const Count = Type.Integer({ minimum: 0 });
 const Name = Type.String({ pattern: '^[\\w-][\\w.-]{0,127}$' });
-const NewFile = Type.Object({ path: Text, mode: Count, descriptor: Count });
+const modifiedAt = Type.Number({ minimum: -8.64e15, maximum: 8.64e15 });
+const NewFile = Type.Object({
+  path: Text,
+  mode: Count,
+  descriptor: Count,
+  ...optional({ modifiedAt }),
+});
 const nowMs = Type.Number();
 
 /** The most descriptors that one call or result carries. */
@@ -29,7 +35,13 @@ export const workOutputs = {
       source: Text,
       sizeBytes: Count,
       mode: Count,
-      ...optional({ problem: Text }),
+      ...optional({
+        problem: Text,
+        omission: Text,
+        modifiedAt,
+        directory: Type.Boolean(),
+        link: Text,
+      }),
     }),
   ),
   texts: Texts,
@@ -43,11 +55,14 @@ export const workOutputs = {
         sizeBytes: Count,
         mode: Count,
         version: Text,
+        isOpen: Type.Boolean(),
         createdAt: Type.Number(),
         modifiedAt: Type.Number(),
       }),
     ),
     links: Links,
+    directories: Type.Array(Type.Object({ path: Text, modifiedAt: Type.Number() })),
+    special: Texts,
     ...optional({ activity: Text }),
   }),
 };
@@ -63,7 +78,13 @@ export const workProtocol = {
   createDraft: operation(Type.Object({ draft: Name })).returns<void>(),
   /** Adds an archive to a draft. Returns the number of its entries. */
   extract: operation(
-    Type.Object({ draft: Name, descriptor: Count, entriesMax: Count, nowMs }),
+    Type.Object({
+      draft: Name,
+      descriptor: Count,
+      entriesMax: Count,
+      nowMs,
+      times: Type.Array(modifiedAt),
+    }),
   ).returns<unknown>(),
   placeInDraft: operation(Type.Object({ draft: Name, file: NewFile })).returns<void>(),
   commitDraft: operation(Type.Object({ draft: Name, name: Name })).returns<void>(),
@@ -83,11 +104,23 @@ export const workProtocol = {
   saveEnvironment: operation(Type.Object({ work: Name, draft: Name })).returns<void>(),
 
   place: operation(Type.Object({ work: Name, files: Type.Array(NewFile) })).returns<void>(),
+  placeEntries: operation(
+    Type.Object({
+      work: Name,
+      entries: Type.Array(Type.Object({ path: Text, ...optional({ link: Text, modifiedAt }) })),
+    }),
+  ).returns<void>(),
   placeStream: operationWithBody(
     Type.Object({ work: Name, path: Text, mode: Count }),
   ).returns<void>(),
   copyTrees: operation(
-    Type.Object({ work: Name, trees: Type.Array(Name), except: Texts, nowMs }),
+    Type.Object({
+      work: Name,
+      trees: Type.Array(Name),
+      except: Texts,
+      nowMs,
+      keepsTimes: Type.Boolean(),
+    }),
   ).returns<void>(),
   placeLayout: operation(
     Type.Object({
@@ -105,7 +138,10 @@ export const workProtocol = {
    * the synced files that are unchanged.
    */
   collect: operation(
-    Type.Object({ ...search, ...optional({ createdAt: Count }) }),
+    Type.Object({
+      ...search,
+      ...optional({ createdAt: Count, syncTree: Name, isTree: Type.Boolean() }),
+    }),
   ).returns<unknown>(),
   /** Returns `workOutputs.texts`. */
   missing: operation(Type.Object({ ...search, paths: Texts })).returns<unknown>(),

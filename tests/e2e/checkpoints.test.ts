@@ -58,7 +58,7 @@ describe('checkpoints', () => {
     assert.equal(await stdoutOf(retried), 'ran\n1\n2\n1\n');
     const { directory, read } = await fetched('final', retried);
     assert.equal(await read('ckpt/log'), '1\n2\n1\n');
-    assert.deepEqual((await readdir(join(directory, 'ckpt'))).toSorted(), ['a', 'log']);
+    assert.deepEqual((await readdir(join(directory, 'ckpt'))).toSorted(), ['a', 'latest', 'log']);
     const stale = ['--input', `${directory}/ckpt:other/place`];
     const resume = ['--no-stdin', '--checkpoint', 'other/place', '--resume', id.slice(0, 12)];
     assert.equal(
@@ -147,9 +147,12 @@ describe('checkpoints', () => {
   });
 
   test('a checkpoint reveals no file outside its directory, and an unsaved one stays on the node', async () => {
-    const id = await submit(['--checkpoint', 'ckpt'], 'echo work >ckpt/model; ln -s /etc ckpt/etc');
+    const id = await submit(
+      ['--checkpoint', 'ckpt'],
+      'echo work >ckpt/model; ln -s /etc ckpt/etc; touch ckpt/locked; chmod 0 ckpt/locked',
+    );
     const { reason, checkpoint } = await untilState(id, 'failed');
-    assert.match(reason ?? '', /the symbolic link etc points outside .*; its files are retained/);
+    assert.match(reason ?? '', /locked cannot be read.*; its files are retained/);
     assert.equal(checkpoint?.saved_at, null);
     await until('the files are retained', async () =>
       (await controller.muster(['tasks', 'outputs', id])).stdout.includes('model'),

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import fnmatch
 import hashlib
+import itertools
+import json
 import os
+import posixpath
 import re
 import secrets
 import shutil
 import stat
 import tarfile
 import tempfile
+import warnings
+import zlib
 from pathlib import Path, PurePosixPath
-from typing import IO, Any, Iterator, Mapping, Sequence
+from typing import IO, Any, Iterator, Mapping, NamedTuple, Sequence
 
 from ._api import Api, MusterError, segment
 
@@ -21,20 +28,31 @@ _CHUNK_BYTES = 1 << 20
 _FILES_MAX = 1000
 #: The node writes a large file to disk before it responds.
 _UPLOAD_SECONDS = 600.0
+#: The hash and size of a directory or link.
+_NO_CONTENT = {"sha256": hashlib.sha256().hexdigest(), "size_bytes": 0}
+_PACKED_TIMES_BYTES_MAX = 16 << 20
+#: Linux's MAXSYMLINKS.
+_LINKS_FOLLOWED_MAX = 40
 
 
 def upload(api: Api, inputs: Any) -> list[dict[str, Any]]:
     """Uploads the files that the cluster does not have yet, and returns the ``inputs`` field of a task."""
     named = inputs.items() if isinstance(inputs, Mapping) else [(_destination_of(each), each) for each in inputs]
     files: dict[str, Path] = {}
+    layout: dict[str, dict[str, Any]] = {}
     for destination, local in named:
-        for path, source in _files_in(PurePosixPath(destination), Path(local)):
+        for path, source in _files_in(PurePosixPath(destination), Path(local), layout):
             if files.setdefault(path, source) != source:
                 raise MusterError("INVALID_ARGUMENT", f"two inputs have the path {path}", f"{files[path]} and {source}")
             if len(files) > _FILES_MAX:
                 suggestion = "pack them into an archive, or use `muster run --sync`"
                 raise MusterError("INVALID_ARGUMENT", f"the inputs have more than {_FILES_MAX} files", None, suggestion)
-    return [{"path": _escape(path), **_upload_file(api, source)} for path, source in files.items()]
+    if len(files) + len(layout) > _FILES_MAX:
+        # At the limit, list only the directories that no other entry implies.
+        for path in [*files, *layout]:
+            layout.pop(posixpath.dirname(path), None)
+    uploaded = [{"path": _escape(path), **_upload_file(api, source)} for path, source in files.items()]
+    return uploaded + [{"path": _escape(path), **_NO_CONTENT, **entry} for path, entry in layout.items()]
 
 
 def _destination_of(local: Any) -> str:
@@ -43,19 +61,38 @@ def _destination_of(local: Any) -> str:
     return Path(os.path.abspath(path)).name if path.is_absolute() or ".." in path.parts else path.as_posix()
 
 
-def _files_in(destination: PurePosixPath, local: Path) -> Iterator[tuple[str, Path]]:
+def _files_in(
+    destination: PurePosixPath, local: Path, layout: dict[str, dict[str, Any]], top: Path | None = None
+) -> Iterator[tuple[str, Path]]:
+    """Yields the files, and adds the directories and the links that stay inside ``top`` to ``layout``."""
     if not local.is_dir():
         yield str(destination), local
         return
+    top = top or local
+    if destination.parts:
+        layout[str(destination)] = {"directory": True, "modified_at_ms": local.stat().st_mtime_ns // 10**6}
     for child in sorted(local.iterdir()):
-        if child.is_symlink() and child.is_dir():
-            suggestion = "name its target as a separate input"
-            raise MusterError("INVALID_ARGUMENT", f"the input {child} is a link to a directory", None, suggestion)
-        yield from _files_in(destination / child.name, child)
+        if child.is_symlink():
+            target = os.readlink(child)
+            if _link_destination(child.relative_to(top).as_posix(), target) is not None:
+                layout[str(destination / child.name)] = {"link": _escape(target)}
+                continue
+            if child.is_dir():
+                suggestion = "name its target as a separate input"
+                raise MusterError("INVALID_ARGUMENT", f"the input {child} is a link to a directory", None, suggestion)
+        yield from _files_in(destination / child.name, child, layout, top)
+
+
+def _link_destination(path: str, target: str) -> str | None:
+    """Returns where a link leads, or None if it could leave the directory that ``path`` is relative to."""
+    names = list(itertools.dropwhile(lambda name: name == "..", target.split("/")))
+    destination = posixpath.normpath(posixpath.join(posixpath.dirname(path), target))
+    return None if {"", ".."}.intersection([*names, *destination.split("/")]) else destination
 
 
 def _upload_file(api: Api, local: Path) -> dict[str, Any]:
-    mode = local.stat().st_mode
+    status = local.stat()
+    mode = status.st_mode
     if not stat.S_ISREG(mode):
         raise MusterError("INVALID_ARGUMENT", f"the input {local} is not a regular file")
     with open(local, "rb") as file:
@@ -66,7 +103,7 @@ def _upload_file(api: Api, local: Path) -> dict[str, Any]:
             # If the failure has another cause than a missing file, the upload reports it.
             headers = {"content-length": str(size), "content-type": "application/octet-stream"}
             api.call("PUT", "/blobs/" + digest, _Content(file, size), headers=headers, timeout=_UPLOAD_SECONDS)
-    return {"sha256": digest, "size_bytes": size, "mode": mode & 0o777}
+    return {"sha256": digest, "size_bytes": size, "mode": mode & 0o777, "modified_at_ms": status.st_mtime_ns // 10**6}
 
 
 class _Content:
@@ -93,38 +130,103 @@ def _hash(file: IO[bytes]) -> tuple[str, int]:
     return digest.hexdigest(), file.tell()
 
 
+class _Entry(NamedTuple):
+    """A file with its verified content, a symbolic link, or else a directory."""
+
+    path: str
+    time_ms: int | None = None
+    mode: int = 0o644
+    content: IO[bytes] | None = None
+    link: str | None = None
+
+
 def download(api: Api, task: Mapping[str, Any], patterns: Sequence[str], directory: Path) -> list[Path]:
     """Saves the outputs that match the patterns, so that a node cannot write other files. Returns their paths."""
     directory.mkdir(parents=True, exist_ok=True)
-    saved = []
-    for path, mode, content in _outputs(api, task, patterns, directory):
+    if omitted := task.get("output_metadata", {}).get("omitted"):
+        warnings.warn(f"omitted from the outputs of task {task['id']}: {omitted}", stacklevel=3)
+    saved, links, directories = [], [], []
+    for path, time_ms, mode, content, link in _outputs(api, task, patterns, directory):
+        if link is not None:
+            links.append((path, link))
+            continue
         target = _target_of(directory, path)
+        if content is None:
+            # Replace a link from an earlier download, or the new files would overwrite those at its target.
+            if target.is_symlink() and _selected_destination(patterns, path, os.readlink(target)):
+                target.unlink()
+            directories.append((_target_of(directory, path + "/entry").parent.resolve(), time_ms))
+            continue
         temporary = target.with_name(f".muster-{secrets.token_hex(8)}.tmp")
         try:
             with open(temporary, "xb") as file:
                 shutil.copyfileobj(content, file, _CHUNK_BYTES)
             temporary.chmod(mode & 0o777)
+            _set_time(temporary, time_ms)
             temporary.replace(target)
         finally:
             temporary.unlink(missing_ok=True)
         saved.append(target)
+    for path, link in links:
+        _save_link(directory, patterns, path, link)
+    for target, time_ms in directories:
+        # A directory that already existed may belong to another user.
+        with contextlib.suppress(PermissionError):
+            _set_time(target, time_ms)
     return saved
+
+
+def _set_time(path: Path, time_ms: int | None) -> None:
+    if time_ms is not None:
+        os.utime(path, ns=(time_ms * 10**6, time_ms * 10**6))
+
+
+def _selected_destination(patterns: Sequence[str], path: str, link: str) -> str | None:
+    """A link may lead only to a selected path, so that it cannot redirect a later download to other files."""
+    destination = _link_destination(path, link)
+    return destination if destination and destination != "." and _matches(patterns, destination) else None
+
+
+def _save_link(directory: Path, patterns: Sequence[str], path: str, link: str) -> None:
+    destination = _selected_destination(patterns, path, link)
+    if destination is None or os.name == "nt":
+        warnings.warn(f"skipped the symbolic link {path} -> {link}", stacklevel=4)
+        return
+    place = _target_of(directory, path)
+    place.unlink(missing_ok=True)
+    # Start from the real parent, because ``..`` leads elsewhere if a parent is a link itself.
+    place.symlink_to(os.path.relpath(directory.resolve() / destination, place.parent.resolve()))
 
 
 def read(api: Api, task: Mapping[str, Any], path: str) -> bytes:
     """Returns the content of one output."""
-    pattern = re.sub(r"[*?\[]", r"[\g<0>]", path)
-    for found, _, content in _outputs(api, task, [pattern], None):
-        if PurePosixPath(found) == PurePosixPath(path):
-            return content.read()
+    wanted = _resolve_links(task, str(PurePosixPath(path)))
+    for entry in _outputs(api, task, [re.sub(r"[*?\[]", r"[\g<0>]", wanted)], None):
+        if entry.path == wanted and entry.content is not None:
+            return entry.content.read()
     raise MusterError("NOT_FOUND", f"task {task['id']} has no output {path}", None, "list it in `outputs`")
 
 
-def _outputs(
-    api: Api, task: Mapping[str, Any], patterns: Sequence[str], scratch: Path | None
-) -> Iterator[tuple[str, int, IO[bytes]]]:
-    """Yields the path, mode and verified content of each matching output."""
+def _resolve_links(task: Mapping[str, Any], path: str) -> str:
+    links = task.get("output_metadata", {}).get("links", [])
+    targets = {_unescape(link["path"]): _unescape(link["target"]) for link in links}
+    for _ in range(_LINKS_FOLLOWED_MAX):
+        link = next((each for each in targets if f"{path}/".startswith(f"{each}/")), None)
+        if link is None:
+            break
+        path = f"{_link_destination(link, targets[link])}{path[len(link):]}"
+    return path
+
+
+def _outputs(api: Api, task: Mapping[str, Any], patterns: Sequence[str], scratch: Path | None) -> Iterator[_Entry]:
+    """Yields the matching outputs, each directory before its files."""
+    metadata = task.get("output_metadata", {})
+    layout = [_Entry(_unescape(each["path"]), each["modified_at_ms"]) for each in metadata.get("directories", [])]
+    layout += [_Entry(_unescape(each["path"]), link=_unescape(each["target"])) for each in metadata.get("links", [])]
+    yield from (entry for entry in layout if _matches(patterns, entry.path))
+    times = iter(metadata.get("times", []))
     for output in task["outputs"]:
+        time_ms = next(times, None)
         path, is_archive = _unescape(output["path"]), "packed_files" in output
         if not is_archive and not _matches(patterns, path):
             continue
@@ -137,17 +239,28 @@ def _outputs(
                 raise MusterError("INTERNAL", f"the output {path} was corrupted in transit", None, "download it again")
             file.seek(0)
             if not is_archive:
-                yield path, output.get("mode", 0o644), file
+                yield _Entry(path, time_ms, output.get("mode", 0o644), file)
                 continue
             # A task with many outputs stores them in one archive.
             with tarfile.open(fileobj=file, mode="r:") as archive:
+                member_times = _unpack_times(metadata.get("packed_times"))
                 for member in archive:
+                    time_ms = next(member_times, None)
                     # Nodes never write sparse members, whose size the archive does not bound.
                     if member.issparse():
                         raise MusterError("INTERNAL", f"the archive {path} is damaged", "it contains a sparse file")
                     content = archive.extractfile(member) if member.type == tarfile.REGTYPE else None
-                    if content is not None and _matches(patterns, member.name):
-                        yield member.name, member.mode, content
+                    if (content is not None or member.isdir() or member.issym()) and _matches(patterns, member.name):
+                        link = member.linkname if member.issym() else None
+                        yield _Entry(member.name, time_ms, member.mode, content, link)
+
+
+def _unpack_times(packed: str | None) -> Iterator[int]:
+    """Decodes the format of src/lib/packed-times.ts."""
+    if packed is None:
+        return iter(())
+    text = zlib.decompressobj().decompress(base64.b64decode(packed), _PACKED_TIMES_BYTES_MAX)
+    return itertools.accumulate(map(int, json.loads(text)[0]))
 
 
 def _matches(patterns: Sequence[str], path: str) -> bool:

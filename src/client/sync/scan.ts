@@ -9,6 +9,7 @@ import {
   type Stats,
 } from 'node:fs';
 import { posix } from 'node:path';
+import { wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { withSlashes } from '../../lib/operating-system.ts';
@@ -21,6 +22,8 @@ export interface ScannedEntry extends ArchiveEntry {
   readonly version: string;
   /** The time of the last change to a file, in wall-clock ms. */
   readonly changedAtMs: number;
+  /** Not part of the archive, so that a new time does not send the content again. */
+  readonly modifiedAtMs: number;
 }
 
 export interface ScannedDirectory {
@@ -86,14 +89,15 @@ export function scanDirectory(directory: string): ScannedDirectory {
 
 /** Keeps only the executable bit of the mode, as Git does. Undefined if the entry cannot be sent. */
 function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undefined {
+  const modifiedAtMs = wholeMs(stats.mtimeMs);
   if (stats.isFile()) {
     const { size: sizeBytes, ino, mtimeMs, ctimeMs: changedAtMs } = stats;
     if (sizeBytes > taskLimits.blobBytesMax - (1 << 20)) throw tooLarge(textOf(path));
     const mode = stats.mode & 0o100 ? 0o755 : 0o644;
     const version = `${ino} ${mtimeMs} ${changedAtMs}`;
-    return { path, type: 'file', sizeBytes, mode, version, changedAtMs };
+    return { path, type: 'file', sizeBytes, mode, version, changedAtMs, modifiedAtMs };
   }
-  const empty = { path, sizeBytes: 0, mode: 0o755, version: '', changedAtMs: 0 };
+  const empty = { path, sizeBytes: 0, mode: 0o755, version: '', changedAtMs: 0, modifiedAtMs };
   if (stats.isDirectory()) return { ...empty, type: 'directory' };
   if (!stats.isSymbolicLink()) return undefined;
   const parent = posix.dirname(root + path);

@@ -5,6 +5,7 @@ import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { packTimes } from '../../lib/packed-times.ts';
 import { archiveOf, archiveSize } from '../../lib/tar-writer.ts';
 import { fileError } from '../errors.ts';
 import { type OnBytes, uploadBlob } from '../files.ts';
@@ -77,10 +78,23 @@ export async function syncDirectory(
   const senders = Array.from({ length: concurrentUploads }, async () => {
     for (let next = pending.shift(); next; next = pending.shift()) await send(next[1], next[0]);
   });
-  await Promise.all(senders).finally(() => pending.splice(0));
+  const [times] = await Promise.all([uploadTimes(client, groups), ...senders]).finally(() =>
+    pending.splice(0),
+  );
   await state.save(digests);
   const files = entries.filter(({ type }) => type !== 'directory').length;
-  return { sync: { archives, files }, uploadedBytes };
+  return { sync: { archives, times, files }, uploadedBytes };
+}
+
+async function uploadTimes(client: MusterClient, groups: readonly (readonly ScannedEntry[])[]) {
+  const packed = packTimes(groups.map((group) => group.map(({ modifiedAtMs }) => modifiedAtMs)));
+  const blob = {
+    sha256: createHash('sha256').update(packed).digest('hex'),
+    size_bytes: packed.length,
+  };
+  const open = async () => Readable.from([packed]);
+  await uploadBlob(client, { name: 'the modification times', open }, blob, () => {});
+  return blob;
 }
 
 function fingerprintOf(group: readonly ScannedEntry[]): string {

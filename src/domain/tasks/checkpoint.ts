@@ -1,18 +1,14 @@
 /** The content of a checkpoint, and the rules that decide whether a directory may be saved as one. */
 import { type Static, Type } from '../../lib/schema.ts';
+import { isInnerLink, Link, TreeMetadata } from './file-tree.ts';
 import { taskLimits } from './limits.ts';
 import { FileRef } from './spec.ts';
 
 export const defaultIntervalMs = 300_000;
 
-const Link = Type.Object({
-  path: FileRef.properties.path,
-  target: Type.String({ minLength: 1, maxLength: taskLimits.pathLengthMax }),
-});
-export type Link = Static<typeof Link>;
-
 /** The files and symbolic links of a checkpoint, sorted. Paths are relative to its directory. */
 export const CheckpointContent = Type.Object({
+  ...TreeMetadata.properties,
   files: Type.Array(FileRef, { maxItems: taskLimits.snapshotFilesMax }),
   links: Type.Array(Link, { maxItems: taskLimits.snapshotFilesMax }),
 });
@@ -23,24 +19,26 @@ export function isTemporaryName(name: string): boolean {
   return name.endsWith('.tmp');
 }
 
+const logName =
+  /\.(log|out|err|wandb)$|tfevents[^/]*$|(^|[/_.-])(logs?|events|stdout|stderr)(([_-][\w-]*)?\.txt)?$/i;
+const tableName = /\.(csv|tsv|jsonl|ndjson)$/i;
+
 /**
- * Whether a link leads to a place inside the directory that its path is relative to. `..` is accepted only
- * at the start of the target, so that no chain of such links can leave the directory either.
+ * Whether a program appends to this file, so that any prefix of it is valid.
+ * @param hasShrunk A table that has shrunk is being rewritten instead.
  */
-export function isInnerLink({ path, target }: Link): boolean {
-  const names = target.split('/');
-  const ups = names.findLastIndex((name) => name === '..') + 1;
-  return (
-    names.slice(0, ups).every((name) => name === '..') &&
-    ups < path.split('/').length &&
-    !names.includes('') &&
-    !target.includes('\0')
-  );
+export function isLog(path: string, hasShrunk = false): boolean {
+  return logName.test(path) || (tableName.test(path) && !hasShrunk);
 }
 
-/** Returns the directories that contain the entries, each after its parent. */
-export function directoriesOf({ files, links }: CheckpointContent): readonly string[] {
-  const all = [...files, ...links].flatMap(({ path }) => {
+/** Returns all directories, each after its parent. */
+export function directoriesOf({
+  files,
+  links,
+  directories = [],
+}: CheckpointContent): readonly string[] {
+  const inside = directories.map(({ path }) => ({ path: `${path}/` }));
+  const all = [...files, ...links, ...inside].flatMap(({ path }) => {
     const names = path.split('/');
     return names.slice(1).map((_, at) => names.slice(0, at + 1).join('/'));
   });

@@ -3,6 +3,7 @@
  */
 
 import { type Static, Type } from '../../lib/schema.ts';
+import { TreeMetadata } from './file-tree.ts';
 import { taskLimits } from './limits.ts';
 import { OutputFile, Sha256 } from './spec.ts';
 import type { AttemptState } from './states.ts';
@@ -100,6 +101,7 @@ export const AttemptOutcome = Type.Object({
   stdout: Type.Optional(OutputTail),
   stderr: Type.Optional(OutputTail),
   outputs: Type.Optional(Type.Array(OutputFile, { maxItems: taskLimits.outputsListedMax })),
+  output_metadata: Type.Optional(TreeMetadata),
   /** The command succeeded but its output files were not stored. Such a task is not retried. */
   lacks_outputs: Type.Optional(Type.Boolean()),
   usage: Type.Optional(Usage),

@@ -2,6 +2,7 @@
 
 import { canonicalJson } from '../../lib/canonical-json.ts';
 import type { IsolationLevel } from '../runtimes/isolation.ts';
+import { withoutTimes } from './file-tree.ts';
 import type { TaskSpec } from './spec.ts';
 
 /** The inputs that installers read by default, at any depth. */
@@ -85,7 +86,8 @@ export interface SetupFacts {
  * @param view The result of `setupViewOf`.
  */
 export function setupIdentity(view: TaskSpec, facts: SetupFacts): string {
-  const { setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs } = view;
+  const { setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs } =
+    withoutTimes(view);
   return canonicalJson({
     ...facts,
     ...{ setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs },

@@ -63,6 +63,32 @@ export const FileRef = Type.Object(
 );
 export type FileRef = Static<typeof FileRef>;
 
+/** The range is that of a JavaScript date. */
+export const ModifiedAt = Type.Integer({
+  minimum: -8.64e15,
+  maximum: 8.64e15,
+  description: 'modification time, in milliseconds since 1970',
+});
+
+/** A file, a directory or a symbolic link. The last two have the hash and size of an empty file. */
+export const TreeEntry = Type.Object(
+  {
+    ...FileRef.properties,
+    ...optional({
+      modified_at_ms: ModifiedAt,
+      directory: Type.Boolean({
+        description: 'the entry is a directory; give the hash and size of an empty file',
+      }),
+      link: text(
+        taskLimits.pathLengthMax,
+        'the entry is a symbolic link with this relative target; give the hash and size of an empty file',
+      ),
+    }),
+  },
+  closed,
+);
+export type TreeEntry = Static<typeof TreeEntry>;
+
 const mountPoint = Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' });
 
 export const VolumeMount = Type.Object(
@@ -377,6 +403,16 @@ export const TaskSpec = Type.Object(
               description: 'uploaded, uncompressed tar archives',
             },
           ),
+          times: Type.Optional(
+            Type.Object(
+              { sha256: Sha256, size_bytes: FileRef.properties.size_bytes },
+              {
+                ...closed,
+                description:
+                  'uploaded modification times: zlib-compressed JSON with a list for each archive, which has the difference of each entry from the previous one in milliseconds',
+              },
+            ),
+          ),
           files: Type.Optional(
             Type.Integer({
               minimum: 0,
@@ -395,7 +431,7 @@ export const TaskSpec = Type.Object(
         taskLimits.argumentBytesMax,
         'shell command that builds an environment in the working directory, once per node, account and version of the files that it reads; it has network access unless `network` is false',
       ),
-      inputs: Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax }),
+      inputs: Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax }),
       outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
         maxItems: taskLimits.filesPerTaskMax,
       }),

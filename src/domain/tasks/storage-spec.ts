@@ -5,6 +5,7 @@
 
 import type { Wire } from '../../lib/schema.ts';
 import { shareNameOf } from '../nodes/shares.ts';
+import { isRegularFile, noContent } from './file-tree.ts';
 import type { FileRef, HostMount, TaskSpec, VolumeMount } from './spec.ts';
 
 /** A shared empty list, which avoids allocations in the common case. */
@@ -47,11 +48,15 @@ export function writtenVolumesOf(spec: StorageSpec): readonly string[] {
 export function blobsOf(
   spec: Pick<TaskSpec, 'inputs' | 'sync' | 'files' | 'volumes'>,
 ): readonly FileRef[] {
-  const { inputs = none, files = none, sync, volumes } = spec;
+  const { files = none, sync, volumes } = spec;
+  const inputs =
+    spec.inputs?.filter((entry) => isRegularFile(entry) || entry.sha256 !== noContent.sha256) ??
+    none;
   if (files.length === 0 && sync === undefined && volumes === undefined) return inputs;
   return [
     ...inputs,
     ...(sync?.archives ?? none).map((blob, index) => ({ path: `sync archive ${index}`, ...blob })),
+    ...(sync?.times ? [{ path: 'sync times', ...sync.times }] : none),
     ...files.map(({ target, ...blob }) => ({ path: target, ...blob })),
     ...volumesOf(spec).flatMap(({ seed = [] }) => seed),
   ];
@@ -87,4 +92,16 @@ export function accessConflicts(a: VolumeAccess, b: VolumeAccess): boolean {
 /** Whether the spec uses storage fields in a form that earlier versions reject. */
 export function usesMountLists({ volumes, mounts, files }: TaskSpec): boolean {
   return Array.isArray(volumes) || Array.isArray(mounts) || files !== undefined;
+}
+
+/**
+ * Whether the task can keep build results between attempts. Its inputs and synced files then get a new
+ * modification time. With their own, make could take the results of another version as up to date.
+ */
+export function keepsState(spec: TaskSpec): boolean {
+  return (
+    spec.caches !== undefined ||
+    writtenVolumesOf(spec).length > 0 ||
+    hostMountsOf(spec).some((mount) => mount.writable)
+  );
 }

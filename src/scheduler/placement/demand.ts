@@ -10,6 +10,7 @@ import {
 import type { MountRequest } from '../../domain/nodes/shares.ts';
 import { type ApiRole, lesserRole } from '../../domain/roles.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
+import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { hasSetupNetwork } from '../../domain/tasks/setup.ts';
 import { priorities, type TaskSpec } from '../../domain/tasks/spec.ts';
@@ -123,11 +124,14 @@ export const features = [
   'port_options',
   // Not a field: `health.from_image`.
   'image_health',
+  // Not a field: directories and links among `inputs`.
+  'input_trees',
 ] as const;
 export type Feature = (typeof features)[number];
 
 /** The features of a worker on Windows or macOS. */
 export const portableFeatures: readonly Feature[] = [
+  'input_trees',
   'secrets',
   'sync',
   'receipt',
@@ -136,7 +140,7 @@ export const portableFeatures: readonly Feature[] = [
   'preemptible',
 ];
 
-const isFeature: ReadonlySet<string> = new Set(features);
+const isFeature: ReadonlySet<string> = new Set([...features, 'inputs']);
 
 function featuresOf(spec: TaskSpec): readonly Feature[] {
   // Most specs use none of these features. Looking up every feature would be the slowest part of
@@ -150,6 +154,7 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
 /** Support for `files` came together with the list form of `volumes` and `mounts`. */
 function usesFeature(spec: TaskSpec, feature: Feature): boolean {
   if (feature === 'files') return usesMountLists(spec);
+  if (feature === 'input_trees') return spec.inputs?.every(isRegularFile) === false;
   if (feature === 'image_health') return spec.health?.from_image !== undefined;
   if (feature !== 'port_options') return spec[feature] !== undefined;
   return Object.values(spec.ports ?? {}).some(

@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { type AdmittedSpec, derivedSpec } from '../../domain/tasks/admitted-spec.ts';
+import { withoutTimes } from '../../domain/tasks/file-tree.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf, writtenVolumesOf } from '../../domain/tasks/storage-spec.ts';
@@ -322,7 +323,8 @@ export class ServiceOperations {
     const named = inheritImageVolumes({ ...requested, name, lifetime: 'service' }, known);
     const skipped: OptionalStage[] = [...placementStages];
     // An unchanged spec must not become a new version, whichever key or node sends it.
-    if (isDeepStrictEqual(named, known?.spec)) skipped.push('defaults');
+    if (known && isDeepStrictEqual(withoutTimes(named), withoutTimes(known.spec)))
+      skipped.push('defaults');
     if (batch?.isPlanOnly) skipped.push('validation');
     const fileSizes = await this.#deps.uploads.sizesOf(batch?.isPlanOnly ? [] : [named]);
     const request = { ...this.#requestFor(caller, known, batch), fileSizes };
@@ -409,7 +411,8 @@ export class ServiceOperations {
   ): ServiceRecord {
     const known = (spec.image === service.spec.image && service.image) || null;
     const image = resolvedImage ?? known;
-    if (image === known && isDeepStrictEqual(service.spec, spec)) return service;
+    if (image === known && isDeepStrictEqual(withoutTimes(service.spec), withoutTimes(spec)))
+      return service;
     this.#deps.admission.check(placementStages, spec, { caller, work: service });
     return withNewVersion(service, spec, image);
   }

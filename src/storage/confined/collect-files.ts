@@ -5,7 +5,8 @@
  */
 import type { Stats } from 'node:fs';
 import { lstat, opendir, readdir, readlink } from 'node:fs/promises';
-import { join } from 'node:path/posix';
+import { dirname, join, relative } from 'node:path/posix';
+import { destinationOf, isInnerLink, wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { FileRef } from '../../domain/tasks/spec.ts';
 import { bytesOfPath, localPath, textOfName } from '../../lib/byte-names.ts';
@@ -42,16 +43,36 @@ export interface WorkTree {
  *
  * Symlinks must resolve inside the tree, and hard links to other users' files are rejected.
  */
-export async function collectFiles(
+export function collectFiles(
   tree: WorkTree,
   globs: readonly string[],
   directoryBytesMax: number = taskLimits.outputDirectoryBytesMax,
 ): Promise<readonly ProducedFile[]> {
+  return collect(tree, globs, directoryBytesMax, false);
+}
+
+/**
+ * Like `collectFiles`, but also lists directories and omitted entries. A symlink stays a link if the globs
+ * also match its target.
+ */
+export function collectTree(
+  tree: WorkTree,
+  globs: readonly string[],
+): Promise<readonly ProducedFile[]> {
+  return collect(tree, globs, taskLimits.outputDirectoryBytesMax, true);
+}
+
+async function collect(
+  tree: WorkTree,
+  globs: readonly string[],
+  directoryBytesMax: number,
+  isTree: boolean,
+) {
   const files: ProducedFile[] = [];
   const { uid } = await lstat(tree.root);
-  for await (const candidate of candidates(tree, globs, directoryBytesMax)) {
+  for await (const candidate of candidates(tree, globs, directoryBytesMax, isTree)) {
     const file = await inspect(tree.root, candidate, uid);
-    if (!file) continue;
+    if (!isTree && file.omission !== undefined) continue;
     files.push(file);
     if (files.length > taskLimits.outputFilesMax) {
       throw new MusterError('PAYLOAD_TOO_LARGE', 'the task produced too many output files', {
@@ -76,17 +97,18 @@ interface PendingDirectory {
 }
 
 /** A possible output file. Both paths are relative to the root. */
-interface Candidate {
+interface Candidate extends Pick<ProducedFile, 'directory' | 'link' | 'omission'> {
   readonly path: string;
   /** The path with symlinks resolved. */
   readonly realPath: string;
 }
 
-/** Yields the non-directory entries that match a glob or are inside a matching directory. */
+/** Yields the entries that match a glob or are inside a matching directory. */
 async function* candidates(
   tree: WorkTree,
   globs: readonly string[],
   directoryBytesMax: number,
+  isTree: boolean,
 ): AsyncGenerator<Candidate> {
   const todo: PendingDirectory[] = [
     { directory: '', patternStates: startPatterns(globs), ancestors: [''] },
@@ -113,14 +135,47 @@ async function* candidates(
       const target = entry.isLink
         ? await followLink(tree, inside)
         : { realPath: inside, isDirectory: entry.isDirectory };
-      if (target === undefined) continue;
-      if (entry.isLink && visit.ancestors.includes(target.realPath)) continue;
+      const isListed = isTree && patternStates.some(isFullyMatched);
+      const link =
+        isListed && entry.isLink && path === inside && (await keptLink(tree, globs, path, effort));
+      if (link) {
+        yield { path, realPath: inside, link };
+        continue;
+      }
+      if (target === undefined || (entry.isLink && visit.ancestors.includes(target.realPath))) {
+        if (isListed)
+          yield { path, realPath: inside, omission: 'a link that leads outside the outputs' };
+        continue;
+      }
       const { realPath, isDirectory } = target;
+      if (isDirectory && isListed) yield { path, realPath, directory: true };
       if (isDirectory)
         todo.push({ directory: path, patternStates, ancestors: [...visit.ancestors, realPath] });
       else if (patternStates.some(isFullyMatched)) yield { path, realPath };
     }
   }
+}
+
+/** Returns the relative target of a symlink, if the globs match that target. */
+async function keptLink(
+  { root, aliases }: WorkTree,
+  globs: readonly string[],
+  path: string,
+  effort: { steps: number },
+) {
+  const text = textOfName(await readlink(localPath(root, path), { encoding: 'buffer' })).replace(
+    /(?<=.)\/$/,
+    '',
+  );
+  const alias = aliases.find((one) => text.startsWith(`${one}/`));
+  const target = alias === undefined ? text : relative(dirname(`${alias}/${path}`), text) || '.';
+  if (target.length > taskLimits.pathLengthMax || !isInnerLink({ path, target })) return undefined;
+  let states: readonly PatternState[] = startPatterns(globs);
+  for (const name of destinationOf({ path, target }).split('/')) {
+    states = followPatterns(states, name, effort);
+    if (name !== '' && states.some(isFullyMatched)) return target;
+  }
+  return undefined;
 }
 
 /** Maximum path components visited to resolve one symlink, including nested symlinks. */
@@ -222,14 +277,20 @@ function searchTooLarge(globs: readonly string[]): MusterError {
 
 async function inspect(
   root: string,
-  { path, realPath: source }: Candidate,
+  { path, realPath: source, ...kind }: Candidate,
   uid: number,
-): Promise<ProducedFile | undefined> {
+): Promise<ProducedFile> {
   const found = await lstat(localPath(root, source)).catch(() => undefined);
+  const empty = { path, source, sizeBytes: 0, mode: 0 };
+  const attributes = { mode: (found?.mode ?? 0) & 0o777, modifiedAt: wholeMs(found?.mtimeMs ?? 0) };
+  if (kind.directory || kind.link || kind.omission) {
+    const isValid = matches(FileRef.properties.path, path);
+    return { ...empty, ...attributes, ...(isValid ? kind : { omission: 'the path is too long' }) };
+  }
   const problem = problemOf(path, found, uid);
-  if (problem !== undefined) return { path, source, sizeBytes: 0, mode: 0, problem };
-  if (!found?.isFile()) return undefined;
-  return { path, source, sizeBytes: found.size, mode: found.mode & 0o777 };
+  if (problem !== undefined) return { ...empty, problem };
+  if (!found?.isFile()) return { ...empty, omission: 'a socket, pipe or device' };
+  return { ...empty, ...attributes, sizeBytes: found.size };
 }
 
 /**

@@ -22,6 +22,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { assertStorable } from '../../lib/operating-system.ts';
 import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
 import { dataRanges } from '../sparse-files.ts';
+import { setTime } from './trees.ts';
 
 /** A file whose content is being written. */
 interface OpenFile {
@@ -34,12 +35,21 @@ interface OpenFile {
 
 /**
  * Resolves with the number of files and directories, which may not exceed `entriesMax`.
- * @param options.modifiedAt The modification time for all files, in seconds since 1970.
+ * @param options.modifiedAt The time of files that have none in `times`, in seconds since 1970.
+ * @param options.times The modification time of each entry, in ms since 1970.
  */
 export async function extractArchive(
   root: string,
   archive: AsyncIterable<Uint8Array>,
-  { entriesMax, modifiedAt }: { readonly entriesMax: number; readonly modifiedAt: number },
+  {
+    entriesMax,
+    modifiedAt,
+    times = [],
+  }: {
+    readonly times?: readonly number[];
+    readonly entriesMax: number;
+    readonly modifiedAt: number;
+  },
 ): Promise<number> {
   const tree = new Tree(root);
   let entries = 0;
@@ -48,7 +58,7 @@ export async function extractArchive(
     for await (const part of readTar(archive, { requiresEnd: true })) {
       if (!(part instanceof Uint8Array)) {
         const path = relativePath(part.name);
-        const fd = path === '' ? undefined : tree.create(path, part);
+        const fd = path === '' ? undefined : tree.create(path, part, times[entries]);
         entries += 1;
         if (fd !== undefined) file = { fd, entry: part, offsetBytes: 0, writtenBytes: 0 };
         if (entries + tree.implicitDirectories > entriesMax) throw tooManyEntries();
@@ -58,7 +68,9 @@ export async function extractArchive(
       if (writtenBytes < entry.sizeBytes) ftruncateSync(fd, entry.sizeBytes);
       // The file process must be able to copy the file later.
       fchmodSync(fd, entry.mode | 0o400);
-      futimesSync(fd, modifiedAt, modifiedAt);
+      const timeMs = times[entries - 1];
+      const time = timeMs === undefined ? modifiedAt : new Date(timeMs);
+      futimesSync(fd, time, time);
       file = undefined;
       closeSync(fd);
     }
@@ -67,6 +79,7 @@ export async function extractArchive(
   } finally {
     if (file) closeSync(file.fd);
   }
+  tree.setTimes();
   return entries + tree.implicitDirectories;
 }
 
@@ -93,6 +106,8 @@ class Tree {
   readonly #root: string;
   /** The paths that are known to be directories, and not links to directories. */
   readonly #directories = new Set(['']);
+  /** The times of directories and links, including the directories of earlier archives. */
+  readonly #times = new Map<string, number>();
   /** The number of directories that were created without an entry of their own. */
   implicitDirectories = 0;
 
@@ -101,7 +116,7 @@ class Tree {
   }
 
   /** Returns the descriptor of a new regular file. An entry whose path is already taken is skipped. */
-  create(path: string, { type, link }: TarEntry): number | undefined {
+  create(path: string, { type, link }: TarEntry, timeMs: number | undefined): number | undefined {
     this.#makeParents(path);
     const target = this.#local(path);
     try {
@@ -113,10 +128,16 @@ class Tree {
         this.#makeParents(source);
         linkSync(this.#local(source), target);
       } else throw invalidArchive(`${quoted(path)} is not a file, a directory or a link`);
+      if (timeMs !== undefined) this.#times.set(path, timeMs);
     } catch (error) {
       if (!isTaken(error)) throw error;
     }
     return undefined;
+  }
+
+  /** Call this last, because adding an entry changes the time of its directory. */
+  setTimes(): void {
+    for (const [path, timeMs] of this.#times) setTime(this.#local(path), timeMs);
   }
 
   #makeParents(path: string): void {
@@ -132,6 +153,7 @@ class Tree {
     if (existing?.isDirectory() === false)
       throw invalidArchive(`${quoted(path)} is both a directory and a file or link`);
     if (existing === undefined) mkdirSync(this.#local(path), 0o755);
+    else this.#times.set(path, existing.mtimeMs);
     this.#directories.add(path);
     return existing === undefined;
   }

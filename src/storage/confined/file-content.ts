@@ -63,10 +63,17 @@ export async function copyContent(source: number, target: number): Promise<void>
 }
 
 /** Writes a new file and its parent directories. Setuid, setgid and sticky bits are ignored. */
-export async function placeCopy(root: string, path: string, source: number, mode: number) {
+export async function placeCopy(
+  root: string,
+  path: string,
+  source: number,
+  mode: number,
+  modifiedAt?: number,
+) {
   using file = await createFile(root, path, async (at) => descriptor(fs.openSync(at, 'wx', 0o600)));
   await copyContent(source, file.fd);
   fs.fchmodSync(file.fd, mode & 0o777);
+  if (modifiedAt !== undefined) fs.futimesSync(file.fd, new Date(modifiedAt), new Date(modifiedAt));
 }
 
 /** Like `placeCopy`, for a stream. */

@@ -1,6 +1,5 @@
 /** The operations of an account's file process. */
 import { lstatSync } from 'node:fs';
-import { localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Descriptors } from '../../lib/rpc/descriptor-channel.ts';
 import { type Dispatch, dispatchTo } from '../../lib/rpc/operations.ts';
@@ -8,11 +7,11 @@ import { tooManyFiles } from '../../lib/system/descriptor-passing.ts';
 import { explainStartFailure, headBytes } from '../failed-start.ts';
 import { isTreeOfKind } from '../model/trees.ts';
 import { notLentMessage, workProtocol } from '../work-protocol.ts';
-import { collectFiles, missingOutputs } from './collect-files.ts';
+import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
 import { findEnvironment, SetupWatch } from './environments.ts';
 import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
-import { placeLayout } from './place-layout.ts';
+import { placeEntries, placeLayout } from './place-layout.ts';
 import { copyTree, isTaken, isUnchangedSyncedFile, syncTimeOf, TreeCache } from './trees.ts';
 
 /** @param root The account's directory, with a final slash. */
@@ -32,14 +31,14 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
 
     useTree: ({ name, nowMs }) => (cache.use(name, nowMs) ? [name] : []),
     createDraft: ({ draft }) => cache.createDraft(draft),
-    async extract({ draft, descriptor, entriesMax, nowMs }) {
+    async extract({ draft, descriptor, entriesMax, nowMs, times }) {
       using archive = descriptors.take(descriptor);
-      const options = { entriesMax, modifiedAt: syncTimeOf(nowMs) };
+      const options = { entriesMax, times, modifiedAt: syncTimeOf(nowMs) };
       return await extractArchive(cache.filesOf(draft), chunksOf(archive.fd), options);
     },
-    async placeInDraft({ draft, file: { path, mode, descriptor } }) {
+    async placeInDraft({ draft, file: { path, mode, descriptor, modifiedAt } }) {
       using blob = descriptors.take(descriptor);
-      await placeCopy(cache.filesOf(draft), path, blob.fd, mode);
+      await placeCopy(cache.filesOf(draft), path, blob.fd, mode, modifiedAt);
     },
     commitDraft: ({ draft, name }) => cache.commit(draft, name),
     takenPaths: ({ trees, paths }) =>
@@ -71,24 +70,31 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
         ...held.use(descriptors.take(file.descriptor)),
       }));
       const directory = lent(work);
-      for (const { path, fd, mode } of taken) await placeCopy(directory, path, fd, mode);
+      for (const { path, fd, mode, modifiedAt } of taken)
+        await placeCopy(directory, path, fd, mode, modifiedAt);
     },
+    placeEntries: ({ work, entries }) => placeEntries(lent(work), entries),
     placeStream: ({ work, path, mode, body }) => placeFile(lent(work), path, body, mode),
-    async copyTrees({ work, trees, except, nowMs }) {
+    async copyTrees({ work, trees, except, nowMs, keepsTimes }) {
       const directory = lent(work);
       for (const name of trees) {
-        const times = isTreeOfKind(name, 'sync') && { modifiedAt: syncTimeOf(nowMs) };
+        const times = !keepsTimes &&
+          isTreeOfKind(name, 'sync') && { modifiedAt: syncTimeOf(nowMs) };
         await copyTree(cache.filesOf(name), directory, { except, ...times });
       }
     },
     placeLayout: ({ work, ...layout }) => placeLayout(lent(work), layout),
 
-    async collect({ work, aliases, globs, createdAt }) {
+    async collect({ work, aliases, globs, createdAt, syncTree, isTree }) {
       const directory = lent(work);
-      const files = await collectFiles({ root: directory, aliases }, globs);
+      const files = await (isTree ? collectTree : collectFiles)(
+        { root: directory, aliases },
+        globs,
+      );
       if (createdAt === undefined) return files;
       return files.filter(
-        ({ source }) => !isUnchangedSyncedFile(localPath(directory, source), createdAt),
+        ({ source }) =>
+          !isUnchangedSyncedFile(directory, source, `${cache.root}${syncTree}/files`, createdAt),
       );
     },
     missing: ({ work, aliases, globs, paths }) =>

@@ -1,11 +1,12 @@
-/** Creates the directories and symbolic links of a checkpoint, inside the confined process. */
+/** Creates the directories and symbolic links of inputs and checkpoints, inside the confined process. */
 import { chmod, lstat, mkdir, readdir, rmdir, symlink, unlink } from 'node:fs/promises';
 import { posix } from 'node:path';
-import { isInnerLink } from '../../domain/tasks/checkpoint.ts';
+import { isInnerLink, type Link } from '../../domain/tasks/file-tree.ts';
 import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { TreeLayout } from '../ports/work-files.ts';
+import { type LayoutEntry, type TreeLayout } from '../ports/work-files.ts';
 import { isInside } from './file-content.ts';
+import { setTime } from './trees.ts';
 
 /** Never passes through a symbolic link, even on a node that cannot confine the process. */
 export async function placeLayout(root: string, layout: TreeLayout): Promise<void> {
@@ -35,11 +36,33 @@ export async function placeLayout(root: string, layout: TreeLayout): Promise<voi
     await chmod(place, mode & 0o777);
     made.add(entry);
   }
-  for (const link of links) {
-    if (!isInnerLink(link) || !isInside(link.target.replace(/^(\.\.(\/|$))+/, '')))
-      throw invalid(link.path);
-    await symlink(Buffer.from(bytesOfPath(link.target)), checked(`${path}/${link.path}`));
+  for (const link of links) await placeLink(link, checked(`${path}/${link.path}`));
+}
+
+/** Like `placeLayout`, for entries anywhere in the working directory. */
+export async function placeEntries(root: string, entries: readonly LayoutEntry[]): Promise<void> {
+  const made = new Set(['.']);
+  async function makeDirectory(path: string): Promise<void> {
+    if (made.has(path)) return;
+    await makeDirectory(posix.dirname(path));
+    const found = await lstat(localPath(root, path)).catch(() => undefined);
+    if (found === undefined) await mkdir(localPath(root, path));
+    else if (!found.isDirectory()) throw invalid(path);
+    made.add(path);
   }
+  for (const { path, link: target } of entries) {
+    if (!isInside(path) || posix.normalize(path) !== path || path.endsWith('/'))
+      throw invalid(path);
+    await makeDirectory(target === undefined ? path : posix.dirname(path));
+    if (target !== undefined) await placeLink({ path, target }, localPath(root, path));
+  }
+  for (const { path, modifiedAt } of entries)
+    if (modifiedAt !== undefined) setTime(localPath(root, path), modifiedAt);
+}
+
+async function placeLink(link: Link, place: string | Buffer): Promise<void> {
+  if (!isInnerLink(link)) throw invalid(link.path);
+  await symlink(Buffer.from(bytesOfPath(link.target)), place);
 }
 
 /** Deletes a tree without following links. `Directory.removeTree` needs /proc, which this process lacks. */
@@ -53,7 +76,11 @@ async function removeInputs(path: Buffer): Promise<void> {
 }
 
 function invalid(path: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'a checkpoint must stay inside its directory', {
-    details: JSON.stringify(path.slice(0, 200)),
-  });
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    'an input or checkpoint must stay inside its directory',
+    {
+      details: JSON.stringify(path.slice(0, 200)),
+    },
+  );
 }

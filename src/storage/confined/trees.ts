@@ -3,6 +3,7 @@
  * Nothing here follows a symbolic link.
  */
 import * as fs from 'node:fs';
+import { wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -13,18 +14,36 @@ import { copyContent, isInside, takeTurns } from './file-content.ts';
 /** The fraction of a second in the modification time of synced files. File systems store it exactly. */
 const syncedFraction = 2 ** -7;
 
-/** The modification time for synced files, in seconds. Its fraction identifies them until they change. */
+/** A new modification time for synced files, in seconds. Its fraction identifies them until they change. */
 export function syncTimeOf(nowMs: number): number {
   return Math.floor(nowMs / 1000 - syncedFraction) + syncedFraction;
 }
 
-/** @param createdAt When the attempt was created, which earlier releases used as the time of synced files. */
-export function isUnchangedSyncedFile(path: string | Buffer, createdAt: number): boolean {
-  const { mtimeNs = 0n } = fs.lstatSync(path, { bigint: true, throwIfNoEntry: false }) ?? {};
-  const second = 1_000_000_000n;
-  return (
-    mtimeNs % second === BigInt(syncedFraction * 1e9) || mtimeNs === BigInt(createdAt) * second
-  );
+/**
+ * @param syncRoot The tree that the synced files came from.
+ * @param createdAt When the attempt was created, in seconds. If the tree has been evicted, all older files
+ *   count as synced.
+ */
+export function isUnchangedSyncedFile(
+  work: string,
+  path: string,
+  syncRoot: string,
+  createdAt: number,
+): boolean {
+  const { mtimeMs = 0, size } =
+    fs.lstatSync(localPath(work, path), { throwIfNoEntry: false }) ?? {};
+  if (mtimeMs % 1000 === syncedFraction * 1000) return true;
+  if (!fs.existsSync(syncRoot)) return mtimeMs <= createdAt * 1000;
+  const source = localPath(syncRoot, path);
+  if (!fs.existsSync(source)) return false;
+  const synced = fs.lstatSync(source);
+  return synced.size === size && wholeMs(synced.mtimeMs) === wholeMs(mtimeMs);
+}
+
+/** Does not follow a symbolic link. */
+export function setTime(path: string | Buffer, timeMs: number): void {
+  const time = new Date(wholeMs(timeMs));
+  fs.lutimesSync(path, time, time);
 }
 
 /** The directory `trees/`. A tree is built as a draft, and gets its name only when it is complete. */
@@ -116,10 +135,13 @@ export async function copyTree(
   { except, modifiedAt }: { readonly except: readonly string[]; readonly modifiedAt?: number },
 ): Promise<void> {
   const skipped = new Set(except.map((path) => Buffer.from(bytesOfPath(path)).toString('latin1')));
+  /** The times of directories and links. Adding an entry changes the time of its directory. */
+  const times = new Map<Buffer, number>();
   await walk(source, async ({ path, stats }) => {
     if (skipped.has(path)) return false;
     const [from, to] = [bytePath(source, path), bytePath(target, path)];
     const existing = fs.lstatSync(to, { throwIfNoEntry: false });
+    if (!stats.isFile() && modifiedAt === undefined) times.set(to, (existing ?? stats).mtimeMs);
     if (existing) return existing.isDirectory();
     if (stats.isDirectory()) fs.mkdirSync(to, 0o755);
     else if (stats.isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(from, 'buffer'), to);
@@ -128,9 +150,10 @@ export async function copyTree(
       using copy = descriptor(fs.openSync(to, 'wx', 0o600));
       await copyContent(original.fd, copy.fd);
       fs.fchmodSync(copy.fd, stats.mode & 0o777);
-      const time = modifiedAt ?? stats.mtimeMs / 1000;
+      const time = modifiedAt ?? (stats.mtimeMs < 0 ? stats.mtime : stats.mtimeMs / 1000);
       fs.futimesSync(copy.fd, time, time);
     }
     return true;
   });
+  for (const [path, timeMs] of times) setTime(path, timeMs);
 }

@@ -1,7 +1,8 @@
 /** The daemon's interface to the content of working directories and of cached trees. */
 import type { Readable } from 'node:stream';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
-import type { FileState, Link } from '../../domain/tasks/checkpoint.ts';
+import type { FileState } from '../../domain/tasks/checkpoint.ts';
+import { type Link } from '../../domain/tasks/file-tree.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import type { EvictionPressure } from '../model/trees.ts';
 import type { SnapshotQuery } from './attempt-directories.ts';
@@ -27,6 +28,16 @@ export interface InputFile extends Blob {
   readonly path: string;
   /** Permission bits. */
   readonly mode: number;
+  /** In ms since 1970. Default: now. */
+  readonly modifiedAt?: number;
+}
+
+/** A symbolic link or, without `link`, a directory. */
+export interface LayoutEntry {
+  readonly path: string;
+  readonly link?: string;
+  /** In ms since 1970. */
+  readonly modifiedAt?: number;
 }
 
 /** Selects the environment of a setup command. */
@@ -42,7 +53,7 @@ export interface RetainedFiles {
   readonly files: readonly ProducedFile[];
 }
 
-/** A file that a task produced, found after all of its processes have exited. */
+/** A file, directory or link that a task produced, found after all of its processes have exited. */
 export interface ProducedFile {
   /** Relative to the working directory, separated by `/`. */
   readonly path: string;
@@ -51,6 +62,13 @@ export interface ProducedFile {
   readonly sizeBytes: number;
   /** Permission bits. */
   readonly mode: number;
+  /** In ms since 1970. */
+  readonly modifiedAt?: number;
+  readonly directory?: boolean;
+  /** The relative target of a symbolic link. */
+  readonly link?: string;
+  /** Why an entry that has no content is left out. Unlike a `problem`, this does not fail the task. */
+  readonly omission?: string;
   /** Why the file cannot be stored, for example because of its name. Absent if it can. */
   readonly problem?: string;
 }
@@ -79,7 +97,10 @@ export interface Snapshot {
   readonly id: number;
   readonly files: readonly SnapshotFile[];
   readonly links: readonly Link[];
-  /** For a checkpoint, the evidence that the task is writing, such as `a.pt is open for writing`. */
+  readonly directories: readonly Pick<FileState, 'path' | 'modifiedAt'>[];
+  /** The paths of sockets, pipes and devices. */
+  readonly special: readonly string[];
+  /** For a checkpoint, the evidence that the task changed the directory while it was being read. */
   readonly activity?: string;
 }
 
@@ -88,6 +109,8 @@ export interface SnapshotFile extends FileState {
   readonly mode: number;
   /** Differs after the file has been replaced or written to. */
   readonly version: string;
+  /** For a checkpoint, whether the file is open for writing. */
+  readonly isOpen: boolean;
 }
 
 /** Directories and symbolic links to create in the working directory before the launch. */
@@ -113,7 +136,7 @@ export interface WorkFiles {
   /** Whether a launch may name trees. Otherwise they must be copied. */
   canMountTrees(work: WorkKey): Promise<boolean>;
   /** Resolves with the tree that has the content of these tar archives, and extracts them if necessary. */
-  syncTree(user: TreeUser, archives: readonly Blob[]): Promise<string>;
+  syncTree(user: TreeUser, archives: readonly Blob[], times?: Blob): Promise<string>;
   /** Resolves with the tree that has only this file, and creates it if necessary. */
   inputTree(user: TreeUser, file: InputFile): Promise<string>;
   /** Resolves with the tree of an environment whose dependencies are unchanged, if there is one. */
@@ -138,13 +161,21 @@ export interface WorkFiles {
 
   /** Creates new files in the working directory. Rejects paths that escape it. */
   placeInputs(work: WorkKey, files: readonly InputFile[]): Promise<void>;
+  /** Creates directories and links, and sets their times. Call this after `placeInputs`. */
+  placeEntries(work: WorkKey, entries: readonly LayoutEntry[]): Promise<void>;
   /** Like `placeInputs`, for content that is not a blob. */
   placeStream(work: WorkKey, path: string, content: Readable, mode: number): Promise<void>;
   /**
    * Copies trees into the working directory, topmost first. Skips entries whose path is taken or is in
    * `except`. Call this after `placeInputs`, which may follow the symbolic links of the trees.
+   * @param keepsTimes Whether synced files keep their modification times. Default: they get the current time.
    */
-  copyTrees(work: WorkKey, trees: readonly string[], except?: readonly string[]): Promise<void>;
+  copyTrees(
+    work: WorkKey,
+    trees: readonly string[],
+    except?: readonly string[],
+    keepsTimes?: boolean,
+  ): Promise<void>;
   /** Creates a directory with subdirectories and links. Rejects links that leave it. */
   placeLayout(work: WorkKey, layout: TreeLayout): Promise<void>;
 
@@ -153,6 +184,8 @@ export interface WorkFiles {
    * Rejects with PAYLOAD_TOO_LARGE if there are more than `taskLimits.outputFilesMax`.
    */
   collect(work: WorkKey, globs: readonly string[]): Promise<readonly ProducedFile[]>;
+  /** Like `collect`, but includes directories and omitted entries, and keeps links between the matches. */
+  collectTree(work: WorkKey, globs: readonly string[]): Promise<readonly ProducedFile[]>;
   /**
    * A message for each glob that none of the paths matches, such as `no output file matches
    * resluts/*; found results`.

@@ -1,5 +1,6 @@
 /** API schemas and endpoints for tasks and their attempts. */
 
+import { TreeMetadata } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { attemptReasonCodes, Usage } from '../../domain/tasks/outcome.ts';
 import { OutputFile, TaskSpec } from '../../domain/tasks/spec.ts';
@@ -75,6 +76,7 @@ const Checkpoint = Type.Object(
     attempt: nullable(Type.Integer({ description: 'the attempt that saved the checkpoint' })),
     files: Count,
     size_bytes: Count,
+    omitted: TreeMetadata.properties.omitted,
     problem: nullable(Type.String({ description: 'why the latest save failed' })),
   },
   { description: 'the stored checkpoint; absent if the task has no checkpoint directory' },
@@ -114,6 +116,7 @@ export const Task = namedObject('Task', {
     Type.Integer({ minimum: 0, maximum: 4, description: 'isolation level that was applied' }),
   ),
   outputs: Type.Array(OutputFile),
+  output_metadata: Type.Optional(TreeMetadata),
   outputs_missing: Type.Boolean({
     description:
       'the command succeeded, but requested outputs are missing; its files stay at /tasks/{id}/retained-files for one day',

@@ -1,7 +1,7 @@
 /** API schemas and endpoints for job arrays. */
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { FileRef } from '../../domain/tasks/spec.ts';
+import { TreeEntry } from '../../domain/tasks/spec.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   closed,
@@ -132,7 +132,9 @@ export const arrays = defineEndpoints('tasks', {
             {
               text: Type.Optional(itemText),
               values: Type.Optional(Type.Array(itemText, { maxItems: taskLimits.itemValuesMax })),
-              inputs: Type.Optional(Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax })),
+              inputs: Type.Optional(
+                Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax }),
+              ),
             },
             closed,
           ),

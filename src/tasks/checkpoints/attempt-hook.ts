@@ -2,8 +2,9 @@
 
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import { directoriesOf } from '../../domain/tasks/checkpoint.ts';
+import { entriesOf } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import type { FileRef } from '../../domain/tasks/spec.ts';
+import type { TreeEntry } from '../../domain/tasks/spec.ts';
 import { KeyedSlots } from '../../lib/slots.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { Attempt, AttemptHook } from '../../worker/node/attempt-hook.ts';
@@ -76,7 +77,7 @@ export function checkpointHook(deps: Deps): AttemptHook {
 async function restoreLayout(
   { checkpoints, workFiles }: Pick<SaverDeps, 'checkpoints' | 'workFiles'>,
   assignment: Assignment,
-): Promise<readonly FileRef[]> {
+): Promise<readonly TreeEntry[]> {
   const { checkpoint, image } = assignment.spec;
   if (checkpoint === undefined) return [];
   const { path } = checkpoint;
@@ -90,7 +91,7 @@ async function restoreLayout(
     links: content.links,
     mode: 0o755 | sharedBits,
   });
-  return content.files.map((file) => ({
+  return entriesOf(content.files, { ...content, links: [] }).map((file) => ({
     ...file,
     path: `${path}/${file.path}`,
     mode: (file.mode ?? 0o644) | sharedBits,

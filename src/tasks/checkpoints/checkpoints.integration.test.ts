@@ -6,10 +6,12 @@ import {
   link,
   mkdir,
   mkdtemp,
+  open,
   rename,
   rm,
   symlink,
   truncate,
+  utimes,
   writeFile,
 } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -218,6 +220,30 @@ test('a file that a killed process was overwriting does not replace the checkpoi
   assert.deepEqual(stored(), [hashOf('next')]);
 });
 
+test('a log that is open, or that a killed process was writing, is saved with the other files', async (t) => {
+  const { ckpt, save, stored } = await setup(t);
+  await writeFile(join(ckpt, 'model'), 'weights');
+  await utimes(join(ckpt, 'model'), 1, 1);
+  await using log = await open(join(ckpt, 'train.log'), 'w');
+  assert.equal(await save(), undefined);
+  await log.write('loss');
+  assert.equal(await save({ exitCode: null, signal: 'SIGKILL' }), undefined);
+  assert.deepEqual(stored(), [hashOf('weights'), hashOf('loss')]);
+});
+
+test('a step that a signal interrupted is omitted, and the earlier steps are saved', async (t) => {
+  const { ckpt, save, checkpoints, assignment } = await setup(t);
+  for (const [time, path] of ['step-9/config', 'step-9/model', 'step-10/config'].entries()) {
+    await mkdir(join(ckpt, path, '..'), { recursive: true });
+    await writeFile(join(ckpt, path), path);
+    await utimes(join(ckpt, path), time, time);
+  }
+  await save({ exitCode: null, signal: 'SIGTERM' });
+  const { times, directories, omitted = '' } = checkpoints.find(assignment.taskId) ?? {};
+  assert.deepEqual([times, directories?.map(({ path }) => path)], [[0, 1000], ['step-9']]);
+  assert.match(omitted, /^step-10 \(incomplete/);
+});
+
 test('a snapshot keeps a file that is replaced, and rejects one that is overwritten', async (t) => {
   const { ckpt, directory, workFiles } = await setup(t);
   for (const name of ['a', 'b']) await writeFile(join(ckpt, name), 'old');
@@ -230,10 +256,14 @@ test('a snapshot keeps a file that is replaced, and rejects one that is overwrit
 });
 
 test('links in a checkpoint never lead to a file outside it', async (t) => {
-  const { root, ckpt, directory, workFiles, assignment, save, sent } = await setup(t);
+  const { root, ckpt, directory, workFiles, assignment, save, sent, checkpoints } = await setup(t);
   await writeFile(join(root, 'secret'), 'secret');
   await symlink(root, join(ckpt, 'out'));
-  assert.match((await save()) ?? '', /out points outside/);
+  await save();
+  assert.match(
+    checkpoints.find(assignment.taskId)?.omitted ?? '',
+    /^out \(a link that leads outside/,
+  );
   await rm(ckpt, { recursive: true });
   await symlink(root, ckpt);
   assert.match((await save()) ?? '', /ckpt is no longer a directory/);

@@ -2,11 +2,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { entriesOf } from '../../domain/tasks/file-tree.ts';
 import type { FileRef } from '../../domain/tasks/spec.ts';
-import { matchesPatterns } from '../../lib/glob.ts';
 import { printable } from '../../lib/printable.ts';
 import { printStatus } from '../cli/notices.ts';
-import { fetchHint, fetchOutputs } from '../cli/outputs.ts';
+import { fetchHint, fetchOutputs, selectOutputs } from '../cli/outputs.ts';
 
 /** How often a download starts again because a save has replaced the checkpoint. */
 const restartsMax = 5;
@@ -19,19 +19,16 @@ export async function fetchCheckpoint(
   { globs, directory }: { readonly globs: readonly string[]; readonly directory: string },
 ): Promise<readonly FileRef[]> {
   const list = () => client.request('GET /tasks/:id/checkpoint', { id });
-  const isWanted = ({ path }: { readonly path: string }) => matchesPatterns(globs, path);
   const read = (path: string) => client.readCheckpointFile(id, path);
   for (let restarts = 0; ; restarts++) {
     const content = await list();
-    const files = content.files.filter(isWanted);
+    const { files } = selectOutputs(entriesOf(content.files, content), globs);
     try {
       await fetchOutputs(cli, client, id, { files, directory, globs, read });
     } catch (error) {
       if (restarts === restartsMax || isDeepStrictEqual(content, await list())) throw error;
       continue;
     }
-    for (const { path, target } of content.links.filter(isWanted))
-      await cli.note(printable(`muster: skipped the symbolic link ${path} -> ${target}`));
     return files;
   }
 }
@@ -45,6 +42,8 @@ export async function printCheckpointNotice(
   const { checkpoint, state, reason } = await client.request('GET /tasks/:id', { id });
   if (checkpoint?.problem && !reason?.includes(checkpoint.problem))
     await cli.note(`muster: ${printable(checkpoint.problem)}`);
+  if (checkpoint?.omitted)
+    await cli.note(`muster: omitted from the checkpoint: ${printable(checkpoint.omitted)}`);
   if (!checkpoint?.saved_at) return;
   const resume =
     state === 'completed' ? '' : `, or resume with: ${commandName()} tasks retry ${id}`;

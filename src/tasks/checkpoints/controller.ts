@@ -83,6 +83,7 @@ export class Checkpoints {
       attempt = null,
       savedAt = null,
       problem = null,
+      omitted,
     } = this.#records.get(id) ?? {};
     if (isLaterRank(task) && problem === null) return undefined;
     return {
@@ -92,6 +93,7 @@ export class Checkpoints {
       files: files.length,
       size_bytes: files.reduce((sum, file) => sum + file.size_bytes, 0),
       problem,
+      ...(omitted && { omitted }),
     };
   }
 
@@ -99,8 +101,7 @@ export class Checkpoints {
   async fetch(ref: AttemptRef, nodeId: string): Promise<CheckpointContent> {
     const task = this.#writerFor(this.#currentTask(ref, nodeId));
     if (this.#records.get(task.id) === undefined) await this.#inherit(task, ref, nodeId);
-    const { files, links } = this.#records.get(task.id) ?? emptyRecord(task);
-    return { files, links };
+    return contentOf(this.#records.get(task.id) ?? emptyRecord(task));
   }
 
   /** All ranks of a multi-node job receive the checkpoint of rank 0, so they resume at the same step. */
@@ -120,9 +121,7 @@ export class Checkpoints {
       throw new MusterError('CONFLICT', problem, { details: 'submit the task without --resume' });
     this.#currentTask(ref, nodeId);
     if (this.#records.get(task.id) !== undefined) return;
-    const taken = source
-      ? { files: source.files, links: source.links, savedAt: source.savedAt }
-      : { problem };
+    const taken = source ? { ...contentOf(source), savedAt: source.savedAt } : { problem };
     await this.#commit([this.#records.put(task.id, { ...emptyRecord(task), ...taken })]);
   }
 
@@ -155,8 +154,8 @@ export class Checkpoints {
     const task = this.#currentTask(request, nodeId);
     const before = this.#records.get(id);
     const savedAt = this.#deps.clock.wallNow();
-    const saved = content && { files: content.files, links: content.links, attempt, savedAt };
-    const record = { ...(before ?? emptyRecord(task)), ...saved, problem };
+    const saved = content && { ...emptyRecord(task), ...contentOf(content), attempt, savedAt };
+    const record = { ...(saved ?? before ?? emptyRecord(task)), problem };
     if (saved || problem !== (before?.problem ?? null))
       await this.#commit([this.#records.put(id, record)]);
     const unused = new Set([...hashesOf(before), ...abandoned]).difference(
@@ -183,10 +182,14 @@ export class Checkpoints {
     for (let at = 0; at < finished.length; at += lookupsMax) {
       const page = finished.slice(at, at + lookupsMax);
       const stored = await this.#deps.store.tasksOf(page.map(([id]) => id));
-      for (const [id, { owner, files, links }] of page) {
+      for (const [id, { owner, files, links, directories = [] }] of page) {
         const account = this.#deps.dispatcher.accountOf(owner);
         const isStored = stored.some((task) => task.id === id);
-        obsolete.push(...(isStored ? shares.take(account, id, files.length + links.length) : [id]));
+        obsolete.push(
+          ...(isStored
+            ? shares.take(account, id, files.length + links.length + directories.length)
+            : [id]),
+        );
       }
     }
     const needed = this.#neededIds();
@@ -245,6 +248,22 @@ export class Checkpoints {
   async #commit(steps: readonly Step[]): Promise<void> {
     await commitWith().commit(this.#deps.store, [], steps);
   }
+}
+
+function contentOf({
+  files,
+  links,
+  times,
+  directories,
+  omitted,
+}: CheckpointContent): CheckpointContent {
+  return {
+    files,
+    links,
+    ...(times && { times }),
+    ...(directories && { directories }),
+    ...(omitted && { omitted }),
+  };
 }
 
 function isLaterRank({ spec, group }: TaskRecord): boolean {

@@ -13,8 +13,15 @@ import {
   contentProblem,
   defaultIntervalMs,
   findTornFile,
-  type Link,
+  isLog,
 } from '../../domain/tasks/checkpoint.ts';
+import {
+  destinationOf,
+  isInnerLink,
+  type Link,
+  omissionsOf,
+  wholeMs,
+} from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { AttemptKey, DriverExit } from '../../drivers/ports.ts';
 import { backoffMs } from '../../lib/backoff.ts';
@@ -26,6 +33,7 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { Snapshot } from '../../storage/ports/work-files.ts';
 import { isUnreachableError, pauseBeforeRetry } from '../../worker/node/waiting.ts';
 import type { WorkerDeps } from '../../worker/node/worker-deps.ts';
+import { findIncompleteStep, type OpenFile, observeOpen, staysOpen } from './model/unfinished.ts';
 
 export interface SaverDeps extends Pick<WorkerDeps, 'workFiles' | 'files' | 'clock' | 'log'> {
   /** Both calls reject with NOT_FOUND unless the attempt is current, or with UNAVAILABLE. */
@@ -53,8 +61,7 @@ const retryBackoff = { firstMs: 1000, maxMs: 30_000 };
 class BusyError extends MusterError {
   constructor(activity: string) {
     super('CONFLICT', activity, {
-      suggestion:
-        'write to NAME.tmp and then rename it, and keep logs outside the checkpoint directory',
+      suggestion: 'write to NAME.tmp and then rename it',
     });
   }
 }
@@ -77,6 +84,8 @@ export class CheckpointSaver {
   /** Consecutive tries that have failed, and consecutive tries that found a recent write. */
   #failures = 0;
   #postponements = 0;
+  /** The files, other than logs, that the latest try found open for writing. */
+  #open = new Map<string, OpenFile>();
   #snapshotId: number | undefined;
   #saving: Promise<void> = Promise.resolve();
   #cancelTimer = () => {};
@@ -180,21 +189,40 @@ export class CheckpointSaver {
       }
       if (snapshot.activity !== undefined) throw new BusyError(snapshot.activity);
       const found = this.#relative(snapshot);
-      // Never save an empty directory. A program may delete its checkpoint before it writes the next
-      // one.
-      if (isEmpty(found)) return true;
+      const sizes = new Map(stored.files.map((file) => [file.path, file.size_bytes]));
+      const state = found.files.filter(
+        ({ path, sizeBytes }) => !isLog(path, sizeBytes < (sizes.get(path) ?? 0)),
+      );
+      // Never save a directory without state. A program may delete its checkpoint before it writes the
+      // next one.
+      const hadState = stored.files.some(({ path }) => !isLog(path));
+      if (isEmpty(found) || (hadState && state.length === 0 && exit?.exitCode !== 0)) return true;
+      const incomplete = exit?.exitCode === 0 ? undefined : incompleteStep(state, found.links);
+      const complete = state.filter(({ path }) => !isWithin(path, incomplete));
+      const closed = complete.filter(({ isOpen }) => !isOpen);
+      this.#open = new Map(
+        complete
+          .filter(({ isOpen }) => isOpen)
+          .map(({ path, sizeBytes, createdAt }) => [
+            path,
+            observeOpen(this.#open.get(path), sizeBytes, sizes.has(path) ? readAt : createdAt),
+          ]),
+      );
+      for (const [path, file] of this.#open)
+        if (exit !== null || !staysOpen(file, closed))
+          throw new BusyError(`${this.#path}/${path} is open for writing`);
       // Postpone the save after a recent write. The program may be between two files of one checkpoint,
       // with no file open.
-      const isRecent = found.files.some(
-        ({ modifiedAt }) => Math.abs(readAt - modifiedAt) < quietMs,
+      const isRecent = state.some(
+        ({ modifiedAt, isOpen }) => !isOpen && Math.abs(readAt - modifiedAt) < quietMs,
       );
       if (exit === null && isRecent && this.#postponements + 1 < triesMax) return false;
-      const torn = exit && findTornFile(found.files, stored, this.#storedAt, exit);
+      const torn = exit && findTornFile(closed, stored, this.#storedAt, exit);
       if (torn)
         throw new BusyError(
           `${torn.path} may be incomplete, because the process ended while writing it`,
         );
-      const content = await this.#upload(found, stored, readAt);
+      const content = await this.#upload(found, stored, readAt, incomplete);
       const isChanged = !isDeepStrictEqual(content, stored);
       if (isChanged || this.#problem !== null) await this.#report(isChanged ? { content } : {});
       this.#storedAt = readAt;
@@ -205,7 +233,7 @@ export class CheckpointSaver {
   }
 
   /** Makes the paths relative to the checkpoint directory. */
-  #relative({ id, files, links }: Snapshot): Snapshot {
+  #relative({ id, files, links, directories, special }: Snapshot): Snapshot {
     const path = this.#path;
     if ([...files, ...links].some((entry) => entry.path === path))
       throw new MusterError('INVALID_ARGUMENT', `${path} is no longer a directory`);
@@ -217,6 +245,8 @@ export class CheckpointSaver {
     return {
       id,
       files: files.map(inside),
+      directories: directories.filter((entry) => entry.path !== path).map(inside),
+      special: special.map((entry) => entry.slice(path.length + 1)),
       links: links.map((link) => relativeLink(inside(link), roots)),
     };
   }
@@ -226,23 +256,53 @@ export class CheckpointSaver {
     found: Snapshot,
     stored: CheckpointContent,
     readAt: number,
+    incomplete: string | undefined,
   ): Promise<CheckpointContent> {
     const { workFiles, files } = this.#deps;
-    const contentWith = (hashes: readonly string[]) => ({
-      files: found.files.map(({ path, sizeBytes, mode }, at) => {
-        return { path, sha256: hashes[at] ?? '0'.repeat(64), size_bytes: sizeBytes, mode };
-      }),
-      links: [...found.links],
+    const isSaved = ({ path }: { readonly path: string }) =>
+      !isWithin(path, incomplete) && !this.#open.has(path);
+    const saved = found.files.filter(isSaved);
+    // A file that stays open keeps its stored version.
+    const kept = [...stored.files.entries()].filter(([, { path }]) => this.#open.has(path));
+    const contentWith = (hashes: readonly string[]): CheckpointContent => ({
+      files: [
+        ...saved.map(({ path, sizeBytes, mode }, at) => ({
+          path,
+          sha256: hashes[at] ?? '0'.repeat(64),
+          size_bytes: sizeBytes,
+          mode,
+        })),
+        ...kept.map(([, file]) => file),
+      ],
+      times: [
+        ...saved.map(({ modifiedAt }) => wholeMs(modifiedAt)),
+        ...kept.map(([at]) => stored.times?.[at] ?? wholeMs(readAt)),
+      ],
+      directories: found.directories
+        .filter(isSaved)
+        .map(({ path, modifiedAt }) => ({ path, modified_at_ms: wholeMs(modifiedAt) })),
+      links: found.links.filter(isSaved).filter(isInnerLink),
+      ...omissionsOf([
+        ...(incomplete === undefined
+          ? []
+          : [`${incomplete} (incomplete, compared with earlier steps)`]),
+        ...[...this.#open.keys()].map((path) => `${path} (open for writing)`),
+        ...found.links
+          .filter((link) => !isInnerLink(link))
+          .map(({ path }) => `${path} (a link that leads outside the directory)`),
+        ...found.special.map((path) => `${path} (a socket, pipe or device)`),
+      ]),
     });
     const problem = contentProblem(contentWith([]));
     if (problem !== undefined) throw new MusterError('INVALID_ARGUMENT', problem);
     // Hard links are detected before anything is read, and copies as soon as their hash is known.
     const [countLink, countCopy] = [repetitionCounter(), repetitionCounter()];
-    for (const { version, sizeBytes } of found.files) countLink(version, sizeBytes);
+    for (const { version, sizeBytes } of saved) countLink(version, sizeBytes);
     const storedHashes = new Set(stored.files.map(({ sha256 }) => sha256));
     const hashes: string[] = [];
     const known = new Map<string, string>();
     for (const [index, { path, version, sizeBytes, modifiedAt }] of found.files.entries()) {
+      if (!isSaved({ path })) continue;
       if (sizeBytes > taskLimits.blobBytesMax)
         throw new MusterError(
           'PAYLOAD_TOO_LARGE',
@@ -300,6 +360,16 @@ export class CheckpointSaver {
     this.#snapshotId = undefined;
     if (id !== undefined) this.#deps.workFiles.closeSnapshot(id);
   }
+}
+
+function isWithin(path: string, top: string | undefined): boolean {
+  return top !== undefined && `${path}/`.startsWith(`${top}/`);
+}
+
+/** A link such as `latest` shows that the program has finished the step. */
+function incompleteStep(files: Snapshot['files'], links: readonly Link[]): string | undefined {
+  const step = findIncompleteStep(files);
+  return links.some((link) => isWithin(destinationOf(link), step)) ? undefined : step;
 }
 
 /** Returns a function that records a file, and throws once too many bytes repeat an earlier file. */

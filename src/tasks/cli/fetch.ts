@@ -19,6 +19,7 @@ import {
   normalizeGlob,
   prepareDirectory,
   selectOutputs,
+  storedOutputs,
 } from './outputs.ts';
 
 interface ListedFile {
@@ -105,9 +106,9 @@ export async function fetchFiles(
   ];
   const globs = (patterns.length > 0 ? patterns : declared).map(normalizeGlob);
   const saved = checkpoint ? await fetchSaved(cli, client, task, { globs, directory }) : [];
-  const { files } = selectOutputs(task.outputs, globs);
+  const { files } = selectOutputs(await storedOutputs(cli, task), globs);
   await fetchOutputs(cli, client, task.id, { files, directory, globs });
-  const { unmatched } = selectOutputs([...task.outputs, ...saved], globs);
+  const { unmatched } = selectOutputs([...files, ...saved], globs);
   const count = files.length + saved.length;
   if (task.state === 'running') {
     const missing = await fetchLive(cli, client, task.id, { globs: unmatched, directory });

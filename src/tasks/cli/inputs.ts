@@ -1,15 +1,16 @@
 /** Collects and uploads the files named with `--input`. */
 
 import { existsSync } from 'node:fs';
-import { readdir, stat } from 'node:fs/promises';
+import { readdir, readlink, stat } from 'node:fs/promises';
 import { basename, join, posix, resolve } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { showTransfer } from '../../cli/progress.ts';
 import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { Input } from '../../client/upload-files.ts';
+import { isInnerLink, wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import type { FileRef } from '../../domain/tasks/spec.ts';
+import type { TreeEntry } from '../../domain/tasks/spec.ts';
 import { textOfName } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isWindows } from '../../lib/operating-system.ts';
@@ -46,11 +47,13 @@ function insidePath(path: string): string {
  * INVALID_ARGUMENT. Remote callers may not read this machine's files.
  * @param onSkipped Called for directory entries that cannot be sent: dangling symlinks, pipes,
  *   sockets.
+ * @param options.isFilesOnly Follow all symlinks, and list no directories.
  */
 export async function collectInputs(
   { remoteCaller }: Pick<Cli, 'remoteCaller'>,
   flags: readonly string[],
   onSkipped: (localPath: string) => void = () => {},
+  { isFilesOnly = false } = {},
 ): Promise<readonly Input[]> {
   if (remoteCaller !== null && flags.length > 0) {
     throw new MusterError(
@@ -62,19 +65,31 @@ export async function collectInputs(
       },
     );
   }
-  const found: Found = { files: new Map(), directories: 0, onSkipped };
+  const found: Found = {
+    files: new Map(),
+    layout: new Map(),
+    directories: 0,
+    isFilesOnly,
+    onSkipped,
+  };
   for (const flag of flags) {
     const { local, path } = splitInput(flag, existsSync);
     const isInto = (path.endsWith('/') || path === '.') && (await isFile(local));
     await collect(local, insidePath(isInto ? `${path}/${basename(local)}` : path), found);
   }
   const inputs: Input[] = [];
-  if (found.files.size === 0) return inputs;
+  if (flags.length === 0) return inputs;
   const { inspectFile } = await import('../../client/files.ts');
   for (const [path, localPath] of found.files) {
     inputs.push({ localPath, file: await inspectFile(localPath, path) });
   }
-  return inputs;
+  const all = [...inputs, ...found.layout.values()];
+  if (all.length <= taskLimits.filesPerTaskMax) return all;
+  // At the limit, list only the directories that no other entry implies.
+  const parents = new Set(all.map(({ file }) => posix.dirname(file.path)));
+  const needed = all.filter(({ file }) => !(file.directory && parents.has(file.path)));
+  if (needed.length > taskLimits.filesPerTaskMax) throw tooMany('files');
+  return needed;
 }
 
 /**
@@ -88,26 +103,59 @@ async function isFile(localPath: string): Promise<boolean> {
 interface Found {
   /** Local paths, keyed by their path in the work directory. */
   readonly files: Map<string, string | Buffer>;
+  /** Directories and symlinks, keyed in the same way. */
+  readonly layout: Map<string, Input>;
+  readonly isFilesOnly: boolean;
   /** Number of directories visited. Limited, because symlinks can form cycles. */
   directories: number;
   readonly onSkipped: (localPath: string) => void;
 }
 
-/** Adds a file, or the files of a directory recursively. */
-async function collect(localPath: string | Buffer, path: string, found: Found): Promise<void> {
+/**
+ * Adds a file, or a directory recursively. A symlink stays a link if its target is inside `top`, and is
+ * otherwise followed.
+ */
+async function collect(
+  localPath: string | Buffer,
+  path: string,
+  found: Found,
+  top = { localPath, path },
+): Promise<void> {
   const stats = await stat(localPath).catch(() => undefined);
   if (!stats?.isDirectory()) return addFile(localPath, path, found);
   if (found.directories++ === taskLimits.filesPerTaskMax) throw tooMany('directories');
   const names = await readdir(localPath, { encoding: 'buffer' }).catch((error: unknown) => {
     throw fileError(error, localPath);
   });
+  if (path !== '.' && !found.isFilesOnly) {
+    const file = { path, size_bytes: 0, directory: true, modified_at_ms: wholeMs(stats.mtimeMs) };
+    found.layout.set(path, { localPath, file });
+  }
   for (const name of names.toSorted(Buffer.compare)) {
     const entry = Buffer.concat([Buffer.from(localPath), Buffer.from('/'), name]);
-    if (await isSendable(entry)) {
-      const text = textOfName(name);
-      await collect(entry, path === '.' ? text : `${path}/${text}`, found);
-    } else found.onSkipped(String(entry));
+    const inner = posix.join(path, textOfName(name));
+    const target = found.isFilesOnly ? undefined : await linkTarget(entry, top.localPath);
+    if (
+      target !== undefined &&
+      isInnerLink({ path: posix.relative(`/${top.path}`, `/${inner}`), target })
+    ) {
+      if (found.layout.has(inner)) throw sameDestination(`two entries would both be ${inner}`);
+      found.layout.set(inner, {
+        localPath: entry,
+        file: { path: inner, size_bytes: 0, link: target },
+      });
+    } else if (await isSendable(entry))
+      await collect(entry, inner, found, target === undefined ? top : undefined);
+    else found.onSkipped(String(entry));
   }
+}
+
+/** Returns the target of a symlink, or undefined for another entry. A target below `top` is made relative. */
+async function linkTarget(localPath: Buffer, top: string | Buffer): Promise<string | undefined> {
+  const bytes = await readlink(localPath, 'buffer').catch(() => undefined);
+  const target = bytes && textOfName(bytes).replace(/(?<=.)\/$/, '');
+  if (!target?.startsWith(`${resolve(String(top))}/`)) return target;
+  return posix.relative(posix.dirname(textOfName(localPath)), target) || '.';
 }
 
 /**
@@ -125,14 +173,17 @@ async function isSendable(localPath: string | Buffer): Promise<boolean> {
 
 function addFile(localPath: string | Buffer, path: string, { files }: Found): void {
   const earlier = files.get(path);
-  if (earlier !== undefined) {
-    throw new MusterError('INVALID_ARGUMENT', '--input: two files have the same destination', {
-      details: `${earlier} and ${localPath} would both be ${path}`,
-      suggestion: 'give one of the files another path: --input LOCAL:PATH',
-    });
-  }
+  if (earlier !== undefined)
+    throw sameDestination(`${earlier} and ${localPath} would both be ${path}`);
   if (files.size === taskLimits.filesPerTaskMax) throw tooMany('files');
   files.set(path, localPath);
+}
+
+function sameDestination(details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', '--input: two files have the same destination', {
+    details,
+    suggestion: 'give one of the files another path: --input LOCAL:PATH',
+  });
 }
 
 function tooMany(what: string): MusterError {
@@ -147,7 +198,7 @@ export async function uploadInputs(
   cli: Cli,
   client: MusterClient,
   inputs: readonly Input[],
-): Promise<FileRef[]> {
+): Promise<TreeEntry[]> {
   if (inputs.length === 0) return [];
   const { uploadFiles } = await import('../../client/upload-files.ts');
   const { defaultCacheDirectory } = await import('../../client/sync/sync-state.ts');

@@ -7,10 +7,18 @@ import { type Cli, commandName } from '../../cli/cli.ts';
 import { withInterruptCleanup } from '../../cli/environment.ts';
 import { showTransfer } from '../../cli/progress.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import type { OutputFile } from '../../domain/tasks/spec.ts';
+import {
+  destinationOf,
+  entriesOf,
+  isRegularFile,
+  resolveLinks,
+  type StoredEntry,
+} from '../../domain/tasks/file-tree.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
+import { printable } from '../../lib/printable.ts';
+import { type TaskView } from '../api/tasks.ts';
 
 /** Maximum number of file names in a message. */
 const namesShownMax = 5;
@@ -25,17 +33,47 @@ export function normalizeGlob(glob: string): string {
  * match. Only these outputs are downloaded, so a node cannot make the CLI write other files.
  */
 export function selectOutputs(
-  outputs: readonly OutputFile[],
+  outputs: readonly StoredEntry[],
   globs: readonly string[],
-): { readonly files: readonly OutputFile[]; readonly unmatched: readonly string[] } {
+): { readonly files: readonly StoredEntry[]; readonly unmatched: readonly string[] } {
   // An archive of outputs may match any glob, because its contents are not known until it is
   // extracted.
-  const mayMatch = (patterns: readonly string[]) => (file: OutputFile) =>
+  const mayMatch = (patterns: readonly string[]) => (file: StoredEntry) =>
     matchesPatterns(patterns, file.path) || (file.packed_files !== undefined && globs.length > 0);
+  const entries = outputs.flatMap((entry) => withTargetSelected(entry, outputs, globs));
   return {
-    files: outputs.filter(mayMatch(globs)),
-    unmatched: globs.filter((glob) => !outputs.some(mayMatch([glob]))),
+    files: entries.filter(mayMatch(globs)),
+    unmatched: globs.filter((glob) => !entries.some(mayMatch([glob]))),
   };
+}
+
+/** Replaces a link to an unselected target with the target's files, which the API serves at both paths. */
+function withTargetSelected(
+  entry: StoredEntry,
+  all: readonly StoredEntry[],
+  globs: readonly string[],
+): readonly StoredEntry[] {
+  const { path, link: target } = entry;
+  if (target === undefined || matchesPatterns(globs, destinationOf({ path, target })))
+    return [entry];
+  if (!matchesPatterns(globs, path) && !globs.some((glob) => glob.startsWith(`${path}/`)))
+    return [];
+  const links = all.flatMap((one) => (one.link ? { path: one.path, target: one.link } : []));
+  const source = resolveLinks(links, path);
+  const copies = all
+    .filter((one) => `${one.path}/`.startsWith(`${source}/`))
+    .map((one) => ({ ...one, path: path + one.path.slice(source.length) }));
+  return copies.length > 0 ? copies : [entry];
+}
+
+/** Returns the files, directories and links that a task has stored, and prints which it has omitted. */
+export async function storedOutputs(
+  cli: Cli,
+  { outputs, output_metadata: metadata }: Pick<TaskView, 'outputs' | 'output_metadata'>,
+): Promise<readonly StoredEntry[]> {
+  if (metadata?.omitted)
+    await cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
+  return entriesOf(outputs, metadata);
 }
 
 /** Creates the directory if needed. Rejects with INVALID_ARGUMENT if it is not writable. */
@@ -80,28 +118,34 @@ export async function fetchOutputs(
     read = (path) => client.readOutput(taskId, path),
   }: {
     readonly read?: (path: string) => Promise<Readable>;
-    readonly files: readonly OutputFile[];
+    readonly files: readonly StoredEntry[];
     readonly directory: string;
     /** Archive entries to extract. If empty, all of them. */
     readonly globs: readonly string[];
   },
 ): Promise<void> {
   if (files.length === 0) return;
-  const { retryTransfer, saveOutput, saveOutputs } = await import('../../client/files.ts');
+  const { LayoutWriter, retryTransfer, saveOutput, saveOutputs } = await import(
+    '../../client/files.ts'
+  );
   const total = files.reduce((sum, file) => sum + file.size_bytes, 0);
   const bar = showTransfer(cli, 'downloading', total);
+  const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
+  const layout = new LayoutWriter(directory, isWanted);
   try {
-    for (const file of files) {
+    for (const entry of files) if (!isRegularFile(entry)) await layout.add(entry);
+    for (const file of files.filter(isRegularFile)) {
       const open = () => read(file.path);
-      const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
       await withInterruptCleanup(cli.remoteCaller, (signal) => {
         const save = file.packed_files === undefined ? saveOutput : saveOutputs;
         return retryTransfer<unknown>(
-          (onBytes) => save(open, file, directory, { onBytes, isWanted, signal }),
+          (onBytes) => save(open, file, directory, { onBytes, isWanted, layout, signal }),
           bar.add,
         );
       });
     }
+    for (const link of await layout.finish())
+      await cli.note(`muster: skipped the symbolic link ${printable(link)}`);
   } catch (error) {
     throw withFetchHint(error, taskId);
   } finally {

@@ -4,6 +4,7 @@ import { posix } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { readFileArgument } from '../../cli/prompt.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { keepsState } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { collectInputs, splitInput, uploadInputs } from './inputs.ts';
 import { printStatus } from './notices.ts';
@@ -53,6 +54,11 @@ export async function prepareSpec(
     ),
     ...(sync && { sync }),
   };
+  if ((sync || inputs.length > 0) && keepsState(spec))
+    printStatus(
+      cli,
+      'muster: the files get a new modification time, so that build tools do not reuse stale results from a cache, volume or mount',
+    );
   if (options.at === undefined) return spec;
   const { startTime } = await import('../schedules/cli.ts');
   return { ...spec, start_at: startTime(options.at, options.zone) };

@@ -151,21 +151,30 @@ test('a colon splits an input unless it is part of an existing file’s name', (
   assert.deepEqual(splitInput(':x', no), { local: ':x', path: ':x' });
 });
 
-test('directories are expanded, symlinks are followed, and a file can go into a directory', async (t) => {
+test('directories are expanded, only symlinks that leave them are followed, and a file can go into a directory', async (t) => {
   const directory = await makeDirectory(t);
   await mkdir(join(directory, 'd/sub'), { recursive: true });
   await writeFile(join(directory, 'd/b'), 'b');
   await writeFile(join(directory, 'd/sub/a'), 'a');
   await symlink('b', join(directory, 'd/link'));
+  await symlink('../b', join(directory, 'd/sub/up'));
   const paths = async (flag: string) =>
-    (await collectInputs({ remoteCaller: null }, [flag])).map(({ file }) => file.path);
-  assert.deepEqual(await paths(join(directory, 'd')), ['d/b', 'd/link', 'd/sub/a']);
-  assert.deepEqual(await paths(`${join(directory, 'd')}/:in/x/`), [
-    'in/x/b',
-    'in/x/link',
-    'in/x/sub/a',
+    (await collectInputs({ remoteCaller: null }, [flag])).map(
+      ({ file }) => file.path + (file.link ? ` -> ${file.link}` : ''),
+    );
+  assert.deepEqual(await paths(join(directory, 'd/sub')), ['sub/a', 'sub/up', 'sub']);
+  assert.deepEqual(await paths(`${join(directory, 'd/sub')}/:in/x/`), [
+    'in/x/a',
+    'in/x/up',
+    'in/x',
   ]);
-  assert.deepEqual(await paths(`${join(directory, 'd')}:.`), ['b', 'link', 'sub/a']);
+  assert.deepEqual(await paths(`${join(directory, 'd')}:.`), [
+    'b',
+    'sub/a',
+    'link -> b',
+    'sub',
+    'sub/up -> ../b',
+  ]);
   assert.deepEqual(await paths(`${join(directory, 'd/b')}:in/`), ['in/b']);
   assert.deepEqual(await paths(`${join(directory, 'd/b')}:.`), ['b']);
 });
@@ -181,6 +190,7 @@ test('file names need not be valid UTF-8', async (t) => {
     [
       ['d\\xE9/caf\\xE9', 4],
       ['ü', 0],
+      ['d\\xE9', 0],
     ],
   );
 });
@@ -190,7 +200,7 @@ test('special files are skipped and reported inside a directory, but rejected wh
   const pipe = join(directory, 'pipe');
   const link = join(directory, 'link');
   execFileSync('mkfifo', [pipe]);
-  await symlink('nowhere', link);
+  await symlink('/nowhere', link);
   await writeFile(join(directory, 'file'), '');
   const skipped: string[] = [];
   const inputs = await collectInputs({ remoteCaller: null }, [`${directory}:.`], (path) =>
@@ -224,12 +234,12 @@ test('inputs that collide, escape, form cycles or exceed the limit are rejected'
     code: 'NOT_FOUND',
   });
   await mkdir(join(directory, 'round'));
-  await symlink('.', join(directory, 'round/again'));
+  await symlink('../round', join(directory, 'round/again'));
   await writeFile(join(directory, 'round/f'), '');
   await assert.rejects(collectInputs({ remoteCaller: null }, [join(directory, 'round')]), {
     code: 'INVALID_ARGUMENT',
   });
-  for (const name of ['left', 'right']) await symlink('.', join(directory, 'round', name));
+  for (const name of ['left', 'right']) await symlink('../round', join(directory, 'round', name));
   await rm(join(directory, 'round/f'));
   await assert.rejects(collectInputs({ remoteCaller: null }, [join(directory, 'round')]), {
     code: 'INVALID_ARGUMENT',

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtemp, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, open, readdir, readFile, rm, utimes, writeFile } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -307,9 +307,12 @@ test('closing the output pipe cancels the task', async (t) => {
 test('inputs are uploaded once, before the task is submitted', async (t) => {
   const { home, cwd, node, specs } = await setup(t, {});
   await writeFile(join(cwd, 'data.csv'), 'a,b\n', { mode: 0o640 });
+  await utimes(join(cwd, 'data.csv'), 1, 1.5);
   const sha256 = createHash('sha256').update('a,b\n').digest('hex');
   await runCli(['run', '--input', 'data.csv:in/d.csv', '--', 'x'], { home, cwd });
-  assert.deepEqual(specs()[0].inputs, [{ path: 'in/d.csv', mode: 0o640, sha256, size_bytes: 4 }]);
+  assert.deepEqual(specs()[0].inputs, [
+    { path: 'in/d.csv', mode: 0o640, sha256, size_bytes: 4, modified_at_ms: 1500 },
+  ]);
   assert.deepEqual(
     node.seen.slice(0, 2).map(({ method, url }) => `${method} ${url.pathname}`),
     [`HEAD /api/v1/blobs/${sha256}`, `PUT /api/v1/blobs/${sha256}`],

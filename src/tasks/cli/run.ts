@@ -25,6 +25,7 @@ import {
   prepareDirectory,
   printOutputRegions,
   selectOutputs,
+  storedOutputs,
 } from './outputs.ts';
 import { isFile, prepareSpec } from './prepare-spec.ts';
 import { localFlags, type RunOptions } from './spec.ts';
@@ -86,7 +87,7 @@ export async function run(
     return signalExitCode('SIGINT');
   }
   if (end === 'unread') return signalExitCode('SIGPIPE');
-  const { files, unmatched } = selectOutputs(end.outputs, globs);
+  const { files, unmatched } = selectOutputs(await storedOutputs(cli, end), globs);
   await fetchOutputs(cli, client, end.id, { files, directory, globs });
   if (spec.memory_outputs) await printOutputRegions(cli, client, end.id);
   await warnAboutLostInput(cli, end, transfer?.takenBytes() ?? 0, options);

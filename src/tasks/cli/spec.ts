@@ -8,9 +8,9 @@ import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import { parseMount, parseVolume } from '../../domain/tasks/mount-options.ts';
 import type {
   DependencyCondition,
-  FileRef,
   PriorityName,
   TaskSpec,
+  TreeEntry,
 } from '../../domain/tasks/spec.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -267,7 +267,7 @@ export function taskSpec(
   options: RunOptions,
   deps: {
     readonly env: Readonly<Record<string, string>>;
-    readonly inputs: readonly FileRef[];
+    readonly inputs: readonly TreeEntry[];
     readonly stdin: boolean;
   },
 ): TaskSpec {

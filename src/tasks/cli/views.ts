@@ -149,6 +149,7 @@ export const taskView = viewOf<TaskView>('id', {
   index: [],
   node_id: [],
   driver: [],
+  output_metadata: [],
   outputs_missing: [],
   reused_from: [],
   has_receipt: [],

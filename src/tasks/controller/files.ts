@@ -7,6 +7,7 @@ import { Readable } from 'node:stream';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import type { CheckpointContent } from '../../domain/tasks/checkpoint.ts';
+import { resolveLinks } from '../../domain/tasks/file-tree.ts';
 import type { RetainedFileList } from '../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
@@ -209,7 +210,8 @@ export class FileOperations {
     path: string,
   ): Promise<BlobContent> {
     const task = await this.#deps.tasks.findReadable(caller, taskId);
-    const output = task.outcome?.outputs?.find((file) => file.path === path);
+    const resolved = resolveLinks(task.outcome?.output_metadata?.links ?? [], path);
+    const output = task.outcome?.outputs?.find((file) => file.path === resolved);
     if (output !== undefined) return await this.openBlob(caller, output.sha256);
     throw new MusterError('NOT_FOUND', 'the task has no such output file', {
       details: JSON.stringify(path.slice(0, 200)),
@@ -223,7 +225,9 @@ export class FileOperations {
     taskId: string,
     path: string,
   ): Promise<BlobContent> {
-    const file = (await this.#checkpointOf(caller, taskId)).files.find((one) => one.path === path);
+    const { files, links } = await this.#checkpointOf(caller, taskId);
+    const resolved = resolveLinks(links, path);
+    const file = files.find((one) => one.path === resolved);
     if (file !== undefined) return await this.openBlob(caller, file.sha256);
     throw new MusterError('NOT_FOUND', 'the checkpoint has no such file', {
       details: JSON.stringify(path.slice(0, 200)),
@@ -233,12 +237,17 @@ export class FileOperations {
 
   async #checkpointOf(caller: AuthenticatedCaller, taskId: string): Promise<CheckpointContent> {
     const { id, spec } = await this.#deps.tasks.findAuthorised(caller, taskId);
-    const { files = [], links = [] } = this.#deps.checkpoints.find(id) ?? {};
+    const { files = [], links = [], directories, times } = this.#deps.checkpoints.find(id) ?? {};
     const inWork = <Entry extends { readonly path: string }>(entry: Entry) => ({
       ...entry,
       path: `${spec.checkpoint?.path}/${entry.path}`,
     });
-    return { files: files.map(inWork), links: links.map(inWork) };
+    return {
+      files: files.map(inWork),
+      links: links.map(inWork),
+      ...(times && { times }),
+      ...(directories && { directories: directories.map(inWork) }),
+    };
   }
 
   /**

@@ -40,6 +40,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     isolation_level: outcome?.isolation_level ?? null,
     ...(task.state === 'failed' && reasonCode && { reason_code: reasonCode }),
     outputs: outcome?.outputs ?? [],
+    ...(outcome?.output_metadata && { output_metadata: outcome.output_metadata }),
     outputs_missing: outcome?.lacks_outputs ?? false,
     usage: outcome?.usage ?? null,
     array,
@@ -137,7 +138,13 @@ export function specWithoutSecrets(spec: SpecView): SpecView {
     ...spec,
     ...(env && { env: Object.fromEntries(names.map((name) => [name, redacted])) }),
     ...(inputs && { inputs: inputs.map(withoutHash) }),
-    ...(sync && { sync: { ...sync, archives: sync.archives.map(withoutHash) } }),
+    ...(sync && {
+      sync: {
+        ...sync,
+        archives: sync.archives.map(withoutHash),
+        ...(sync.times && { times: withoutHash(sync.times) }),
+      },
+    }),
     ...(files && { files: files.map(withoutHash) }),
     ...(Array.isArray(volumes) && {
       volumes: volumes.map((mount: VolumeMount) => ({

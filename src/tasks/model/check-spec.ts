@@ -5,6 +5,7 @@ import { parseImageName } from '../../domain/runtimes/image-reference.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { microvmContainerSettings } from '../../domain/runtimes/microvm.ts';
 import { isTemporaryName } from '../../domain/tasks/checkpoint.ts';
+import { isInnerLink, isRegularFile, noContent } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import {
   checkMountPoints,
@@ -419,8 +420,23 @@ function checkFiles(spec: TaskSpec): Violation | undefined {
     if (seen.has(path)) return violation('inputs', `${quote(path)} is listed twice`);
     seen.add(path);
   }
+  const directories = new Set<string>();
+  for (const entry of spec.inputs ?? []) {
+    if (isRegularFile(entry)) continue;
+    const { path, link: target, directory, sha256, size_bytes: sizeBytes } = entry;
+    if (sha256 !== noContent.sha256 || sizeBytes > 0 || (directory && target !== undefined))
+      return violation(
+        'inputs',
+        `${quote(path)} must be either a directory or a link, with the hash and size of an empty file`,
+      );
+    if (target === undefined) directories.add(path);
+    else if (!isInnerLink({ path, target }))
+      return violation('inputs', `the link ${quote(path)} points outside the working directory`);
+  }
   for (const path of seen) {
-    const directory = [...parents(path)].find((parent) => seen.has(parent));
+    const directory = [...parents(path)].find(
+      (parent) => seen.has(parent) && !directories.has(parent),
+    );
     if (directory !== undefined) {
       return violation(
         'inputs',

@@ -27,11 +27,17 @@ class Tasks(unittest.TestCase):
             Path(name).parent.mkdir(parents=True, exist_ok=True)
             Path(name).write_bytes(b"" if "empty" in name else os.urandom(1_500_000))
         Path(names[0]).chmod(0o750)
+        os.utime(names[0], (1, 1000))
+        os.mkdir("data/hollow")
+        os.symlink("sub", "data/link")
         task = cluster.tasks.submit(["cp", "-a", "data", "out"], inputs=[Path("data")], outputs=["out"])
         self.assertEqual(len(task.download("copy")), len(names))
         for name in names:
             self.assertEqual(Path("copy/out", name[5:]).read_bytes(), Path(name).read_bytes())
         self.assertEqual(Path("copy/out/a b%.txt").stat().st_mode & 0o777, 0o750)
+        self.assertEqual(Path("copy/out/a b%.txt").stat().st_mtime, 1000)
+        self.assertEqual((os.listdir("copy/out/hollow"), os.readlink("copy/out/link")), ([], "sub"))
+        self.assertEqual(task.read_output("out/link/back\\slash"), Path(names[1]).read_bytes())
 
     def test_many_outputs_are_unpacked(self):
         task = cluster.tasks.submit(["sh", "-c", "mkdir o; for i in $(seq 2600); do echo $i >o/$i; done"], outputs=["o/*"])

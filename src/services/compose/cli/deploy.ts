@@ -198,6 +198,7 @@ async function describeContent(
       cli,
       [`${path}:${local.type === 'file' ? 'file' : '.'}`],
       skip,
+      { isFilesOnly: true },
     );
     const files = [];
     for (const { localPath, file: unhashed } of found) {

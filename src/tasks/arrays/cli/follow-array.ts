@@ -9,6 +9,7 @@ import { type Output, OutputClosed } from '../../../cli/output.ts';
 import { showProgress } from '../../../cli/progress.ts';
 import { canPrompt, promptLine } from '../../../cli/prompt.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
+import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -20,7 +21,13 @@ import {
   signalExitCode,
   taskExitCode,
 } from '../../cli/notices.ts';
-import { fetchOutputs, normalizeGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
+import {
+  fetchOutputs,
+  normalizeGlob,
+  prepareDirectory,
+  selectOutputs,
+  storedOutputs,
+} from '../../cli/outputs.ts';
 import type { JobArrayResultView, JobArrayView } from '../api.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
 
@@ -332,13 +339,14 @@ async function fetchFilesOf(
   filesBy: JobArrayView['outputs_keyed_by'],
   { patterns, directory, onFiles }: ArrayFetchOptions,
 ): Promise<void> {
-  if (task.outputs.length === 0) return;
+  const outputs = await storedOutputs(cli, task);
+  if (outputs.length === 0) return;
   const declaredOutputs = async () =>
     declared ?? (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
   const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(
     normalizeGlob,
   );
-  const { files } = selectOutputs(task.outputs, globs);
+  const { files } = selectOutputs(outputs, globs);
   const subdirectories = {
     name: '',
     node: task.node ?? '',
@@ -353,5 +361,5 @@ async function fetchFilesOf(
     return Readable.from([Buffer.from(content, 'base64')]);
   };
   await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read });
-  onFiles?.(files.length);
+  onFiles?.(files.filter(isRegularFile).length);
 }

@@ -3,7 +3,7 @@ import { basename } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import type { Input } from '../../../client/upload-files.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import type { FileRef } from '../../../domain/tasks/spec.ts';
+import type { TreeEntry } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { collectInputs, uploadInputs } from '../../cli/inputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
@@ -220,7 +220,7 @@ async function sendInputs(
   cli: Cli,
   templates: Words,
   elements: readonly Element[],
-): Promise<readonly FileRef[][]> {
+): Promise<readonly TreeEntry[][]> {
   const inputs: (readonly Input[])[] = [];
   for (const element of elements) {
     const flags = templates.flatMap((template) =>
@@ -228,7 +228,13 @@ async function sendInputs(
         template.includes(':') ? flag : `${flag}:${flag}`,
       ),
     );
-    inputs.push(await collectInputs(cli, [...new Set(flags)]));
+    inputs.push(
+      await collectInputs(
+        cli,
+        [...new Set(flags)],
+        (path) => void cli.note(`muster: skipped an entry that is not a regular file: ${path}`),
+      ),
+    );
   }
   const files = await uploadInputs(cli, await cli.client(), inputs.flat());
   let end = 0;

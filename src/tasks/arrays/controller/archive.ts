@@ -85,9 +85,14 @@ async function addElement(
   const why = reason ?? `exit code ${outcome?.exit_code ?? 'unknown'}`;
   if (state !== 'completed') archive.noteMissing(directory, `${state}: ${why}`);
   const names = new PortableNames();
-  const add = async (name: string, mode: number, open: Open) => {
+  const add = async (
+    name: string,
+    mode: number,
+    open: Open,
+    changedAt = endedAt ?? task.createdAt,
+  ) => {
     const entry = { name: `${directory}/${names.assign(name)}`, mode: mode & 0o777 };
-    const problem = await archive.add({ ...entry, changedAt: endedAt ?? task.createdAt }, open);
+    const problem = await archive.add({ ...entry, changedAt }, open);
     if (problem !== undefined) archive.noteMissing(`${directory}/${name}`, problem);
   };
   for (const stream of ['stdout', 'stderr'] as const) {
@@ -105,9 +110,15 @@ async function addElement(
       `too large (${size} bytes), so only the tail is included; for the full output run: ${all}`,
     );
   }
-  for (const { path, sha256, mode = 0o644 } of outcome?.outputs ?? []) {
-    await add(path, mode, async () => (await blobs.get(sha256))?.stream);
-  }
+  const { times = [], links = [], omitted } = outcome?.output_metadata ?? {};
+  for (const [at, { path, sha256, mode = 0o644 }] of (outcome?.outputs ?? []).entries())
+    await add(path, mode, async () => (await blobs.get(sha256))?.stream, times[at]);
+  for (const { path, target } of links)
+    archive.noteMissing(
+      `${directory}/${path}`,
+      `a symbolic link to ${target}; download it with: muster fetch ${id}`,
+    );
+  if (omitted) archive.noteMissing(directory, `not stored: ${omitted}`);
   if (outcome?.lacks_outputs) {
     archive.noteMissing(
       directory,

@@ -1,6 +1,6 @@
 /** Builds the task spec of a job array's element from the template and the element's item. */
 
-import type { FileRef, TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
 import { pinned } from '../../../scheduler/placement/selector.ts';
 import {
   type Element,
@@ -21,7 +21,7 @@ export interface ArrayItem {
   /** Alternative to `text` for any number of values, which positions such as `{2}` select from. */
   readonly values?: readonly string[];
   /** Input files for this element, in addition to the template's. */
-  readonly inputs?: readonly FileRef[];
+  readonly inputs?: readonly TreeEntry[];
   /** Id of the node that this element is pinned to. */
   readonly node?: string;
 }
@@ -99,7 +99,13 @@ export function specOf(
         ? shellCommand(spec.command, { values, index })
         : fill(spec.command, fillArgument),
     ...(spec.outputs && { outputs: [...new Set(outputs)] }),
-    ...(inputs.length > 0 && { inputs: [...(spec.inputs ?? []), ...inputs] }),
+    ...(inputs.length > 0 && { inputs: mergeInputs(spec.inputs ?? [], inputs) }),
     ...(node !== undefined && { requirements: pinned(spec, node) }),
   };
+}
+
+/** Both lists may have the same directory. */
+function mergeInputs(common: readonly TreeEntry[], own: readonly TreeEntry[]): TreeEntry[] {
+  const directories = new Set(common.filter((entry) => entry.directory).map(({ path }) => path));
+  return [...common, ...own.filter(({ path, directory }) => !(directory && directories.has(path)))];
 }

@@ -9,6 +9,7 @@ export function checkpointText(
     readonly files: number;
     readonly size_bytes: number;
     readonly problem: string | null;
+    readonly omitted?: string;
   },
   formatTime: (iso: string) => string,
 ): string {
@@ -18,5 +19,6 @@ export function checkpointText(
     savedAt === null
       ? 'not saved yet'
       : `${files} file${files === 1 ? '' : 's'}, ${formatSize(bytes)}, saved at ${formatTime(savedAt)} by ${origin}`;
-  return `${path}: ${state}${problem === null ? '' : `; ${problem}`}`;
+  const omitted = checkpoint.omitted ? `, without ${checkpoint.omitted}` : '';
+  return `${path}: ${state}${omitted}${problem === null ? '' : `; ${problem}`}`;
 }

@@ -3,6 +3,7 @@
 import type { Authoriser } from '../../../access/controller.ts';
 import type { Enrolment } from '../../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
 import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
 import { assignedSpec, type TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -143,7 +144,9 @@ export class ReceiptOperations {
       command: spec.command,
       image: spec.image ?? null,
       image_sha256: receipt.image_sha256 ?? null,
-      inputs: (spec.inputs ?? []).map(({ path, sha256 }) => ({ path, sha256 })),
+      inputs: (spec.inputs ?? [])
+        .filter(isRegularFile)
+        .map(({ path, sha256 }) => ({ path, sha256 })),
       outputs: (outcome.outputs ?? []).map(({ path, sha256 }) => ({ path, sha256 })),
       stdout_sha256: receipt.stdout_sha256,
       exit_code: outcome.exit_code,

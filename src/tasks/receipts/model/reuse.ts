@@ -1,5 +1,6 @@
 /** The rules for reusing the result of an earlier task. */
 import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
+import { withoutTimes } from '../../../domain/tasks/file-tree.ts';
 import { inputOfImage, type TaskSpec } from '../../../domain/tasks/spec.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 
@@ -46,7 +47,8 @@ const ignored: ReadonlySet<string> = new Set<keyof TaskSpec>([
 ]);
 
 /** Returns a cache key. A task may reuse the result of another task only if their keys are equal. */
-export function reuseIdentity(account: string, spec: TaskSpec): string {
+export function reuseIdentity(account: string, submitted: TaskSpec): string {
+  const spec = withoutTimes(submitted);
   const compared = Object.entries(spec).filter(([field]) => !ignored.has(field));
   const inputs = spec.inputs?.toSorted((a, b) => (a.path < b.path ? -1 : 1));
   return canonicalJson([account, { ...Object.fromEntries(compared), inputs }]);

@@ -7,6 +7,7 @@
 
 import { nodeUri } from '../../../domain/nodes/node-id.ts';
 import { levelNumber } from '../../../domain/runtimes/isolation.ts';
+import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../../../domain/tasks/outcome.ts';
 import { stdoutName } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -57,7 +58,7 @@ export function statementText(
         },
         internalParameters: { isolation_level, shared_sandbox: outcome.shared_sandbox },
         resolvedDependencies: [
-          ...(spec.inputs ?? []).map(fileDescriptor),
+          ...(spec.inputs ?? []).filter(isRegularFile).map(fileDescriptor),
           ...(spec.sync?.archives ?? []).map(({ sha256 }, at) => descriptor(`sync:${at}`, sha256)),
           ...(spec.files ?? []).map(({ target, sha256 }) => descriptor(target, sha256)),
           ...imageDescriptors(spec, outcome, facts),

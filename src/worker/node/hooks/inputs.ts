@@ -3,9 +3,10 @@
  * environment, in that order of precedence. Trees are mounted if that gives the same result as a copy.
  */
 
+import { isRegularFile, withoutTimes } from '../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { type FileRef, inputOfImage, type TaskSpec } from '../../../domain/tasks/spec.ts';
-import { blobsOf, hostMountsOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { inputOfImage, type TaskSpec, type TreeEntry } from '../../../domain/tasks/spec.ts';
+import { blobsOf, keepsState } from '../../../domain/tasks/storage-spec.ts';
 import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { Blob, InputFile, WorkFiles } from '../../../storage/ports/work-files.ts';
@@ -19,7 +20,7 @@ interface Deps {
   readonly files: Pick<ControllerFiles, 'fetchBlob'>;
 }
 
-type BlobRef = Pick<FileRef, 'sha256' | 'size_bytes'>;
+type BlobRef = Pick<TreeEntry, 'sha256' | 'size_bytes'>;
 
 export function inputsHook(deps: Deps): AttemptHook {
   const { workFiles } = deps;
@@ -28,11 +29,15 @@ export function inputsHook(deps: Deps): AttemptHook {
     async prepare(attempt, { syncTree, environment, isForSetup }) {
       const { assignment, isolationLevel, abort } = attempt;
       const { spec } = assignment;
-      const inputs = spec.inputs?.filter((file) => !isImageArchive(spec, file)) ?? [];
+      const keepsTimes = !keepsState(spec);
+      const inputs =
+        (keepsTimes ? spec : withoutTimes(spec)).inputs?.filter(
+          (file) => !isImageArchive(spec, file),
+        ) ?? [];
       const uploads = uploadsOf(assignment);
       // A reboot discards the trees, and the node may then have to rebuild them without the controller.
       if (canRestartLocally(spec))
-        for (const blob of [...inputs, ...(spec.sync?.archives ?? [])])
+        for (const blob of blobsOf({ inputs, ...(spec.sync && { sync: spec.sync }) }))
           await blobOf(deps.files, blob, abort).fetch();
       const cached = [syncTree, environment].filter((name) => name !== undefined);
       const large = inputs
@@ -54,10 +59,13 @@ export function inputsHook(deps: Deps): AttemptHook {
       const isInTheWay = async () =>
         replaced.length > 0 && (await workFiles.takenPaths(assignment, trees, replaced)).length > 0;
       if (!isMounted || (await isInTheWay())) {
-        await unlessAborted(abort, workFiles.copyTrees(assignment, trees));
+        await unlessAborted(
+          abort,
+          workFiles.copyTrees(assignment, trees, [], keepsTimes && spec.sync?.times !== undefined),
+        );
         return undefined;
       }
-      if (syncTree === undefined || !keepsState(spec)) return { trees };
+      if (syncTree === undefined || keepsTimes) return { trees };
       const except = mounted.map(({ path }) => path);
       await unlessAborted(abort, workFiles.copyTrees(assignment, [syncTree], except));
       const others = trees.filter((name) => name !== syncTree);
@@ -66,19 +74,7 @@ export function inputsHook(deps: Deps): AttemptHook {
   };
 }
 
-/**
- * Whether the task can keep build results between attempts. Its synced files then need a new modification
- * time. With that of an older tree, make would consider the results of a newer one up to date.
- */
-function keepsState(spec: TaskSpec): boolean {
-  return (
-    spec.caches !== undefined ||
-    volumesOf(spec).some((volume) => !volume.read_only) ||
-    hostMountsOf(spec).some((mount) => mount.writable)
-  );
-}
-
-async function inputTrees(deps: Deps, attempt: PreparingAttempt, files: readonly FileRef[]) {
+async function inputTrees(deps: Deps, attempt: PreparingAttempt, files: readonly TreeEntry[]) {
   const { abort, timer } = attempt;
   const trees: string[] = [];
   for (const file of files) {
@@ -93,16 +89,34 @@ async function inputTrees(deps: Deps, attempt: PreparingAttempt, files: readonly
 export async function placeFiles(
   deps: Deps,
   { assignment, abort, timer }: PreparingAttempt,
-  files: readonly FileRef[],
+  files: readonly TreeEntry[],
 ): Promise<void> {
   if (files.length === 0) return;
-  const inputs = files.map((file) => inputOf(deps, file, abort));
+  const inputs = files.filter(isRegularFile).map((file) => inputOf(deps, file, abort));
   const place = () => unlessAborted(abort, deps.workFiles.placeInputs(assignment, inputs));
   await timer.measure('inputs', place, totalBytes(files));
+  const entries = files
+    .filter((entry) => !isRegularFile(entry))
+    .map((entry) => ({
+      path: entry.path,
+      ...(entry.link && { link: entry.link }),
+      ...timeOf(entry),
+    }));
+  if (entries.length > 0)
+    await unlessAborted(abort, deps.workFiles.placeEntries(assignment, entries));
 }
 
-function inputOf({ files }: Deps, file: FileRef, abort: AbortSignal): InputFile {
-  return { ...blobOf(files, file, abort), path: file.path, mode: file.mode ?? 0o644 };
+function timeOf({ modified_at_ms: modifiedAt }: TreeEntry) {
+  return modifiedAt === undefined ? {} : { modifiedAt };
+}
+
+function inputOf({ files }: Deps, file: TreeEntry, abort: AbortSignal): InputFile {
+  return {
+    ...blobOf(files, file, abort),
+    path: file.path,
+    mode: file.mode ?? 0o644,
+    ...timeOf(file),
+  };
 }
 
 export function blobOf(files: Deps['files'], blob: BlobRef, abort: AbortSignal): Blob {

@@ -55,7 +55,7 @@ test('an output that cannot be stored is reported, and the others are still stor
   const deps = {
     directories: {
       summarize: async () => summaryOf(''),
-      collect: async () => [
+      collectTree: async () => [
         { ...file, path: 'a\\b', problem: 'its name has a backslash' },
         { ...file, path: 'ok' },
       ],
@@ -79,7 +79,7 @@ test('a failure caused by missing network access suggests --network', async () =
   const reasonFor = async (stderr: string, spec: object = {}, isolationLevel = 'sandbox') => {
     const directories = {
       summarize: async () => summaryOf(stderr),
-      collect: async () => [],
+      collectTree: async () => [],
       missing: async () => [],
       explainStartFailure: async () => undefined,
     };
@@ -110,7 +110,7 @@ test("an output upload is retried while the controller's disk is full", async ()
     log: { warn() {} },
     directories: {
       summarize: async () => summaryOf(''),
-      collect: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
+      collectTree: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
       missing: async () => [],
     },
     files: { storeFile: () => responses.shift() },
@@ -127,7 +127,7 @@ test('an upload that is being retried does not block daemon shutdown', async () 
     log: { warn: () => events.dispatchEvent(new Event('waits')) },
     directories: {
       summarize: async () => summaryOf(''),
-      collect: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
+      collectTree: async () => [{ path: 'out', source: 'work/out', sizeBytes: 1, mode: 0o644 }],
     },
     files: { storeFile: () => Promise.reject(new MusterError('UNAVAILABLE', 'it is away')) },
   };
@@ -145,7 +145,7 @@ test('outputs that are too many to list are packed into one archive', async () =
       {
         directories: {
           summarize: async () => summaryOf(''),
-          collect: async () =>
+          collectTree: async () =>
             Array.from({ length: count }, (_, index) => ({ ...file, path: `${name}${index}` })),
           missing: async () => [],
           stream: () => ({ sizeBytes }),

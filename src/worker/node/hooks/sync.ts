@@ -18,7 +18,12 @@ export function syncHook({ workFiles, files }: Deps): AttemptHook {
       const archives = assignment.spec.sync?.archives ?? [];
       if (archives.length === 0) return undefined;
       const blobs = archives.map((archive) => blobOf(files, archive, abort));
-      const provide = () => unlessAborted(abort, workFiles.syncTree(attempt, blobs));
+      const times = assignment.spec.sync?.times;
+      const provide = () =>
+        unlessAborted(
+          abort,
+          workFiles.syncTree(attempt, blobs, times && blobOf(files, times, abort)),
+        );
       return { syncTree: await timer.measure('inputs', provide, totalBytes(archives)) };
     },
   };

@@ -1,0 +1,141 @@
+/**
+ * The parts of a tree of task files other than their content: times, directories and symbolic links.
+ *
+ * Results and checkpoints store these next to their list of regular files. Receipts, storage and older
+ * releases therefore see only files, and no hash depends on a time.
+ */
+import { optional, type Static, Type, type Wire } from '../../lib/schema.ts';
+import { taskLimits } from './limits.ts';
+import { FileRef, ModifiedAt, type OutputFile, type TaskSpec, type TreeEntry } from './spec.ts';
+
+export const Link = Type.Object({
+  path: FileRef.properties.path,
+  target: Type.String({ minLength: 1, maxLength: taskLimits.pathLengthMax }),
+});
+export type Link = Static<typeof Link>;
+
+const listed = { maxItems: taskLimits.outputsListedMax };
+const omittedLengthMax = 2000;
+
+export const TreeMetadata = Type.Object(
+  optional({
+    times: Type.Array(ModifiedAt, {
+      ...listed,
+      description: 'one for each file, in the same order',
+    }),
+    packed_times: Type.String({
+      maxLength: taskLimits.outputListBytesMax,
+      description:
+        'for an archive, the times of its entries: the format of `sync.times`, in Base64',
+    }),
+    directories: Type.Array(
+      Type.Object({ path: FileRef.properties.path, modified_at_ms: ModifiedAt }),
+      listed,
+    ),
+    links: Type.Array(Link, listed),
+    omitted: Type.String({
+      maxLength: omittedLengthMax,
+      description: 'the entries that were not stored, and why',
+    }),
+  }),
+);
+export type TreeMetadata = Static<typeof TreeMetadata>;
+
+/** An entry of a result or a checkpoint, together with its metadata. */
+export type StoredEntry = TreeEntry & OutputFile & Pick<TreeMetadata, 'packed_times'>;
+
+/** The hash and size of a directory or link. No blob is stored for them. */
+export const noContent = {
+  sha256: 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855',
+  size_bytes: 0,
+};
+
+export function isRegularFile(entry: Pick<TreeEntry, 'path' | 'directory' | 'link'>): boolean {
+  return !entry.directory && entry.link === undefined;
+}
+
+/** Truncates a time from `stat`. A time that was set as a floating-point number may be slightly too low. */
+export function wholeMs(timeMs: number): number {
+  return Math.max(-8.64e15, Math.min(8.64e15, Math.floor(timeMs + 0.001)));
+}
+
+/** Combines files with their metadata. Directories come first, and links last. */
+export function entriesOf(
+  files: readonly OutputFile[],
+  metadata: Wire<typeof TreeMetadata> = {},
+): readonly StoredEntry[] {
+  const { times = [], packed_times, directories = [], links = [] } = metadata;
+  return [
+    ...directories.map(({ path, modified_at_ms }) => ({
+      path,
+      modified_at_ms,
+      ...noContent,
+      directory: true,
+    })),
+    ...files.map((file, at) => ({
+      ...file,
+      ...(times[at] !== undefined && { modified_at_ms: times[at] }),
+      ...(packed_times && { packed_times }),
+    })),
+    ...links.map(({ path, target }) => ({ path, ...noContent, link: target })),
+  ];
+}
+
+/** Returns the `omitted` field for notes such as `a.sock (a socket, pipe or device)`. */
+export function omissionsOf(notes: readonly string[]): Pick<TreeMetadata, 'omitted'> {
+  if (notes.length === 0) return {};
+  const shown = notes.slice(0, 10).map((note) => note.slice(-190));
+  const rest = notes.length - shown.length;
+  return { omitted: shown.join(', ') + (rest > 0 ? ` and ${rest} more` : '') };
+}
+
+/**
+ * Whether a link leads to a place inside the directory that its path is relative to. `..` is accepted only
+ * at the start of the target, so that no chain of such links can leave the directory either.
+ */
+export function isInnerLink({ path, target }: Link): boolean {
+  const names = target.split('/');
+  const ups = names.findLastIndex((name) => name === '..') + 1;
+  return (
+    names.slice(0, ups).every((name) => name === '..') &&
+    ups < path.split('/').length &&
+    !names.includes('') &&
+    // An escape must not hide a dot or a slash; see byte-names.ts.
+    !/\0|\\(?!x(5C|[89A-F][0-9A-F]))/.test(target)
+  );
+}
+
+/** Returns the path that an inner link leads to. It is empty for the top directory. */
+export function destinationOf({ path, target }: Link): string {
+  const names = path.split('/').slice(0, -1);
+  for (const name of target.split('/')) {
+    if (name === '..') names.pop();
+    else if (name !== '.') names.push(name);
+  }
+  return names.join('/');
+}
+
+/** Linux's MAXSYMLINKS. */
+const linksFollowedMax = 40;
+
+/** Returns the path with all of these links resolved. */
+export function resolveLinks(links: readonly Link[], start: string): string {
+  let path = start;
+  const isOnPath = (link: Link) => `${path}/`.startsWith(`${link.path}/`);
+  for (let count = 0; count < linksFollowedMax; count++) {
+    const link = links.find(isOnPath);
+    if (link === undefined) break;
+    path = destinationOf(link) + path.slice(link.path.length);
+  }
+  return path;
+}
+
+/** Returns the spec without modification times, for comparisons that only the content should affect. */
+export function withoutTimes(spec: TaskSpec): TaskSpec {
+  const { times: _times, ...sync } = spec.sync ?? { archives: [] };
+  return {
+    ...spec,
+    ...(spec.inputs && { inputs: spec.inputs.map(({ modified_at_ms: _time, ...entry }) => entry) }),
+    ...(spec.sync && { sync }),
+  };
+}
