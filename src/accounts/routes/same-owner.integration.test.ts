@@ -296,3 +296,9 @@ test('removing a user requires a decision about their work, which their successo
   await admin(200, 'DELETE users/jon?work=keep');
   await admin(409, 'POST users', { name: 'jon', role: 'submitter', password });
 });
+
+test('an invitation for a gateway requires the worker role', async () => {
+  await admin(400, 'POST join/codes', { roles: ['gateway'] });
+  await admin(400, 'POST join/codes', { roles: ['memory'], gateway: true });
+  await admin(201, 'POST join/codes', { roles: ['worker', 'gateway'] });
+});

@@ -366,7 +366,9 @@ export async function gatherWelcome(
   const limited = role === 'none' || role === 'viewer' ? ({ limitedRole: role } as const) : {};
   const cluster = (await ifPossible(client.request('GET /cluster')))?.name ?? null;
   const signin = invite ? await ifPossible(client.request('POST /signin-links')) : undefined;
-  const join = invite ? await ifPossible(client.request('POST /join/codes')) : undefined;
+  const join = invite
+    ? await ifPossible(client.request('POST /join/codes', { allow_upgrades: true }))
+    : undefined;
   const invitation = { ...(signin && { signin }), ...(join && { join }) };
   return { node, cluster, ...limited, ...invitation, problems: [...problems] };
 }
@@ -380,7 +382,12 @@ export function welcomeText(
   const valid = (iso: string) => `(single use, expires ${fromNow(iso, wallNow)})`;
   const lines: [name: string, text: string][] = [];
   if (signin) lines.push(['Console', `${signin.url}  ${valid(signin.expires_at)}`]);
-  if (join) lines.push(['Join', `${join.command}  ${valid(join.expires_at)}`]);
+  if (join) {
+    lines.push(
+      ['Join', `${join.command}  ${valid(join.expires_at)}`],
+      ['', `for a machine that is not yours, use: ${commandName()} nodes invite --untrusted`],
+    );
+  }
   if (recoveryKey !== undefined) {
     lines.push(
       ['Recovery', recoveryKey ?? `${commandName()} recovery-key show`],

@@ -30,7 +30,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller/module.ts';
 import { type Caller, creatorOfCaller } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
-import { defaultLocalRoleFor } from '../../identity/model/trust.ts';
+import { checkGatewayIsWorker, defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import type { ActiveJoinCodeView, joining as endpoints, JoinRequestView } from '../api.ts';
 import type { JoinRequestInfo } from './admission.ts';
 import type { Enrolment } from './enrolment.ts';
@@ -67,6 +67,7 @@ export function joiningOperations({
         isUntrusted,
         maker: creatorOfCaller(caller),
       };
+      checkGatewayIsWorker(options.roles);
       const created = await enrolment.createJoinCode(options, commit);
       const origins = addresses.map((address) => `https://${address}`);
       const portableFlags = input.allow_unisolated ? ['--allow-unisolated'] : [];

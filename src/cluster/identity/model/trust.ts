@@ -39,6 +39,15 @@ export function withGatewayRole(node: NodeRecord, isEnabled: boolean): readonly 
   return [...others, 'gateway'];
 }
 
+/** Throws INVALID_ARGUMENT for a gateway that is not a worker, because only workers run the proxy. */
+export function checkGatewayIsWorker(roles: readonly NodeRole[]): void {
+  if (!roles.includes('gateway') || roles.includes('worker')) return;
+  throw new MusterError('INVALID_ARGUMENT', 'a gateway must also have the worker role', {
+    suggestion:
+      'use muster nodes invite --role worker --gateway; to keep tasks off that node, run muster lend off on it',
+  });
+}
+
 /** The local role of a new node if the admin chooses none. */
 export function defaultLocalRoleFor(isUntrusted: boolean): LocalRole {
   return isUntrusted ? 'none' : defaultLocalRole;
