@@ -149,6 +149,13 @@ export class Identities implements IdentitySource {
     return node?.namedAt ?? node?.joinedAt;
   }
 
+  /** Whether the resource belongs to a removed user whose name is in use again. */
+  hasSuccessor(resource: Owned): boolean {
+    const { owner } = resource;
+    const since = /^(session:)*user:/.test(owner) ? this.heldSince(owner) : undefined;
+    return since !== undefined && !this.ownerIdOf(resource).endsWith(`/${since}`);
+  }
+
   /** Returns the id of the user who has taken over a resource because its owner's node was mapped. */
   mappedUserIdOf(resource: Owned): string | undefined {
     const user = this.#mappedUserOf(resource.owner);

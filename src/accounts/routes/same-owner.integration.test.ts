@@ -279,9 +279,13 @@ test('removing a user requires a decision about their work, which their successo
   const jon = await newKey('of-jon', 'jon');
   const { id }: { id: string } = await jon(201, 'POST tasks', task);
   await jon(200, 'POST services', { name: 'jons', spec: task });
-  await jon(201, 'POST schedules', { cron: '0 3 1 1 *', spec: task });
+  const array: { id: string } = await jon(201, 'POST arrays', { spec: task, count: 1 });
+  const schedule: { id: string } = await jon(201, 'POST schedules', {
+    cron: '0 3 1 1 *',
+    spec: task,
+  });
   const refused = await runCli(['users', 'remove', 'jon'], { home: cluster.home });
-  assert.match(refused.stderr, /service jons, schedule \w+, task \w+.*--work stop/s);
+  assert.match(refused.stderr, /service jons, schedule \w+, job array \w+, task \w+.*--work stop/s);
   await admin(200, 'DELETE users/jon?work=stop');
   const { state }: { state: string } = await admin(200, `GET tasks/${id}`);
   assert.equal(state, 'cancelled');
@@ -292,6 +296,14 @@ test('removing a user requires a decision about their work, which their successo
   assert.equal(identities.roleOfMemoryName('user:jon'), null);
   const successor = await newKey('of-jon', 'jon');
   await successor(403, 'POST services/jons/start', {});
+  for (const path of [
+    'services/jons/start',
+    `tasks/${id}/retry`,
+    `arrays/${array.id}/retry`,
+    `schedules/${schedule.id}/resume`,
+    `schedules/${schedule.id}/run`,
+  ])
+    await admin(409, `POST ${path}`, {});
   await successor(201, 'POST tasks', task);
   await admin(200, 'DELETE users/jon?work=keep');
   await admin(409, 'POST users', { name: 'jon', role: 'submitter', password });

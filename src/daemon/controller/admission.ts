@@ -24,6 +24,7 @@ import {
   checkFields,
   checkHostNetwork,
   checkIsolation,
+  checkOwnerNotReplaced,
   checkSingleNode,
   checkUploads,
 } from '../../tasks/admission/steps.ts';
@@ -67,7 +68,12 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
     ],
     policy: [checkAdmitRules(queue)],
     quota: [(spec, request) => queue.checkSatisfiable(spec, ownerOf(request))],
-    restart: [checkPrivileges(deps), checkRevokedGrants(deps), checkLinks(deps)],
+    restart: [
+      checkOwnerNotReplaced(deps),
+      checkPrivileges(deps),
+      checkRevokedGrants(deps),
+      checkLinks(deps),
+    ],
     command: [checkPrivileges(deps)],
   });
 }

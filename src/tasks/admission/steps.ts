@@ -41,6 +41,22 @@ export function capRole(deps: StepDeps): DefaultStep {
   };
 }
 
+/** Work runs with the role, caches and memory regions of its owner's name, which a new user may hold now. */
+export function checkOwnerNotReplaced({
+  identities,
+}: {
+  readonly identities: Pick<Identities, 'hasSuccessor'>;
+}): CheckStep {
+  return (_spec, { work }) => {
+    if (work === undefined || !identities.hasSuccessor(work)) return;
+    throw new MusterError('CONFLICT', 'the work of a removed user cannot start again', {
+      details: `${work.owner} is now another user, whose role and data the work would get`,
+      suggestion:
+        'remove the work, which keeps its volumes and secrets, and submit or deploy it as your own',
+    });
+  };
+}
+
 export const checkFields: CheckStep = (spec, { where }) => {
   const error = checkSpec(spec, where);
   if (error !== undefined) throw error;

@@ -175,7 +175,7 @@ export class ArrayOperations {
       const { failed, cancelled, next, endedAt } = this.#deps.arrays.progressOf(array);
       const isLeft = endedAt !== null && next < array.count;
       if (failed + cancelled === 0 && !isLeft) throw nothingFailed(array);
-      this.#deps.admission.check(['access'], array.spec, { caller, work: array });
+      this.#deps.admission.check(['access', 'restart'], array.spec, { caller, work: array });
       this.#deps.queue.checkPolicies(array.spec, array.owner);
       const retried = { ...array, cancelReason: null, repeats: array.repeats + 1 };
       await this.#deps.arrays.save(retried, commit);
