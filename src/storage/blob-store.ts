@@ -75,7 +75,9 @@ export class FileBlobs implements LocalBlobs {
   ): Promise<BlobStored> {
     const known = await this.stat(sha256);
     if (known !== undefined) {
-      await drain(content, bytesMax);
+      // An upload proves that the sender has the content, so a duplicate is verified too.
+      const actual = await drain(content, bytesMax);
+      if (actual !== sha256) throw wrongHash(sha256, actual);
       return { sizeBytes: known, created: false };
     }
     const { sizeBytes, created } = await this.add(content, bytesMax, onWrite, async (actual) => {
@@ -275,13 +277,16 @@ async function receive(
   return { sha256: hash.digest('hex'), sizeBytes };
 }
 
-async function drain(content: Readable, bytesMax: number): Promise<void> {
+async function drain(content: Readable, bytesMax: number): Promise<string> {
+  const hash = createHash('sha256');
   let sizeBytes = 0;
   try {
     for await (const chunk of chunksOf(content)) {
       sizeBytes += chunk.length;
       if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
+      hash.update(chunk);
     }
+    return hash.digest('hex');
   } catch (error) {
     throw toMusterError(error);
   }

@@ -27,6 +27,7 @@ import { orphans as orphanEndpoints } from './api/orphans.ts';
 import { tasks as taskEndpoints } from './api/tasks.ts';
 import type { JobArrays } from './arrays/controller/arrays.ts';
 import { Checkpoints } from './checkpoints/controller.ts';
+import { BlobAccess } from './controller/blob-access.ts';
 import { BlobSources } from './controller/blob-sources.ts';
 import { FileOperations } from './controller/files.ts';
 import { Images } from './controller/images.ts';
@@ -146,6 +147,11 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
 
   const { accountBytesMax } = fileRetention;
   const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles });
+  const blobAccess = new BlobAccess({
+    access: deps.access,
+    store,
+    stat: (sha256) => uploads.stat(sha256),
+  });
   const stdin: StdinSpool = new StdinSpool({
     hasSeveralControllers: () => context.controllerIds().length > 1,
     directory: stdinDirectory,
@@ -172,6 +178,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
     fileRetention,
     nodeId: node().id,
     controllerIds: context.controllerIds,
+    onDeleted: (hashes) => blobAccess.forget(hashes),
     uploads,
     neededFiles,
   });
@@ -184,6 +191,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
     checkpoints,
     store,
     clock,
+    blobAccess,
     uploads,
     retention,
   });
@@ -194,6 +202,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
       access: deps.access,
       dispatcher: queue.dispatcher,
       blobs,
+      blobAccess,
       uploads,
       identities,
       stdin,
@@ -245,5 +254,15 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
         .add(taskEndpoints, tasks.endpoints)
         .add(orphanEndpoints, orphanOperations(queue)),
   };
-  return { ...module, operations, uploads, checkpoints, retention, logs, logQuota, neededFiles };
+  return {
+    ...module,
+    operations,
+    uploads,
+    blobAccess,
+    checkpoints,
+    retention,
+    logs,
+    logQuota,
+    neededFiles,
+  };
 }

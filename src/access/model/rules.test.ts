@@ -111,6 +111,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'array.manage': ownerOrOperator,
   'schedule.manage': ownerOrOperator,
   'upload.exceedQuota': adminsOnly,
+  'upload.useAny': operatorsOnly,
   'service.manage': ownerOrOperator,
   'service.operate': grantable,
   'service.readSpec': ownerOrAdmin,

@@ -29,6 +29,8 @@ const table = {
   'array.manage': anyOf<Owned>(is.owner, is.operator),
   'schedule.manage': anyOf<Owned>(is.owner, is.operator),
   'upload.exceedQuota': anyOf<undefined>(is.admin),
+  /** Use a stored file as an input without having uploaded it. */
+  'upload.useAny': anyOf<undefined>(is.operator),
 
   'service.manage': anyOf<Owned>(is.owner, is.operator),
   /** Start, stop, restart or scale. A grantee may not change the spec, which would run as the owner. */

@@ -170,7 +170,7 @@ export function createControllerModules(
     admission,
     granted,
     tasks: tasks.operations.tasks,
-    uploads: tasks.uploads,
+    blobAccess: tasks.blobAccess,
   });
   const volumes = volumesModule(context, {
     accountOf,

@@ -31,8 +31,8 @@ import {
   type OptionalStage,
   placementStages,
 } from '../../tasks/admission/admission.ts';
+import type { BlobAccess } from '../../tasks/controller/blob-access.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
-import type { Uploads } from '../../tasks/controller/uploads.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import {
   checkServiceProject,
@@ -102,7 +102,7 @@ export interface ServiceOperationsDeps extends TaskCreators {
   readonly volumes: Pick<Volumes, 'find' | 'findUsed' | 'assign'>;
   readonly admission: Admission;
   readonly granted: GrantedAccess;
-  readonly uploads: Pick<Uploads, 'sizesOf'>;
+  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
   readonly identities: Pick<Identities, 'hasUser'>;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
@@ -326,7 +326,12 @@ export class ServiceOperations {
     if (known && isDeepStrictEqual(withoutTimes(named), withoutTimes(known.spec)))
       skipped.push('defaults');
     if (batch?.isPlanOnly) skipped.push('validation');
-    const fileSizes = await this.#deps.uploads.sizesOf(batch?.isPlanOnly ? [] : [named]);
+    const stored = known ? [known, ...known.earlier].map((version) => version.spec) : [];
+    const fileSizes = await this.#deps.blobAccess.sizesOf(
+      caller,
+      batch?.isPlanOnly ? [] : [named],
+      { stored },
+    );
     const request = { ...this.#requestFor(caller, known, batch), fileSizes };
     const spec = this.#deps.admission.admit(named, request, skipped);
     const alreadyPublished =

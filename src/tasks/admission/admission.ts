@@ -13,7 +13,7 @@ export interface AdmissionRequest {
   readonly caller: AuthenticatedCaller;
   /** The existing task, job array, schedule or service that the spec is for. Absent for new work. */
   readonly work?: Owned | undefined;
-  /** The result of `Uploads.sizesOf`. A file that is not listed counts as not uploaded. */
+  /** The result of `BlobAccess.sizesOf`. A file that is not listed counts as not uploaded. */
   readonly fileSizes?: ReadonlyMap<string, number>;
   /** The position of the spec in the request, for errors, such as `tasks/3/`. */
   readonly where?: string;

@@ -30,6 +30,7 @@ import type { BlobAdded, BlobContent, Blobs } from '../../storage/ports/blobs.ts
 import type { files as endpoints } from '../api/files.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { isAttemptOf } from './attempt-access.ts';
+import type { BlobAccess } from './blob-access.ts';
 import type { Logs } from './logs/logs.ts';
 import { type Retention, sizeOfFiles } from './retention.ts';
 import type { StdinSpool } from './stdin-spool.ts';
@@ -55,6 +56,7 @@ export interface FileOperationsDeps {
   readonly access: Authoriser;
   readonly blobs: Blobs;
   readonly uploads: Uploads;
+  readonly blobAccess: BlobAccess;
   readonly identities: Pick<Identities, 'roleOfOwner'>;
   readonly stdin: StdinSpool;
   readonly tasks: TaskOperations;
@@ -98,7 +100,11 @@ export class FileOperations {
   async #sizeOf(caller: AuthenticatedCaller, sha256: string): Promise<number | undefined> {
     const { uploads } = this.#deps;
     const { kind, actor } = caller.principal;
-    const sizeBytes = this.#mayRead(caller, sha256) ? await uploads.stat(sha256) : undefined;
+    const isVisible =
+      kind === 'node'
+        ? this.#mayRead(caller, sha256)
+        : await this.#deps.blobAccess.holds(caller, sha256);
+    const sizeBytes = isVisible ? await uploads.stat(sha256) : undefined;
     if (sizeBytes !== undefined && kind !== 'node') uploads.expect(actor, sha256);
     return sizeBytes;
   }
@@ -146,6 +152,7 @@ export class FileOperations {
       return await this.storeOutput(principal, taskId, sha256, content);
     const stored = await uploads.store(this.#senderOf(caller), sha256, content);
     uploads.expect(principal.actor, stored.sha256);
+    await this.#deps.blobAccess.record(caller, stored.sha256);
     return stored;
   }
 

@@ -77,6 +77,8 @@ export interface RetentionDeps {
   readonly store: Store;
   readonly blobs: Blobs;
   readonly uploads: Pick<Uploads, 'isAwaited' | 'release'>;
+  /** Called with the hashes of the files that a sweep has deleted. */
+  onDeleted?(hashes: readonly string[]): Promise<void>;
   readonly checkpoints: Pick<Checkpoints, 'referencedFiles' | 'prune'>;
   readonly clock: Clock;
   readonly log: Log;
@@ -188,7 +190,10 @@ export class Retention {
 
   async #sweep(...args: Parameters<Blobs['sweep']>): Promise<readonly BlobInfo[]> {
     const deleted = await this.#deps.blobs.sweep(...args);
-    this.#deps.uploads.release(deleted.map(({ sha256 }) => sha256));
+    const hashes = deleted.map(({ sha256 }) => sha256);
+    this.#deps.uploads.release(hashes);
+    // Freeing space must also work while the store cannot commit.
+    this.#deps.onDeleted?.(hashes).catch(() => {});
     return deleted;
   }
 

@@ -47,6 +47,7 @@ import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import type { Schedules } from '../schedules/controller.ts';
+import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
@@ -71,7 +72,8 @@ export interface TaskOperationsDeps {
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
   readonly identities: Pick<Identities, 'roleOfOwner' | 'roleOfAnyOwner' | 'heldSince'>;
   readonly store: Store;
-  readonly uploads: Pick<Uploads, 'sizesOf' | 'submitted'>;
+  readonly uploads: Pick<Uploads, 'submitted'>;
+  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
   readonly clock: Clock;
   readonly events: Events;
   readonly retention: Retention;
@@ -93,9 +95,15 @@ export class TaskOperations {
   /**
    * Submits one task.
    * @param key An idempotency key; see `SubmitOnce`.
+   * @param stored See `BlobAccess.sizesOf`.
    */
-  async submit(caller: AuthenticatedCaller, spec: TaskSpec, key?: string): Promise<TaskView> {
-    const [task] = await this.#submit([spec], { caller }, key);
+  async submit(
+    caller: AuthenticatedCaller,
+    spec: TaskSpec,
+    key?: string,
+    stored: readonly TaskSpec[] = [],
+  ): Promise<TaskView> {
+    const [task] = await this.#submit([spec], { caller, stored }, key);
     if (task === undefined) throw new Error('the queue returned no task for a submission');
     return { ...this.view(task), ...this.policyWarnings(caller, [spec]) };
   }
@@ -119,14 +127,14 @@ export class TaskOperations {
   /** @param whereOf Returns the position of a spec in the request, for errors. */
   async #submit(
     requested: readonly TaskSpec[],
-    request: AdmissionRequest,
+    { stored = [], ...request }: AdmissionRequest & { readonly stored?: readonly TaskSpec[] },
     key: string | undefined,
     whereOf: (index: number) => string = () => '',
   ) {
     const { admission, identities, queue, uploads } = this.#deps;
     const { caller, work } = request;
     const specs = await this.resolveDependencies(caller, requested);
-    const fileSizes = await uploads.sizesOf(specs);
+    const fileSizes = await this.#deps.blobAccess.sizesOf(caller, specs, { stored });
     const admit: AdmitAll = (skipped) => {
       requireStillAuthorised(caller);
       return specs.map((spec, index) =>
@@ -334,7 +342,8 @@ export class TaskOperations {
         suggestion: 'submit a new task and send the input again',
       });
     }
-    if (this.#deps.access.owns(caller, task)) return await this.submit(caller, spec, key);
+    if (this.#deps.access.owns(caller, task))
+      return await this.submit(caller, spec, key, [task.spec]);
     const request = { caller, work: task };
     this.#deps.admission.check(['restart'], spec, request);
     const [retried = task] = await this.#submit([spec], request, key);

@@ -4,8 +4,6 @@
  */
 import type { Readable } from 'node:stream';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -89,23 +87,6 @@ export class Uploads {
     const share = this.#shares.get(sha256);
     if (share !== undefined) this.#touch(sha256, share);
     return await this.#deps.blobs.stat(sha256);
-  }
-
-  /**
-   * Returns the sizes of the files that the specs refer to, by hash, for admission. The result ends before
-   * the first missing file, which is enough to reject the request.
-   * @param sizes Known sizes, to which the new ones are added.
-   */
-  async sizesOf(
-    specs: readonly TaskSpec[],
-    sizes = new Map<string, number>(),
-  ): Promise<ReadonlyMap<string, number>> {
-    for (const { sha256 } of specs.values().flatMap(blobsOf)) {
-      const sizeBytes = sizes.get(sha256) ?? (await this.stat(sha256));
-      if (sizeBytes === undefined) break;
-      sizes.set(sha256, sizeBytes);
-    }
-    return sizes;
   }
 
   /**

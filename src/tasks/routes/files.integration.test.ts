@@ -414,3 +414,30 @@ test('a stdin upload fails when disk space runs low', async () => {
   assert.match((await stateOf(id)).reason ?? '', /the disk is full/);
   await spool.stop();
 });
+
+test('a submitter can use a stored file only after uploading its content', async () => {
+  const content = randomBytes(100);
+  const sha256 = hashOf(content);
+  const submitter = await cluster.key('submitter');
+  const statusOf = async (method: string, path: string, options = {}) =>
+    (await client.call(method, `/api/v1/${path}`, { key: submitter, ...options })).status;
+  const inputs = [{ path: 'in', sha256, size_bytes: content.length }];
+  const spec = {
+    command: ['true'],
+    inputs,
+    requirements: { tags: ['none'] },
+    queue_if_unsatisfiable: true,
+  };
+  const uses = async () => [
+    await statusOf('HEAD', `blobs/${sha256}`),
+    await statusOf('POST', 'tasks', { json: spec }),
+    await statusOf('POST', 'arrays', { json: { spec, count: 1 } }),
+    await statusOf('POST', 'schedules', { json: { spec, cron: '0 3 1 1 *' } }),
+    await statusOf('POST', 'services', { json: { spec, name: 'reader' } }),
+  ];
+  assert.equal(await statusOf('PUT', `blobs/${sha256}`, { key, body: content }), 201);
+  assert.equal(await statusOf('PUT', `blobs/${sha256}`, { body: randomBytes(100) }), 400);
+  assert.deepEqual(await uses(), [404, 400, 400, 400, 400]);
+  assert.equal(await statusOf('PUT', `blobs/${sha256}`, { body: content }), 200);
+  assert.deepEqual(await uses(), [200, 201, 201, 201, 200]);
+});

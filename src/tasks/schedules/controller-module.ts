@@ -17,9 +17,9 @@ import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Admission } from '../admission/admission.ts';
+import type { BlobAccess } from '../controller/blob-access.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
-import type { Uploads } from '../controller/uploads.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
 import { Schedules } from './controller.ts';
 import { nextRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';
@@ -33,7 +33,7 @@ interface SubmissionDeps {
   readonly admission: Admission;
   readonly queue: Pick<Queue, 'checkPolicies' | 'checkCapacity' | 'flush' | 'wake'>;
   readonly tasks: Pick<TaskOperations, 'policyWarnings'>;
-  readonly uploads: Pick<Uploads, 'sizesOf'>;
+  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
 }
 
 export function schedulesModule({ store, clock }: ControllerContext, { later }: SchedulesDeps) {
@@ -50,7 +50,7 @@ export function schedulesModule({ store, clock }: ControllerContext, { later }: 
 export function scheduleOperations(
   deps: SubmissionDeps & { readonly schedules: Schedules; readonly clock: Clock },
 ): Operations<typeof scheduleEndpoints, Call> {
-  const { schedules, tasks, access, admission, uploads, clock, queue } = deps;
+  const { schedules, tasks, access, admission, blobAccess, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
   const findForUpdate = (caller: AuthenticatedCaller, id: string): ScheduleRecord => {
@@ -87,7 +87,7 @@ export function scheduleOperations(
       if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
       const once = (['after', 'start_at', 'stdin'] as const).find((field) => requested[field]);
       if (once !== undefined) throw onlyOnce(once);
-      const fileSizes = await uploads.sizesOf([requested]);
+      const fileSizes = await blobAccess.sizesOf(caller, [requested]);
       const spec = admission.admit(requested, { caller, fileSizes });
       checkOwnerQuota('schedules', schedules.all, caller.principal.actor, taskLimits.schedulesMax);
       const state = { overlap, missed, isPaused: false };

@@ -24,9 +24,9 @@ import type { DispatcherView } from '../../../scheduler/view.ts';
 import type { Blobs } from '../../../storage/ports/blobs.ts';
 import { type Admission, placementStages } from '../../admission/admission.ts';
 import { waitMsMax } from '../../api/tasks.ts';
+import type { BlobAccess } from '../../controller/blob-access.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
-import type { Uploads } from '../../controller/uploads.ts';
 import {
   type arrays as endpoints,
   type JobArrayResultView,
@@ -75,7 +75,7 @@ const summaryFields = [
 export interface ArrayOperationsDeps {
   readonly access: Authoriser;
   readonly admission: Admission;
-  readonly uploads: Pick<Uploads, 'sizesOf'>;
+  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
   readonly arrays: JobArrays;
   readonly tasks: TaskOperations;
   readonly store: Store;
@@ -329,7 +329,7 @@ export class ArrayOperations {
         `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside the working directory`,
       );
     }
-    const fileSizes = await this.#deps.uploads.sizesOf([own], sizes);
+    const fileSizes = await this.#deps.blobAccess.sizesOf(caller, [own], { sizes });
     this.#deps.admission.check(['validation'], own, { caller, fileSizes, where, isElement: true });
   }
 
