@@ -22,6 +22,7 @@ import type { NodeDirectory } from './controller/directory.ts';
 import { NodeMetrics } from './controller/metrics.ts';
 import { MetricsArchive } from './controller/metrics-archive.ts';
 import { leaveCluster, type NodeOperationsDeps, nodeOperations } from './controller/operations.ts';
+import { sharedKeyNodes } from './controller/shared-keys.ts';
 import { storedStepMs } from './inventory/model/node-history.ts';
 
 export interface NodesAdapters {
@@ -64,6 +65,8 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
     });
   }
 
+  const sharedKeys = sharedKeyNodes(() => enrolment.listNodes(), clock, broadcastClusterInfo);
+
   /** What every node needs to know about the cluster. */
   const clusterInfo = (): ClusterFacts => ({ ...settings(), ...restrictedNodes() });
 
@@ -79,6 +82,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       gossip_key: key,
       other_gossip_keys: others,
       rekeyed_controllers: controllerIds().filter((id) => enrolment.node(id)?.hasProcessKeys),
+      shared_key_nodes: sharedKeys.ids(),
       ...ca.facts,
     };
   }
@@ -120,6 +124,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   const module: ControllerModule = {
     start: scheduleSave,
     stop() {
+      sharedKeys.stop();
       cancelSave();
       return saveMetrics();
     },
@@ -135,6 +140,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       const isChanged =
         previous?.name !== node.name || previous.isOutbound !== (node.outbound !== undefined);
       nodeDirectory.update(node);
+      sharedKeys.update(node);
       const isRemoved = node.state === 'removed';
       const isTrustChanged = isUntrusted !== (node.isUntrusted ?? false);
       if (isRemoved || isTrustChanged) publishRestrictedNodes();

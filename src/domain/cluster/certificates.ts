@@ -26,6 +26,14 @@ export interface PeerIdentity {
   readonly isSharedKey?: true;
 }
 
+/** Whether the peer used a shared key that its node has replaced with one key for each process. */
+export function isReplacedKey(
+  { nodeId, isSharedKey }: PeerIdentity,
+  sharedKeyNodes: readonly string[] | undefined,
+): boolean {
+  return isSharedKey === true && sharedKeyNodes?.includes(nodeId) === false;
+}
+
 /** Normalises a serial number to lower-case hex without leading zeros, for comparison. */
 export function normalSerial(serial: string): string {
   return serial.toLowerCase().replace(/^0+(?=.)/, '');

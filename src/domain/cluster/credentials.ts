@@ -53,4 +53,6 @@ export interface TlsCredentials {
   readonly untrustedNodes?: readonly string[];
   /** Ids of the controllers whose shared key must no longer be accepted. */
   readonly rekeyedControllers?: readonly string[];
+  /** Ids of the only nodes whose shared key is still accepted. Absent if the controller has sent no list. */
+  readonly sharedKeyNodes?: readonly string[] | undefined;
 }

@@ -155,6 +155,21 @@ test('a remote replica is reachable through its gateway, but only for cluster no
   assert.equal(await readUntilClose(outsider), '');
 });
 
+test('a shared key opens tunnels only until its node has replaced it', async (context) => {
+  const { gateway: create } = await testGateways(context);
+  const [local, remote] = [await create(), await create()];
+  const server = await testServer(context, (_req, res) => void res.end());
+  const there = replica(remote.nodeId, server.port, { gateway: remote.address });
+  for (const { gateway } of [local, remote])
+    gateway.setRoutes({ services: [{ name: 'db', replicas: [there] }] });
+  const openWith = (sharedKeyNodes: readonly string[]) => {
+    remote.gateway.useCredentials({ ...remote.credentials, sharedKeyNodes });
+    return local.gateway.replicas.connections.open(there);
+  };
+  (await openWith([local.nodeId])).destroy();
+  await assert.rejects(openWith([]));
+});
+
 test('a removed node cannot open tunnels, and its open tunnels are closed', async (context) => {
   const { gateway: create } = await testGateways(context);
   const local = await create();

@@ -131,6 +131,7 @@ export function credentialsOf(
     removedNodes,
     untrustedNodes,
     rekeyedControllers,
+    sharedKeyNodes: membership.shared_key_nodes,
   };
 }
 
