@@ -460,15 +460,17 @@ export class Dispatcher {
   }
 
   #assignment(
-    { record, account, rendezvous, demand: { role } }: ActiveTask,
-    { gpus, leaseMs, volumes }: SchedulerNode,
+    { record, account, rendezvous, demand }: ActiveTask,
+    node: SchedulerNode,
   ): OutgoingMessage {
+    const { gpus, leaseMs, volumes } = node;
     const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
     const reserved = gpus.reservations.of(record.id);
     return assignDraft(record, {
       leaseMs,
       account,
-      role,
+      role: demand.role,
+      isOwn: demand.starter?.hasStarted(node.id) === true,
       gpus: reserved,
       existingVolumes,
       rendezvous,

@@ -193,11 +193,13 @@ export function assignDraft(
     role = 'submitter',
     gpus = [],
     existingVolumes = [],
+    isOwn = false,
     rendezvous,
   }: {
     readonly leaseMs: number;
     readonly account: string;
     readonly role?: ApiRole;
+    readonly isOwn?: boolean;
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
     readonly existingVolumes?: readonly string[];
@@ -226,6 +228,7 @@ export function assignDraft(
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
         ...(rendezvous && { rendezvous }),
+        ...(isOwn && { is_own: true }),
         ...(series !== undefined && { series }),
         account,
         role,

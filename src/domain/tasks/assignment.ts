@@ -19,6 +19,8 @@ export interface Assignment {
    * The role of the task's owner, which the node checks against its policy. Absent means submitter.
    */
   readonly role?: ApiRole;
+  /** Whether the task's owner started the node. Absent in a replica that an earlier release saved. */
+  readonly isOwn?: boolean;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
   /** The attempt may share a sandbox with others that have the same value and account. */

@@ -18,7 +18,7 @@ export const gapText: Readonly<Record<IsolationGap, string>> = {
   network: 'on the host network',
 };
 
-type Node = Pick<Candidate, 'id' | 'isolationLevels' | 'policy'>;
+type Node = Pick<Candidate, 'isolationLevels' | 'policy'>;
 type Needs = Pick<PolicyDemand, 'isolationLevels' | 'network'>;
 
 /** Identifies the nodes that the owner of a task started. */
@@ -52,7 +52,7 @@ export function gapWithoutConsent(node: Node, needs: Needs): IsolationGap | null
 
 /** Returns why the node may not run the task with less isolation, or null if it may or need not. */
 export function consentRefusal(
-  node: Node,
+  node: Node & Pick<Candidate, 'id'>,
   demand: Needs & { readonly starter: Starter | null },
 ): string | null {
   const gap = gapWithoutConsent(node, demand);

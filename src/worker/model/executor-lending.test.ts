@@ -1,7 +1,9 @@
 /** Tests of how the executor reacts when lending opens, closes or shrinks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { failure, success } from '../../scheduler/testing/cluster.ts';
+import { assignDraft } from '../../scheduler/outbox.ts';
+import { defaultPolicy } from '../../scheduler/placement/node-policy.ts';
+import { failure, message, newRecord, success } from '../../scheduler/testing/cluster.ts';
 import { TestWorker } from '../testing/worker.ts';
 
 function running(spec: Parameters<TestWorker['assign']>[2] = {}) {
@@ -123,4 +125,28 @@ test('an adopted paused task is resumed if lending is open', () => {
   assert.deepEqual(worker.done(), ['resume t/1', 'started t/1 at 5']);
   worker.advance(6000);
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
+});
+
+test('a node that cannot isolate work accepts it only from its owner, or with consent', () => {
+  const outcomeOf = (isAllowed: boolean, isOwn: boolean) => {
+    const worker = new TestWorker();
+    worker.handle({
+      type: 'lent',
+      lent: {
+        capacity: { milliCpus: 4000, memoryBytes: 2 ** 32 },
+        closedReason: null,
+        whenClosed: 'finish',
+        policy: { ...defaultPolicy, allow_unisolated: isAllowed },
+      },
+    });
+    const draft = assignDraft(
+      { ...newRecord('a'), attempt: 1 },
+      { leaseMs: 30_000, account: 'ada', isOwn },
+    );
+    worker.handle({ type: 'message', message: message(draft) });
+    return worker.done().join();
+  };
+  assert.match(outcomeOf(false, false), /not allowed work to run without a sandbox/);
+  assert.match(outcomeOf(false, true), /launch/);
+  assert.match(outcomeOf(true, false), /launch/);
 });

@@ -50,6 +50,7 @@ import {
   type GpuReservation,
   GpuReservations,
 } from '../../scheduler/placement/gpu-reservations.ts';
+import { gapText, gapWithoutConsent } from '../../scheduler/placement/isolation-gap.ts';
 import { networkRefusal, roleRefusal } from '../../scheduler/placement/node-policy.ts';
 import {
   blockedRetryMs,
@@ -338,6 +339,7 @@ export class Executor {
       attempt: task.attempt,
       spec,
       leaseMs: task.lease_ms,
+      isOwn: task.is_own ?? false,
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
       ...(task.account === undefined ? {} : { account: task.account }),
       ...(task.series !== undefined && { series: task.series }),
@@ -478,6 +480,9 @@ export class Executor {
     if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
       return 'the node holds no lease';
     }
+    const needsConsent = policy.allow_unisolated === false && assignment.isOwn === false;
+    const gap = needsConsent ? gapWithoutConsent(this.#lending, demand) : null;
+    if (gap !== null) return `the node's owner has not allowed work to run ${gapText[gap]}`;
     return roleRefusal(policy, demand.role) ?? networkRefusal(policy, isolationLevels, demand);
   }
 
