@@ -148,6 +148,13 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     const changes = ['pause', 'resume', 'run'].map((verb) => `POST schedules/${id}/${verb}`);
     return [...changes, `DELETE schedules/${id}`].map((route) => bob.tries(route));
   },
+  async 'upload.useAny'() {
+    const sha256 = hash('sha256', 'of ann');
+    await client.call('PUT', `/api/v1/blobs/${sha256}`, { key: ann.key, body: 'of ann' });
+    return [
+      bob.tries('POST tasks', { ...plain, inputs: [{ path: 'in', sha256, size_bytes: 6 }] }, 400),
+    ];
+  },
   'upload.exceedQuota'(t) {
     const { uploads } = modules.tasks;
     const store = uploads.store.bind(uploads);

@@ -48,7 +48,7 @@ interface ServicesDeps {
     | 'access'
     | 'admission'
     | 'granted'
-    | 'uploads'
+    | 'blobAccess'
     | 'arrays'
     | 'schedules'
     | 'identities'

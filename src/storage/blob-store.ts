@@ -277,6 +277,7 @@ async function receive(
   return { sha256: hash.digest('hex'), sizeBytes };
 }
 
+/** Reads the content without storing it, and returns its hash. */
 async function drain(content: Readable, bytesMax: number): Promise<string> {
   const hash = createHash('sha256');
   let sizeBytes = 0;

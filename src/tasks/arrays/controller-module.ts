@@ -12,7 +12,7 @@ interface ArraysDeps {
   readonly notifications: EndNotifier;
   later(): { readonly queue: Queue } & Pick<
     ArrayOperationsDeps,
-    'tasks' | 'access' | 'admission' | 'uploads'
+    'tasks' | 'access' | 'admission' | 'blobAccess'
   >;
 }
 

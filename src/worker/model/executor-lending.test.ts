@@ -129,16 +129,7 @@ test('an adopted paused task is resumed if lending is open', () => {
 
 test('a node that cannot isolate work accepts it only from its owner, or with consent', () => {
   const outcomeOf = (isAllowed: boolean, isOwn: boolean) => {
-    const worker = new TestWorker();
-    worker.handle({
-      type: 'lent',
-      lent: {
-        capacity: { milliCpus: 4000, memoryBytes: 2 ** 32 },
-        closedReason: null,
-        whenClosed: 'finish',
-        policy: { ...defaultPolicy, allow_unisolated: isAllowed },
-      },
-    });
+    const worker = new TestWorker(4, Infinity, { ...defaultPolicy, allow_unisolated: isAllowed });
     const draft = assignDraft(
       { ...newRecord('a'), attempt: 1 },
       { leaseMs: 30_000, account: 'ada', isOwn },

@@ -20,14 +20,14 @@ export class TestWorker {
   nowMs = 1000;
   #done: string[] = [];
 
-  constructor(cpus = 4, graceMsMax = Number.POSITIVE_INFINITY) {
+  constructor(cpus = 4, graceMsMax = Number.POSITIVE_INFINITY, policy = defaultPolicy) {
     this.executor = new Executor({
       capacity: { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 },
       closedReason: null,
       whenClosed: 'finish',
       drivers: new Set(['exec']),
       isolationLevels: new Set(['none', 'limits']),
-      policy: defaultPolicy,
+      policy,
       graceMsMax,
     });
   }

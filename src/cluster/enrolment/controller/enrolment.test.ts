@@ -11,6 +11,7 @@ import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
 import { Mutex } from '../../../lib/mutex.ts';
+import { sharedKeyNodes } from '../../../nodes/controller/shared-keys.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { credentialsOf, validityOf } from '../../identity/node/membership.ts';
 import { renewalStatement } from '../model/approval.ts';
@@ -434,4 +435,23 @@ test('node names are unique, including previous names', async () => {
   assert.deepEqual([nameOf(pi), enrolment.node(nas)?.formerNames], ['nas', []]);
   await enrolment.applyConfiguredName(pi, 'Big Box');
   assert.equal(nameOf(pi), 'big-box');
+});
+
+test('only a node of an earlier release may use a shared key, until it has replaced it', async () => {
+  const controller = await testController();
+  const { enrolment, clock } = controller;
+  const old = testApplicant('old');
+  const makeRequest = () => old.makeRequest(old.identity.sharedKeyPem ?? '');
+  await join(controller, { ...old, makeRequest });
+  await join(controller, testApplicant('new'));
+  const published: string[][] = [];
+  const list = sharedKeyNodes(
+    () => enrolment.listNodes(),
+    clock,
+    () => void published.push(list.ids()),
+  );
+  assert.deepEqual(list.ids(), [old.identity.nodeId]);
+  for (const node of enrolment.listNodes()) list.update({ ...node, hasProcessKeys: true });
+  clock.advance(1000);
+  assert.deepEqual(published, [[]]);
 });
