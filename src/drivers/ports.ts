@@ -62,6 +62,8 @@ export interface ImageSource {
   readonly isPublicOnly?: boolean;
   /** Set if `archive` is a build context, which only a container engine can build. */
   readonly build?: BuildOptions;
+  /** See `Launch.confirmedProject`. */
+  readonly confirmedProject?: string;
   /**
    * Requests the image from another node after the registry has failed. A string result explains
    * why no node can supply it.
@@ -141,6 +143,8 @@ export interface Launch {
   readonly container?: ContainerOptions;
   /** Run the container as root on the host, even if no setting in `container` requires that. */
   readonly privileged?: boolean;
+  /** The project for which the machine's owner has confirmed the privileges. */
+  readonly confirmedProject?: string;
   readonly env: Readonly<Record<string, string>>;
   /**
    * Secret values, keyed by environment variable name or by a file path under /run/secrets (which

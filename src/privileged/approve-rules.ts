@@ -8,7 +8,11 @@ import {
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { isDivided } from '../lib/system/service-users.ts';
-import { changedShares, type OwnerChange } from '../nodes/lending/model/approval.ts';
+import {
+  changedProjects,
+  changedShares,
+  type OwnerChange,
+} from '../nodes/lending/model/approval.ts';
 import { parseRules } from '../nodes/lending/rules-file.ts';
 import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { approvedRulesFile } from './approved-rules.ts';
@@ -57,6 +61,7 @@ export async function withApproval<Result>(
  * rejecting the change.
  */
 function revocationsIn(change: OwnerChange): readonly OwnerChange[] {
+  if ('project' in change) return change.digest === null ? [change] : [];
   if (!('rules' in change)) return 'unshare' in change ? [change] : [];
   const { is_on: isOn, off_for_ms: offForMs, privileged } = change.rules;
   // A timed pause does not count as a revocation, because it could shorten an earlier pause.
@@ -67,6 +72,7 @@ function revocationsIn(change: OwnerChange): readonly OwnerChange[] {
 }
 
 async function changed(home: string, rules: Rules, change: OwnerChange): Promise<Rules> {
+  if ('project' in change) return { ...rules, ...changedProjects(rules, change) };
   if ('unshare' in change) return { ...rules, ...changedShares(rules, change) };
   if ('share' in change) {
     const share = await new HostDirectories([home]).shareable(change.share, change.isWritable);
@@ -75,7 +81,12 @@ async function changed(home: string, rules: Rules, change: OwnerChange): Promise
   const now = createSystemClock().wallNow();
   const { off_until } = changedRules(unrestrictedLending, change.rules, now, anyMachine);
   const { off_for_ms: _duration, ...values } = change.rules;
-  return { ...rules, ...values, ...(values.is_on !== undefined && { off_until }) };
+  return {
+    ...rules,
+    ...values,
+    ...(values.privileged === false && { confirmed_projects: {} }),
+    ...(values.is_on !== undefined && { off_until }),
+  };
 }
 
 /**
@@ -97,7 +108,12 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
   const directories = (rules.directories ?? []).filter(
     (path) => isTrusted || shared.includes(path),
   );
-  const { writable_directories: _writable, privileged: _privileged, ...readOnly } = rules;
+  const {
+    writable_directories: _writable,
+    privileged: _privileged,
+    confirmed_projects: _projects,
+    ...readOnly
+  } = rules;
   await approvedRulesFile(home).write({ ...(isTrusted ? rules : readOnly), directories });
   if (run.stat(legacySharesName)) await run.remove(legacySharesName);
 }

@@ -80,6 +80,7 @@ const launch = fields({
     entrypoint: Texts,
     container: ContainerOptions,
     privileged: Flag,
+    confirmedProject: Name,
     image: matching('^[A-Za-z0-9][A-Za-z0-9:._-]*$'),
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),
@@ -212,6 +213,7 @@ export const privilegedOperations = {
         archiveSha256: matching('^[0-9a-f]{64}$'),
         account: Text,
         build: BuildOptions,
+        confirmedProject: Name,
       }),
     }),
   ).returns<string>(),

@@ -1,7 +1,7 @@
 /** The dispatcher's state for one node: capacity, reservations, measurements and liveness. */
 
 import type { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../domain/nodes/inventory.ts';
-import type { LendingState } from '../domain/nodes/lending-rules.ts';
+import { confirmedDigest, type LendingState } from '../domain/nodes/lending-rules.ts';
 import {
   type GossipVerdict,
   type Liveness,
@@ -432,6 +432,10 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
 
   get allowsPrivileged(): boolean {
     return this.lending?.rules.privileged ?? false;
+  }
+
+  confirmedDigest(project: string): string | undefined {
+    return confirmedDigest(this.lending?.rules ?? {}, project);
   }
 
   get shares(): Shares {

@@ -140,12 +140,17 @@ export class DispatcherView {
     );
   }
 
+  /** Whether an owner is the person who started the node. */
+  hasStartedNode(owner: string, nodeId: string): boolean {
+    return this.#state.ownerOf(owner).starter?.hasStarted(nodeId) ?? false;
+  }
+
   /** Returns a notice if the task may get less isolation only because its owner started the node. */
   isolationNotice(spec: TaskSpec, owner: string): string | null {
     const needs = { isolationLevels: levelsOf(spec), network: networkDemandOf(spec) };
     for (const node of this.nodes()) {
       const gap = gapWithoutConsent(node, needs);
-      if (gap === null || !this.#state.ownerOf(owner).starter?.hasStarted(node.id)) continue;
+      if (gap === null || !this.hasStartedNode(owner, node.id)) continue;
       if (couldEverFit([node], this.demandFor(spec, owner)))
         return `your work runs ${gapText[gap]} on ${node.name}, which cannot isolate it; for the cause, run muster doctor there`;
     }

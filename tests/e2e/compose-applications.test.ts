@@ -128,12 +128,7 @@ describe('a Compose project with real applications', () => {
       if (runtime === 'runc') assert.match(refused.stderr, /build needs Docker or Podman/);
       else {
         assert.equal(refused.exitCode, 7, refused.stderr);
-        await node.expect('lend', 'set', '--privileged', 'on');
-        await until(
-          'the consent is known',
-          async () => (await node.muster([...build, '--dry-run'])).exitCode === 0,
-        );
-        await node.expect(...build);
+        await node.expect(...build, '--yes');
         assert.equal(
           await node.expect('projects', 'logs', 'built'),
           'app | built for Ann\napp | kept\n',

@@ -222,7 +222,7 @@ describe('Compose projects', () => {
     assert.equal(plan.verdict, 'needs_permissions');
     assert.match(
       plan.permissions.map(({ command }) => command).join('\n'),
-      /--allow-privileged\n.*--role admin\n.*--privileged/,
+      /--allow-privileged\n.*--role admin\nsudo muster lend confirm agent/,
     );
     const forced = operator.request('POST /projects', {
       name: 'agent',

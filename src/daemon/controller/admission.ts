@@ -7,6 +7,7 @@ import type { TaskNotifications } from '../../observability/notifications/contro
 import { checkAdmitRules } from '../../policy/admission.ts';
 import { checkLinks, checkLinksOfOwner } from '../../services/admission.ts';
 import {
+  checkConfirmations,
   checkPrivilegedNetwork,
   checkPrivileges,
   checkProjectNetwork,
@@ -52,6 +53,8 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       (spec) => notifications.checkChannels(spec),
       checkUploads,
       checkSingleNode,
+      // Not an access step, because those also run for stored specs that the caller does not change.
+      checkConfirmations(deps),
     ],
     access: [
       checkPrivileges(deps),
@@ -74,6 +77,6 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkRevokedGrants(deps),
       checkLinks(deps),
     ],
-    command: [checkPrivileges(deps)],
+    command: [checkPrivileges(deps), checkConfirmations(deps)],
   });
 }

@@ -41,6 +41,9 @@ const directoryList = (description: string) =>
     Type.Array(HostPath, { maxItems: clusterLimits.sharedDirectoriesMax, description }),
   );
 
+export const projectNamePattern = '^[a-z0-9][a-z0-9_-]{0,127}$';
+export const projectDigestPattern = '^[0-9a-f]{32}$';
+
 const fields = {
   is_on: Type.Boolean({ description: 'false turns lending off, regardless of the other rules' }),
   hours: orNull(
@@ -110,6 +113,16 @@ const fields = {
     description:
       'whether admins may run privileged containers, which gives them root on the machine; only the owner can change this',
   }),
+  confirmed_projects: Type.Record(
+    Type.String({ pattern: projectNamePattern }),
+    Type.String({ pattern: projectDigestPattern }),
+    {
+      additionalProperties: false,
+      maxProperties: 256,
+      description:
+        'maps each project that may run privileged to the digest of its confirmed version; only the owner can change this',
+    },
+  ),
   admins: Type.Boolean({
     description:
       'whether cluster admins may also change these rules; only the owner can change this',
@@ -128,6 +141,7 @@ export const LendingRules = Type.Object({
   named_directories: Type.Optional(fields.named_directories),
   /** Absent until the owner first sets it. */
   privileged: Type.Optional(fields.privileged),
+  confirmed_projects: Type.Optional(fields.confirmed_projects),
   sleep_after_ms: Type.Optional(fields.sleep_after_ms),
   /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
@@ -158,11 +172,20 @@ export const LendingChange = Type.Object(
     writable_directories: Type.Optional(fields.writable_directories),
     named_directories: Type.Optional(fields.named_directories),
     privileged: Type.Optional(fields.privileged),
+    confirmed_projects: Type.Optional(fields.confirmed_projects),
     admins: Type.Optional(fields.admins),
   },
   { additionalProperties: false },
 );
 export type LendingChange = Static<typeof LendingChange>;
+
+/** Returns the digest of the version of a project that the machine's owner has confirmed. */
+export function confirmedDigest(
+  { confirmed_projects: projects = {} }: Pick<LendingRules, 'confirmed_projects'>,
+  project: string,
+): string | undefined {
+  return Object.hasOwn(projects, project) ? projects[project] : undefined;
+}
 
 /** Rules that lend the whole machine at all times. */
 export const unrestrictedLending: LendingRules = {
@@ -215,7 +238,11 @@ export function changedRules(
       details: `off_for_ms (${formatDuration(offForMs)}) requires is_on: false`,
     });
   }
-  const next = { ...rules, ...change };
+  const next = {
+    ...rules,
+    ...change,
+    ...(change.privileged === false && { confirmed_projects: {} }),
+  };
   if (change.is_on === undefined) return next;
   return { ...next, off_until: offForMs === undefined ? null : wallMs + offForMs };
 }

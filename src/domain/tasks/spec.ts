@@ -201,6 +201,17 @@ export const TaskSpec = Type.Object(
         description:
           'allow the privileged settings in `container`; requires the admin role and the consent of the node’s owner',
       }),
+      confirmation: Type.Object(
+        {
+          project: ProjectNetwork.properties.project,
+          nodes: Type.Array(Type.String({ maxLength: 64 }), { minItems: 1, maxItems: 10_000 }),
+        },
+        {
+          additionalProperties: false,
+          description:
+            'set when a privileged project is deployed: the ids of the nodes whose owners have confirmed it',
+        },
+      ),
       env: Type.Record(
         Type.String({ pattern: '^[A-Za-z_][A-Za-z0-9_]*$', maxLength: 256 }),
         Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),

@@ -243,6 +243,12 @@ function changesShares(change: LendingChange): boolean {
 }
 
 function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): void {
+  if (change.confirmed_projects !== undefined) {
+    throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
+      details: 'only the owner can confirm a privileged project',
+      suggestion: 'on that machine: sudo muster lend confirm PROJECT DIGEST',
+    });
+  }
   if (change.privileged !== undefined) {
     throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
       details: 'only the owner can allow or forbid privileged workloads',

@@ -178,6 +178,7 @@ export class RemoteDriver implements WorkerDriver {
       hasPeers: image.fetchFromPeerNode !== undefined,
       ...(account !== undefined && { account }),
       ...(build && { build }),
+      ...(image.confirmedProject !== undefined && { confirmedProject: image.confirmedProject }),
       ...(image.isPublicOnly && { isPublicOnly: true }),
       ...(image.pace && { isCapped: true }),
       ...(archive && { archiveSha256: archive.sha256 }),

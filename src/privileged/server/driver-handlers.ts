@@ -129,7 +129,10 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.removeCache': ({ name }) => driver.removeCache(name),
     async 'driver.pullImage'({ pull, hasPeers, isCapped, archiveSha256: sha256, ...image }, abort) {
       if (image.build)
-        assertPrivilegesAllowed(await readApprovedRules(home, config), { privileged: true });
+        assertPrivilegesAllowed(await readApprovedRules(home, config), {
+          ...image,
+          privileged: true,
+        });
       const fetch = async () => withBody(await daemon.call('image.archive', { pull })).body;
       const fetchFromPeerNode = async () => {
         const sent = await daemon.call('image.fromPeer', { pull });

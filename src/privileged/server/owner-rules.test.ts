@@ -75,3 +75,12 @@ test("a compromised daemon cannot start a privileged container without root's co
     assertPrivilegesAllowed({ ...unrestrictedLending, privileged: true }, { ...launch, ...change });
   }
 });
+
+test('the confirmation of a project allows no other privileged launch', () => {
+  const rules = { ...unrestrictedLending, confirmed_projects: { net: 'a'.repeat(32) } };
+  assertPrivilegesAllowed(rules, { privileged: true, confirmedProject: 'net' });
+  for (const other of [{}, { confirmedProject: 'other' }, { confirmedProject: 'constructor' }])
+    assert.throws(() => assertPrivilegesAllowed(rules, { privileged: true, ...other }), {
+      code: 'PERMISSION_DENIED',
+    });
+});

@@ -4,7 +4,7 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
+import { confirmedDigest, type LendingRules } from '../../domain/nodes/lending-rules.ts';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { hostNetworkRefusal, hostNetworkRuleOf } from '../../domain/runtimes/network-mode.ts';
 import { isPrivileged } from '../../drivers/container/launch-options.ts';
@@ -59,11 +59,12 @@ export function assertLaunchAllowed(
   if (device !== undefined) throw denied('the device is not a GPU', device);
 }
 
-/** Throws PERMISSION_DENIED for a privileged container, unless root has consented to them. */
+/** Throws PERMISSION_DENIED for a privileged container, unless root has consented to it. */
 export function assertPrivilegesAllowed(
   approved: LendingRules,
-  launch: Pick<Launch, 'container' | 'privileged'>,
+  launch: Pick<Launch, 'container' | 'privileged' | 'confirmedProject'>,
 ): void {
+  if (confirmedDigest(approved, launch.confirmedProject ?? '') !== undefined) return;
   if (isPrivileged(launch) && approved.privileged !== true)
     throw denied("the machine's owner has not allowed privileged workloads", consentCommand);
 }

@@ -63,6 +63,8 @@ export interface Candidate {
   readonly shares?: Shares;
   /** Whether the node's owner allows privileged workloads. */
   readonly allowsPrivileged?: boolean;
+  /** The digest of the version of a privileged project that the node's owner has confirmed. */
+  confirmedDigest?(project: string): string | undefined;
   /** Caches known to be on the node, as `account/name`. */
   readonly caches?: ReadonlySet<string>;
   /** Number of tasks on the node, by the id of their service, job array or schedule. */

@@ -17,6 +17,7 @@ export interface ContainerDemand {
   /** What a node needs if it runs the task without a container engine. */
   readonly ociFeatures: readonly OciFeature[];
   readonly isPrivileged: boolean;
+  readonly confirmation?: TaskSpec['confirmation'];
 }
 
 interface Demanded {
@@ -30,7 +31,11 @@ export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
   if (spec.image === undefined) return null;
   const isPrivileged = privilegedReasons(spec).length > 0;
   if (spec.container === undefined && !isPrivileged) return null;
-  return { ociFeatures: ociFeaturesOf(spec.container ?? {}), isPrivileged };
+  return {
+    ociFeatures: ociFeaturesOf(spec.container ?? {}),
+    isPrivileged,
+    confirmation: spec.confirmation,
+  };
 }
 
 /** Returns why the node cannot apply the container settings, or null if it can. */
@@ -50,5 +55,14 @@ export function privilegeRefusal(node: Candidate, { container, role }: Demanded)
   if (!container?.isPrivileged) return null;
   if (!hasRole(role, 'admin')) return 'the owner of a privileged workload must have the admin role';
   if (node.allowsPrivileged) return null;
+  const { confirmation } = container;
+  if (confirmation) {
+    const isConfirmed =
+      confirmation.nodes.includes(node.id) &&
+      node.confirmedDigest?.(confirmation.project) !== undefined;
+    return isConfirmed
+      ? null
+      : `the node's owner has not confirmed the project ${confirmation.project}: deploy it again with sudo muster deploy --allow-privileged`;
+  }
   return `the node's owner has not allowed privileged workloads: run on that node: ${consentCommand}`;
 }

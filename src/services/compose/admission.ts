@@ -1,11 +1,14 @@
 /** The admission steps for project networks, and for the privileged workloads that can be in them. */
 import type { Authoriser } from '../../access/controller.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { volumesOf } from '../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
-import { type CheckStep, workOf } from '../../tasks/admission/admission.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
+import { type AdmissionRequest, type CheckStep, workOf } from '../../tasks/admission/admission.ts';
 import type { SpecUsersDeps } from '../controller/spec-references.ts';
+import { usesSecret, usesVolume } from '../model/service.ts';
 
 interface NetworkStepDeps extends SpecUsersDeps {
   readonly access: Authoriser;
@@ -67,6 +70,58 @@ export function checkPrivilegedNetwork(deps: NetworkStepDeps): CheckStep {
       },
     );
   };
+}
+
+interface ConfirmationDeps extends Pick<SpecUsersDeps, 'services'> {
+  readonly tasks: Pick<DispatcherView, 'hasStartedNode'>;
+}
+
+/** Protects the specs, network and volumes of a confirmed project. See model/confirmation.ts. */
+export function checkConfirmations(deps: ConfirmationDeps): CheckStep {
+  return (spec, request) => {
+    requireMachineOwner(deps, spec, request);
+    const network = spec.project_network?.project;
+    if (network === undefined && spec.volumes === undefined) return;
+    const written = volumesOf(spec).filter((volume) => !volume.read_only);
+    for (const service of confirmedServices(deps)) {
+      const sharesNetwork =
+        network !== undefined && service.spec.project_network?.project === network;
+      if (sharesNetwork || written.some(({ name }) => usesVolume(service, name)))
+        requireMachineOwner(deps, service.spec, request);
+    }
+  };
+}
+
+/** Like `checkConfirmations`, for a new value of a secret. */
+export function checkSecretChange(
+  deps: ConfirmationDeps,
+  name: string,
+  request: AdmissionRequest,
+): void {
+  for (const service of confirmedServices(deps))
+    if (usesSecret(service, name)) requireMachineOwner(deps, service.spec, request);
+}
+
+function confirmedServices({ services }: ConfirmationDeps) {
+  return services.all.filter(({ spec }) => spec.confirmation && runningPrivileges(spec).length > 0);
+}
+
+/** A deployment of the project itself passes, because it compares its digest with the confirmed one. */
+function requireMachineOwner(
+  { tasks }: ConfirmationDeps,
+  { confirmation }: TaskSpec,
+  { caller, project }: AdmissionRequest,
+): void {
+  if (confirmation === undefined || confirmation.project === project) return;
+  if (confirmation.nodes.every((id) => tasks.hasStartedNode(caller.principal.actor, id))) return;
+  throw new MusterError(
+    'PERMISSION_DENIED',
+    `only the machine's owner can change or enter the privileged project ${confirmation.project}`,
+    {
+      suggestion:
+        'run this command with sudo on that machine, or change the Compose file and run muster deploy -f, which requests a new confirmation',
+    },
+  );
 }
 
 /** An image build has ended before its service joins the network. */

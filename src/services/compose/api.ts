@@ -103,6 +103,9 @@ export const ProjectPlan = namedObject('ProjectPlan', {
       command: Type.String({ description: 'the command that grants the permission' }),
     }),
   ),
+  digest: Type.String({
+    description: 'identifies the content of the request, for `muster lend confirm`',
+  }),
   outside_access: Type.Array(Type.String(), {
     description:
       'what the project newly uses outside its directory, such as the host network or another owner’s secret; each entry must be in `confirmed_access`',

@@ -386,6 +386,7 @@ export class ServiceOperations {
     const stored = service && this.#deps.services.find(service.name);
     return {
       caller,
+      project: batch?.project.name,
       work: service,
       alreadyUses: (field, name) => stored !== undefined && servicesUse[field](stored, name),
       creates: (field, name) => field === 'secrets' && batch?.isNewSecret(name) === true,

@@ -13,6 +13,7 @@ import type {
 } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
+import { checkSecretChange } from '../compose/admission.ts';
 import type { TaskCreators } from '../controller/spec-references.ts';
 import { serviceLimits } from '../limits.ts';
 import { type SecretView, secrets as secretEndpoints } from './api.ts';
@@ -42,7 +43,10 @@ export function secretsModule(
   const module: ControllerModule = {
     start: () => secrets.start(),
     addEndpoints: (endpoints) =>
-      endpoints.add(secretEndpoints, secretOperations({ access, secrets })),
+      endpoints.add(
+        secretEndpoints,
+        secretOperations({ access, secrets, services: taskCreators.services, tasks: dispatcher }),
+      ),
     linkHandlers: {
       secrets_request: async ({ task_id: taskId, attempt }, nodeId) => ({
         values: secrets.ofAttempt({ taskId, attempt }, nodeId),
@@ -55,6 +59,8 @@ export function secretsModule(
 /** Handlers for the secret endpoints. No response includes a secret's value. */
 export function secretOperations(deps: {
   readonly secrets: Secrets;
+  readonly services: TaskCreators['services'];
+  readonly tasks: DispatcherView;
   readonly access: Authoriser;
 }): Operations<typeof secretEndpoints, Call> {
   const { secrets, access } = deps;
@@ -71,6 +77,7 @@ export function secretOperations(deps: {
       if (known) access.require(caller, 'secret.manage', known);
       const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
       if (known) access.requireEntrust(caller, known, `the secret ${name}`, suggestion);
+      checkSecretChange(deps, name, { caller });
       if (Buffer.byteLength(value) > serviceLimits.secretBytesMax) throw tooLong(name);
       return view(await secrets.set(name, ownedBy(caller.principal), value, commit));
     },

@@ -1,5 +1,6 @@
 /** Encrypted storage of secrets on the controller. */
 
+import { createHmac } from 'node:crypto';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
@@ -68,6 +69,14 @@ export class Secrets {
   holds(name: string, value: string): boolean {
     const secret = this.find(name);
     return secret !== undefined && this.#deps.box.open(name, secret.sealed) === value;
+  }
+
+  /** Returns 32 hex digits that identify a text, but do not help to guess the secrets in it. */
+  digestOf(text: string): string {
+    return createHmac('sha256', this.#deps.box.deriveKey('digest'))
+      .update(text)
+      .digest('hex')
+      .slice(0, 32);
   }
 
   /** The step that deletes a secret. The caller must know that nothing will use it afterwards. */

@@ -17,6 +17,8 @@ export interface AdmissionRequest {
   readonly fileSizes?: ReadonlyMap<string, number>;
   /** The position of the spec in the request, for errors, such as `tasks/3/`. */
   readonly where?: string;
+  /** The project whose deployment contains the spec. */
+  readonly project?: string | undefined;
   /** The spec is an element of a job array. */
   readonly isElement?: boolean;
   /** Whether `work` already refers to the resource. */

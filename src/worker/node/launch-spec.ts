@@ -170,6 +170,7 @@ function processSpecOf(
     ...(spec.container && { container: spec.container }),
     // Only the build of an image is privileged, not the container that runs it.
     ...(privilegedReasons({ ...spec, build: undefined }).length > 0 && { privileged: true }),
+    ...(spec.confirmation && { confirmedProject: spec.confirmation.project }),
     env: {
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),

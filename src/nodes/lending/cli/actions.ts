@@ -3,14 +3,25 @@ import { realpath } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf, columnsWithin, type View } from '../../../cli/render/column.ts';
-import type { LendingChange, LendingRules } from '../../../domain/nodes/lending-rules.ts';
+import {
+  confirmedDigest,
+  type LendingChange,
+  type LendingRules,
+  projectDigestPattern,
+  projectNamePattern,
+} from '../../../domain/nodes/lending-rules.ts';
 import { type Shares, shareNamePattern } from '../../../domain/nodes/shares.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
 import type { LendingView } from '../../api.ts';
 import { lentText, nextChangeText } from '../../cli/views.ts';
-import { changedShares, type OwnerChange } from '../model/approval.ts';
+import {
+  changedProjects,
+  changedShares,
+  type OwnerChange,
+  type ProjectChange,
+} from '../model/approval.ts';
 
 type Arguments = readonly string[];
 interface NodeFlag {
@@ -86,6 +97,40 @@ export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Prom
 /** Converts the keywords `off` and `all` to null, which removes the rule. */
 function numberOf(value: number | string): number | null {
   return typeof value === 'number' ? value : null;
+}
+
+export async function confirmProject(
+  cli: Cli,
+  [project = '', digest = '']: Arguments,
+): Promise<void> {
+  if (
+    !new RegExp(projectNamePattern).test(project) ||
+    !new RegExp(projectDigestPattern).test(digest)
+  ) {
+    throw new MusterError('INVALID_ARGUMENT', 'the project name or the digest is not valid', {
+      suggestion:
+        'copy the command from the plan: muster deploy -f FILE --allow-privileged --dry-run',
+    });
+  }
+  await cli.showOne(lendingView, await changeProject(cli, { project, digest }));
+}
+
+export async function revokeProject(cli: Cli, [project = '']: Arguments): Promise<void> {
+  await cli.showOne(lendingView, await changeProject(cli, { project, digest: null }));
+}
+
+export async function changeProject(cli: Cli, change: ProjectChange): Promise<LendingView> {
+  const { withApproval } = await cli.daemonCode.commands();
+  return await withApproval(cli.home, change, async () => {
+    const client = await cli.localClient();
+    const { rules } = await client.request('GET /node/lending');
+    if (change.digest === null && confirmedDigest(rules, change.project) === undefined) {
+      throw new MusterError('NOT_FOUND', `the project ${change.project} is not confirmed`, {
+        suggestion: 'see: muster lend show',
+      });
+    }
+    return await client.request('POST /node/lending', changedProjects(rules, change));
+  });
 }
 
 interface ShareFlags {
@@ -195,6 +240,12 @@ const ruleColumns = columnsOf<Rules>({
   privileged: {
     value: ({ privileged }) => privileged ?? false,
     text: ({ privileged }) => onOff(privileged ?? false),
+  },
+  confirmed_projects: {
+    title: 'confirmed',
+    value: ({ confirmed_projects: projects = {} }) => Object.keys(projects).join(' '),
+    text: ({ confirmed_projects: projects = {} }) =>
+      Object.keys(projects).join(', ') || 'no privileged projects',
   },
   admins: { as: onOff },
   directories: {

@@ -57,6 +57,19 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineRules(lend, run);
 
+  leaf(lend, 'confirm', 'let one version of a Compose project run privileged on this machine', [
+    ['muster lend confirm shop 0123456789abcdef0123456789abcdef', 'as shown by muster deploy'],
+  ])
+    .argument('<project>', 'project name')
+    .argument('<digest>', 'digest of the version, from the plan of the deployment')
+    .action(run(async () => (await actions()).confirmProject));
+
+  leaf(lend, 'revoke', 'withdraw the confirmation of a privileged project', [
+    ['muster lend revoke shop', 'running replicas continue, but no new one starts'],
+  ])
+    .argument('<project>', 'project name')
+    .action(run(async () => (await actions()).revokeProject));
+
   defineShares(program, run);
 }
 

@@ -6,6 +6,7 @@
 import { Hours } from '../../../domain/nodes/hours.ts';
 import {
   closeActions,
+  confirmedDigest,
   type LendingChange,
   type LendingRules,
 } from '../../../domain/nodes/lending-rules.ts';
@@ -18,9 +19,24 @@ import { withExpiredPause } from './clock-rules.ts';
  * of them would come from the daemon.
  */
 export type OwnerChange =
-  | { readonly rules: Omit<LendingChange, keyof Shares> }
+  | { readonly rules: Omit<LendingChange, keyof Shares | 'confirmed_projects'> }
+  | ProjectChange
   | { readonly share: string; readonly isWritable?: boolean; readonly name?: string | undefined }
   | { readonly unshare: string };
+
+/** Confirms a version of a privileged project. A digest of null revokes the confirmation. */
+export interface ProjectChange {
+  readonly project: string;
+  readonly digest: string | null;
+}
+
+export function changedProjects(
+  { confirmed_projects: before = {} }: Partial<LendingRules>,
+  { project, digest }: ProjectChange,
+): Pick<LendingRules, 'confirmed_projects'> {
+  const { [project]: _replaced, ...others } = before;
+  return { confirmed_projects: digest === null ? others : { ...others, [project]: digest } };
+}
 
 const isAtMost = (value: number | null, max: number | null) =>
   (value ?? Infinity) <= (max ?? Infinity);
@@ -94,6 +110,14 @@ const comparisons: readonly Comparison[] = [
     command: 'lend set --privileged on',
   },
   {
+    name: 'confirmed_projects',
+    isWithin: ({ confirmed_projects: projects = {} }, approved) =>
+      Object.entries(projects).every(
+        ([name, digest]) => confirmedDigest(approved, name) === digest,
+      ),
+    command: 'lend confirm PROJECT DIGEST',
+  },
+  {
     name: 'directories',
     isWithin: ({ directories = [] }, approved) =>
       directories.every((path) => approved.directories?.includes(path)),
@@ -110,7 +134,7 @@ const comparisons: readonly Comparison[] = [
 /** Returns the shares after a directory has been shared with exactly these settings, or unshared. */
 export function changedShares(
   before: Shares,
-  change: Exclude<OwnerChange, { readonly rules: unknown }>,
+  change: Exclude<OwnerChange, { readonly rules: unknown } | ProjectChange>,
 ): Required<Shares> {
   const path = 'share' in change ? change.share : change.unshare;
   const { isWritable = false, name } = 'share' in change ? change : {};
@@ -145,6 +169,7 @@ export function corrections(
   );
   const values = {
     privileged: false,
+    confirmed_projects: {},
     sleep_after_ms: null,
     ...approved,
     directories,

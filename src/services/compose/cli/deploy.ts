@@ -3,7 +3,6 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
-import { canPrompt, confirm } from '../../../cli/prompt.ts';
 import { columnsOf } from '../../../cli/render/column.ts';
 import { renderTable } from '../../../cli/render/table.ts';
 import { describeFile } from '../../../client/files.ts';
@@ -15,8 +14,8 @@ import { printable } from '../../../lib/printable.ts';
 import { collectInputs, uploadInputs } from '../../../tasks/cli/inputs.ts';
 import { gatewayFields } from '../../cli/gateway-flags.ts';
 import type { ProjectPlanView } from '../api.ts';
-import { confirmationOf, confirmCommand } from '../model/access.ts';
 import { describeDiagnostic } from '../model/loader/value.ts';
+import { allowPrivilegedCommand } from '../model/project.ts';
 import { describePermission, invalidProject, missingPermissions } from '../model/refusal.ts';
 import { completeSpec, noSurroundings } from '../model/specs.ts';
 import type { Scope } from '../model/translate/draft.ts';
@@ -24,7 +23,8 @@ import { translateProject } from '../model/translate/translate.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { type ComposeOptions, flagName } from './commands.ts';
-import { localAccessOf } from './local-access.ts';
+import { Consent, canContinue, isOwnerConfirmation } from './consent.ts';
+import { localAccessOf, placeholder, withheld } from './local-access.ts';
 import { findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
 
 const exitCodes = { deployable: 0, needs_permissions: 7, invalid: 2 } as const;
@@ -102,48 +102,51 @@ export async function deployCompose(
     ...(envFiles && { env_files: envFiles }),
   };
   const client = await cli.client();
-  const planned = await client.request('POST /projects/plan', base);
-  const local = localAccessOf({
-    fileFlags: flags,
-    envFileFlags: envFiles ?? [],
-    read: [...source.files.keys(), ...buildPathsOf(scope)],
-    copied: planned.uploads.filter((path) => source.paths.has(path)),
-    variables: source.variables.keys(),
-  });
-  let first = withAccess(planned, local, options.yes === true);
-  const needsOnlyConfirmation =
-    first.verdict === 'needs_permissions' &&
-    first.permissions.every(({ command }) => command === confirmCommand);
-  if (needsOnlyConfirmation && !options.dryRun && canPrompt(cli)) {
-    first = withAccess(planned, local, true);
-    await cli.note(planText(cli, first));
-    if (!(await confirm(cli, 'Allow this access outside the project directory?', false))) return 1;
+  const planOf = (request: typeof base) => client.request('POST /projects/plan', request);
+  const named = { fileFlags: flags, envFileFlags: envFiles ?? [] };
+  const accessOf = (uploads: readonly string[]) =>
+    localAccessOf({
+      ...named,
+      read: [...source.files.keys(), ...buildPathsOf(scope)],
+      copied: uploads.filter((path) => source.paths.has(path)),
+      variables: source.variables.keys(),
+    });
+  const consent = new Consent(cli, options);
+  const review = (plan: ProjectPlanView) =>
+    consent.review(plan, accessOf(plan.uploads), (shown) => planText(cli, shown));
+  const stopAt = async (plan: ProjectPlanView | null) => {
+    if (plan === null) return 1;
+    if (options.dryRun) return await printDryRun(cli, plan);
+    throw plan.verdict === 'invalid'
+      ? invalidProject(plan.problems)
+      : missingPermissions(plan.permissions);
+  };
+  if (!options.yes && accessOf([]).length > 0) {
+    const preview = await review(
+      previewOf(await planOf({ ...base, ...withheld(source, named) }), scope.project.name),
+    );
+    if (!preview || !canContinue(preview)) return await stopAt(preview && withoutDigest(preview));
   }
-  if (first.verdict !== 'deployable') {
-    if (options.dryRun) return await printDryRun(cli, first);
-    throw first.verdict === 'invalid'
-      ? invalidProject(first.problems)
-      : missingPermissions(first.permissions);
-  }
-  const withLocal = (plan: ProjectPlanView) => ({
-    ...plan,
-    outside_access: [...local, ...plan.outside_access],
-  });
+  const planned = await planOf(base);
+  const first = await review(planned);
+  if (!first || !canContinue(first)) return await stopAt(first && withoutDigest(first));
   const scratch = await mkdtemp(join(tmpdir(), 'muster-build-'));
   try {
     const { inputs, ...content } = await describeContent(cli, first, source, scope, scratch);
     const request = { ...base, ...content, confirmed_access: planned.outside_access };
     // Plan again with the content hashes, which the controller needs to determine which services
     // change.
-    if (options.dryRun)
-      return await printDryRun(
-        cli,
-        withLocal(await client.request('POST /projects/plan', request)),
-      );
+    if (options.dryRun || planned.permissions.some(isOwnerConfirmation)) {
+      const complete = await planOf(request);
+      const last = await review(complete);
+      if (options.dryRun || last?.verdict !== 'deployable') return await stopAt(last);
+      const own = await consent.ownPermission(complete);
+      if (own?.node) await consent.confirmHere(complete, own.node);
+    }
     await uploadInputs(cli, client, inputs);
     const { plan, project } = await client.request('POST /projects', request);
     await rm(scratch, { recursive: true });
-    await cli.note(planText(cli, withLocal(plan)));
+    await cli.note(planText(cli, { ...plan, outside_access: first.outside_access }));
     await deleteUnusedCopies(client, { plan, project });
     if (!options.detach)
       return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
@@ -160,21 +163,30 @@ function buildPathsOf({ drafts }: Scope): readonly string[] {
   );
 }
 
-/** Adds the access that only this machine can determine, so that one confirmation covers everything. */
-function withAccess(
-  plan: ProjectPlanView,
-  local: readonly string[],
-  isConfirmed: boolean,
-): ProjectPlanView {
-  const outside = [...local, ...plan.outside_access];
-  const permissions = plan.permissions.filter(({ command }) => command !== confirmCommand);
-  if (outside.length > 0 && !isConfirmed) permissions.push(confirmationOf(outside));
-  const verdict = permissions.length > 0 ? 'needs_permissions' : 'deployable';
+/** Keeps what a plan shows reliably although the request had placeholders. */
+function previewOf(plan: ProjectPlanView, name: string): ProjectPlanView {
+  const isReal = (entry: string) => !entry.includes(placeholder);
   return {
     ...plan,
-    outside_access: outside,
-    permissions,
-    verdict: plan.verdict === 'invalid' ? 'invalid' : verdict,
+    name,
+    verdict: 'needs_permissions',
+    node: null,
+    services: [],
+    problems: [],
+    notes: [],
+    permissions: plan.permissions.filter(isOwnerConfirmation),
+    outside_access: plan.outside_access.filter(isReal),
+  };
+}
+
+/** The digest of a request that lacks the hashes of its files is not the one to confirm. */
+function withoutDigest(plan: ProjectPlanView): ProjectPlanView {
+  const command = `sudo ${allowPrivilegedCommand}`;
+  return {
+    ...plan,
+    permissions: plan.permissions.map((one) =>
+      isOwnerConfirmation(one) ? { ...one, command } : one,
+    ),
   };
 }
 
@@ -259,7 +271,9 @@ function planText(cli: Cli, plan: ProjectPlanView): string {
   );
   return [
     `Project ${plan.name}${plan.node === null ? '' : ` on ${plan.node}`}\n\n`,
-    renderTable(planColumns, plan.services, { paint: cli.paint, width: cli.out.columns }),
+    plan.services.length === 0
+      ? ''
+      : renderTable(planColumns, plan.services, { paint: cli.paint, width: cli.out.columns }),
     section('URLs', urls),
     section('Volumes', volumes),
     section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),

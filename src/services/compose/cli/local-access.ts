@@ -2,6 +2,7 @@
 import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { pathWithin } from '../model/loader/paths.ts';
+import type { LocalSource } from './local-source.ts';
 
 /** These select the project, or name its directory, and so are not confidential. */
 const ordinaryVariables = new Set(['COMPOSE_PROJECT_NAME', 'COMPOSE_PROFILES', 'PWD']);
@@ -51,6 +52,26 @@ export function localAccessOf({ fileFlags, envFileFlags, ...use }: LocalUse): re
       .filter((name) => !ordinaryVariables.has(name))
       .map((name) => `the shell variable ${name}`),
   ];
+}
+
+/** Replaces the value of a withheld variable. It is valid as a name, a tag, a number and a port. */
+export const placeholder = '65001';
+
+/** Returns the files and variables for a plan, without the content of those that need confirmation. */
+export function withheld(
+  source: Pick<LocalSource, 'files' | 'variables'>,
+  flags: Pick<LocalUse, 'fileFlags' | 'envFileFlags'>,
+) {
+  const isOutside = (path: string) =>
+    localAccessOf({ ...flags, read: [path], copied: [], variables: [] }).length > 0;
+  // The comment is valid as YAML, as an env file and as a secret.
+  const files = [...source.files].map(
+    ([path, text]) => [path, isOutside(path) ? '# withheld' : text] as const,
+  );
+  const variables = [...source.variables].map(
+    ([name, value]) => [name, ordinaryVariables.has(name) ? value : placeholder] as const,
+  );
+  return { files: Object.fromEntries(files), environment: Object.fromEntries(variables) };
 }
 
 function fileTarget(path: string): readonly string[] {

@@ -9,6 +9,7 @@ import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/task
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { gatewayLimits } from '../../../gateway/limits.ts';
 import { defaultGatewaySettings } from '../../../gateway/model/settings.ts';
+import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -29,9 +30,16 @@ import {
   withNewVersion,
 } from '../../model/service.ts';
 import { storageChangeError } from '../../model/storage-changes.ts';
+import { checkSecretChange } from '../admission.ts';
 import type { projects as endpoints, ProjectPlanView } from '../api.ts';
 import { type AccessContext, confirmationOf, outsideAccessOf } from '../model/access.ts';
 import { bindVolumeChanges } from '../model/bind-volumes.ts';
+import {
+  commandToConfirm,
+  confirmedOn,
+  lacksConsent,
+  type ProjectVersion,
+} from '../model/confirmation.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Value } from '../model/loader/value.ts';
 import { type Permission, type Placement, placeProject } from '../model/placement.ts';
@@ -58,6 +66,19 @@ const httpPort = 80;
 
 const hash = (text: string) => createHash('sha256').update(text).digest('hex');
 
+/** The text of everything in a request that determines what the project runs. */
+function contentOf(request: Request): string {
+  const {
+    confirmed_access: _access,
+    allow_privileged: _privileged,
+    allow_storage_change: _storage,
+    adopt: _adopt,
+    node: _node,
+    ...content
+  } = request;
+  return canonicalJson(content);
+}
+
 /** One request to plan or deploy a project. */
 export class Deployment {
   readonly #deps: ProjectDeps;
@@ -65,6 +86,7 @@ export class Deployment {
   readonly #caller: AuthenticatedCaller;
   readonly #scope: Scope;
   readonly #project: ComposeProject;
+  readonly #version: ProjectVersion;
   readonly #placement: Placement;
   readonly #permissions: Permission[] = [];
   /** See `bindVolumeChanges`. */
@@ -106,9 +128,14 @@ export class Deployment {
     // The request type is read-only, so a deep copy is safe to treat as mutable.
     applyGatewayOptions(this.#scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
     reportGatewayGaps(this.#scope, (service) => deps.services.find(service)?.gateway);
+    this.#version = { project: project.name, digest: deps.secrets.digestOf(contentOf(request)) };
     this.#placement = this.#place();
     this.#superseded = this.#checkBinds();
-    this.#permissions.push(...this.#privileges(), ...this.#placement.permissions);
+    this.#permissions.push(
+      ...this.#privileges(),
+      ...this.#placement.permissions,
+      ...this.#reconfirmations(),
+    );
   }
 
   /** Returns the plan. Rejects only if the caller may not change the project. */
@@ -232,7 +259,9 @@ export class Deployment {
     const nodes = [...queue.dispatcher.nodes()].filter(({ removed }) => !removed);
     const current = services.inProject(project.name).flatMap(({ spec }) => volumesOf(spec));
     const known = services.findProject(project.name);
+    const withConfirmation = confirmedOn(nodes, this.#version);
     return placeProject(this.#scope, {
+      version: this.#version,
       nodes: nodes.filter(({ online }) => online),
       demandFor: (spec) =>
         queue.dispatcher.demandFor(
@@ -251,7 +280,7 @@ export class Deployment {
       selector,
       adjust: (spec) =>
         inheritImageVolumes(
-          allow_untrusted ? { ...spec, allow_untrusted } : spec,
+          withConfirmation(allow_untrusted ? { ...spec, allow_untrusted } : spec),
           services.find(spec.name ?? ''),
         ),
       surroundings: {
@@ -318,6 +347,22 @@ export class Deployment {
       new Set(all.flatMap(({ spec }) => outsideAccessOf(spec, context)));
     const current = accessOf(services.inProject(this.#project.name));
     return [...accessOf(this.#placement.services)].filter((one) => !current.has(one));
+  }
+
+  /** A privileged service trusts the rest of its project, so every change needs confirmation again. */
+  #reconfirmations(): Permission[] {
+    const { services, queue } = this.#deps;
+    const ids = services
+      .inProject(this.#project.name)
+      .flatMap(({ spec }) => spec.confirmation?.nodes ?? []);
+    return [...new Set(ids)]
+      .flatMap((id) => queue.dispatcher.node(id) ?? [])
+      .filter((node) => !node.removed && lacksConsent(node, this.#version))
+      .map(({ name }) => ({
+        reason: 'the project differs from the version that the node’s owner has confirmed',
+        node: name,
+        command: commandToConfirm(this.#version),
+      }));
   }
 
   #privileges(): Permission[] {
@@ -480,6 +525,10 @@ export class Deployment {
           return;
         }
         access.require(this.#caller, 'secret.manage', known);
+        checkSecretChange({ services, tasks: this.#deps.queue.dispatcher }, name, {
+          caller: this.#caller,
+          project: this.#project.name,
+        });
         access.requireEntrust(
           this.#caller,
           known,
@@ -579,6 +628,7 @@ export class Deployment {
       notes,
       permissions,
       outside_access: outside,
+      digest: this.#version.digest,
       uploads: [...new Set(this.#placement.services.flatMap(({ uploads }) => uploads))],
     };
   }

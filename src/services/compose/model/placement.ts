@@ -2,12 +2,12 @@
 import { hostPathOf, isInside, missingShare } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
-import { consentCommand } from '../../../drivers/container/model/privileges.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import type { Candidate } from '../../../scheduler/placement/candidate.ts';
 import type { Demand } from '../../../scheduler/placement/demand.ts';
 import { freeMemory, rules } from '../../../scheduler/placement/rules.ts';
+import { commandToConfirm, lacksConsent, type ProjectVersion } from './confirmation.ts';
 import { directoryOf } from './loader/paths.ts';
 import { type Completed, completeSpec, type Surroundings } from './specs.ts';
 import type { Draft, Scope } from './translate/draft.ts';
@@ -32,6 +32,7 @@ export interface Cluster {
   /** A node selector that all colocated services must match. */
   readonly selector: string | undefined;
   readonly surroundings: Omit<Surroundings, 'sharedAs'>;
+  readonly version: ProjectVersion;
   /** Applies the deployment's flags to a spec. */
   adjust(spec: TaskSpec): TaskSpec;
 }
@@ -106,8 +107,11 @@ function evaluate(
         }
       } else if (rule.name === 'privileged') {
         // A missing admin role is reported for the whole project.
-        if (!node.allowsPrivileged)
-          grant('needs the consent of the node’s owner to run privileged', consentCommand);
+        if (lacksConsent(node, cluster.version))
+          grant(
+            'needs the consent of the node’s owner to run privileged',
+            commandToConfirm(cluster.version),
+          );
       } else if (rule.name === 'isolation' && draft.build) {
         obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
       } else obstacles.push({ draft, text: rule.describe(node, demand) });

@@ -270,7 +270,11 @@ export class VolumeTransfers {
     defaultNodeId?: string,
   ): VolumeRecord {
     const { volumes, nodeDirectory, queue, admission, clock } = this.#deps;
-    admission.check(['access'], { command: [], volumes: [{ name, target: '/data' }] }, { caller });
+    admission.check(
+      ['access', 'command'],
+      { command: [], volumes: [{ name, target: '/data' }] },
+      { caller },
+    );
     const known = volumes.find(name);
     // A grant allows mounting a volume, but not replacing it.
     if (known) this.authorised(caller, name);

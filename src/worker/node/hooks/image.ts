@@ -54,11 +54,15 @@ export function imageHook({
 function originOf(
   files: Deps['files'],
   { taskId, attempt, spec }: Assignment,
-): Pick<ImageSource, 'archive' | 'build' | 'fetchFromPeerNode'> {
+): Pick<ImageSource, 'archive' | 'build' | 'confirmedProject' | 'fetchFromPeerNode'> {
   const input = spec.inputs?.findLast((file) => isImageArchive(spec, file));
   if (input) {
     const fetch = () => files.openBlob(input.sha256, input.size_bytes);
-    return { archive: { sha256: input.sha256, fetch }, ...(spec.build && { build: spec.build }) };
+    return {
+      archive: { sha256: input.sha256, fetch },
+      ...(spec.build && { build: spec.build }),
+      ...(spec.confirmation && { confirmedProject: spec.confirmation.project }),
+    };
   }
   return {
     async fetchFromPeerNode() {

@@ -1,0 +1,42 @@
+/** Tests what `muster deploy -f` sends to the controller before the user confirms. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { runCli } from '../../../cli/testing/run-cli.ts';
+import { startCluster } from '../../../daemon/testing/setup.ts';
+import { TestWorker } from '../../../daemon/testing/worker.ts';
+
+const { cluster } = await startCluster();
+
+test('outside files and shell variables reach the controller only after the confirmation', async (t) => {
+  assert.ok(new TestWorker(cluster, await cluster.join('nas')));
+  const home = join(cluster.home, 'shop');
+  mkdirSync(home, { mode: 0o700 });
+  let sent = '';
+  const proxy = createServer((socket) => {
+    socket.on('data', (chunk) => (sent += String(chunk))).on('error', () => {});
+    socket.pipe(connect(join(cluster.home, 'muster.sock')).on('error', () => {})).pipe(socket);
+  });
+  await once(proxy.listen(join(home, 'muster.sock')), 'listening');
+  t.after(() => proxy.close());
+  writeFileSync(join(cluster.home, 'private.env'), 'A=canary-of-file');
+  const app = {
+    command: ['echo', '$TOKEN'],
+    env_file: '../private.env',
+    volumes: ['/srv/absent:/data'],
+  };
+  writeFileSync(join(home, 'compose.yaml'), JSON.stringify({ services: { app } }));
+  const deploy = (...flags: string[]) =>
+    runCli(['deploy', '-f', home, ...flags], { home, env: { TOKEN: 'canary-of-shell' } });
+  for (const flags of [[], ['--dry-run']]) {
+    const { code, stdout, stderr } = await deploy(...flags);
+    assert.equal(code, 7, stderr);
+    assert.match(stdout + stderr, /private\.env on this machine.*TOKEN.*absent on the node.*--yes/);
+  }
+  assert.doesNotMatch(sent, /canary/);
+  await deploy('--dry-run', '--yes');
+  assert.match(sent, /canary-of-file.*canary-of-shell/);
+});

@@ -1,0 +1,99 @@
+/** End-to-end tests of privileged projects that a machine's owner confirms one at a time. */
+import assert from 'node:assert/strict';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
+import { makeImage } from '../support/images.ts';
+import { until } from '../support/until.ts';
+import { serveImage } from './support/image-registry.ts';
+import type { MusterNode } from './support/muster-node.ts';
+import { type TestBed, useTestBed } from './support/test-bed.ts';
+
+describe('confirmed projects', () => {
+  let bed: TestBed;
+  let owner: MusterNode;
+  /** An admin of the cluster on another machine. */
+  let admin: MusterNode;
+  const image = '127.0.0.1:5000/tool';
+
+  useTestBed(async (created) => {
+    bed = created;
+    [owner, admin] = await bed.cluster(['server', 'laptop']);
+    await owner.expect('nodes', 'local-role', 'laptop', 'admin');
+    await owner.expect('nodes', 'drain', 'laptop');
+  });
+
+  async function deploy(from: MusterNode, name: string, version: string, ...flags: string[]) {
+    const directory = join(bed.directory, name);
+    await mkdir(directory, { recursive: true });
+    const common = { image, stop_signal: 'SIGKILL' };
+    const vpn = {
+      ...common,
+      command: ['sh', '-c', 'ip link set lo mtu 1500 && cat /version; exec sleep 600'],
+      cap_add: ['NET_ADMIN'],
+      volumes: ['./version:/version:ro', 'state:/state'],
+      secrets: ['key'],
+    };
+    const services = { vpn, web: { ...common, command: ['sleep', '600'] } };
+    const file = { services, volumes: { state: null }, secrets: { key: { file: 'key' } } };
+    for (const [path, text] of Object.entries({
+      'compose.yaml': JSON.stringify(file),
+      version: `${version}\n`,
+      key: 'k',
+    }))
+      await writeFile(join(directory, path), text);
+    const { exitCode, stderr } = await from.muster(
+      ['deploy', '-f', directory, '--on', 'server', '--allow-privileged', ...flags],
+      {},
+    );
+    return exitCode === 0 ? 'deployed' : stderr;
+  }
+
+  const untilRuns = (version: string) =>
+    until(`${version} runs`, async () =>
+      (await owner.expect('projects', 'logs', 'net')).includes(version),
+    );
+
+  test('a confirmation covers one project, and a change by anyone else needs a new one', async (t) => {
+    await serveImage(owner.machine, await makeImage(t));
+    assert.match(await deploy(owner, 'net', 'first'), /root access to this machine.*--yes/);
+    assert.equal(await deploy(owner, 'net', 'first', '--yes'), 'deployed');
+    await untilRuns('first');
+    assert.equal(await deploy(owner, 'net', 'second'), 'deployed');
+    await untilRuns('second');
+    assert.match(await deploy(admin, 'other', 'second', '--yes'), /lend confirm other/);
+
+    const client = await admin.client();
+    const { spec } = await client.request('GET /services/:id', { id: 'net-vpn' });
+    const { lifetime: _lifetime, ...copy } = spec as TaskSpec;
+    const change = { command: ['id'] };
+    for (const attempt of [
+      () => client.request('POST /services/:id/update', { id: 'net-vpn', change }),
+      () => client.request('POST /services/:id/update', { id: 'net-web', change }),
+      () => client.request('POST /services', { name: 'copy', spec: copy }),
+      () => client.request('POST /secrets', { name: 'net_key', value: 'other' }),
+      () => admin.expect('run', '--volume', 'net_state:/state', '--', 'true'),
+      () => admin.expect('attach', 'net-vpn', '--', 'id'),
+    ])
+      await assert.rejects(
+        attempt,
+        /only the machine's owner can change or enter/,
+        String(attempt),
+      );
+
+    const refusal = await deploy(admin, 'net', 'third', '--yes');
+    const [, command = ''] =
+      /On server, run: sudo muster (lend confirm net \w+)/.exec(refusal) ?? assert.fail(refusal);
+    await owner.expect(...command.split(' '));
+    await until(
+      'the version is accepted',
+      async () => (await deploy(admin, 'net', 'third', '--yes')) === 'deployed',
+    );
+    await untilRuns('third');
+    await owner.expect('lend', 'revoke', 'net');
+    await until('the revocation is known', async () =>
+      (await deploy(admin, 'net', 'third', '--yes')).includes('lend confirm net'),
+    );
+  });
+});
