@@ -31,7 +31,7 @@ class Liar {
   readonly joined: JoinedNode;
   readonly #link;
 
-  constructor(joined: JoinedNode, name?: string) {
+  constructor(joined: JoinedNode, name?: string, attempts: DataOf<'register'>['attempts'] = []) {
     this.joined = joined;
     this.http = new TestClient(cluster.apiServer, joined.credentials);
     after(() => this.http.close());
@@ -45,6 +45,7 @@ class Liar {
     this.send('register', {
       ...registration,
       ...(name && { name }),
+      attempts,
       device_info: { ...registration.device_info, role: 'controller,worker,gateway,memory' },
       hardware_specs: { ...registration.hardware_specs, cpu_cores: 4096, memory_total: 2 ** 50 },
       capabilities: ['trusted', 'gateway', 'controller'],
@@ -364,4 +365,17 @@ test('a trusted ephemeral worker gets no gateway keys or public routes', async (
   assert.equal(brief.all('custom_certificates'), '[]');
   assert.equal(brief.all('gateway_credentials'), '[]');
   assert.match(brief.all('service_routes'), /"is_tunnel_only":true/);
+});
+
+test('a node that has lost trust kills its exclusive attempt before a registration renews its lease', async () => {
+  const { joined } = new Liar(await cluster.join('fenced'), 'fenced');
+  const id = await submit({ on_disconnect: 'exclusive', requirements: { node: 'fenced' } });
+  await until('the task is placed', () => nodeOf(id) === joined.nodeId);
+  await call('POST', 'nodes/fenced/trust', { trusted: false });
+  const { received } = new Liar(joined, 'fenced', [{ task_id: id, attempt: 1, state: 'running' }]);
+  await until('the node has registered', () => received.length >= 2);
+  assert.deepEqual(
+    received.slice(0, 2).map(({ message_type: type }) => type),
+    ['task_cancel', 'ack'],
+  );
 });

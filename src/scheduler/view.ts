@@ -3,7 +3,7 @@
 import type { TaskRecord } from '../domain/tasks/records.ts';
 import type { TaskSpec } from '../domain/tasks/spec.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
-import type { ActiveTask, OwnerOf } from './active-task.ts';
+import type { ActiveTask, AttemptRef, OwnerOf } from './active-task.ts';
 import type { ActiveTasks } from './active-tasks.ts';
 import type { Shares } from './fair-share.ts';
 import { chooseDistinct } from './gang.ts';
@@ -138,6 +138,15 @@ export class DispatcherView {
       policy,
       this.#state.tasks.history.profileOf(known.account, spec),
     );
+  }
+
+  /** The attempts that the node must kill, because it has lost trust. */
+  evictedAttempts(nodeId: string): readonly AttemptRef[] {
+    const ids = [...(this.node(nodeId)?.tasks.keys() ?? [])];
+    return ids
+      .flatMap((id) => this.#state.tasks.get(id) ?? [])
+      .filter(({ isEvicted }) => isEvicted)
+      .map(({ ref }) => ref);
   }
 
   /** Whether an owner is the person who started the node. */

@@ -15,7 +15,9 @@ import type { LinkPeers } from '../../platform/link/controller/server.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { AttemptRef } from '../../scheduler/active-task.ts';
 import type { NodeInput } from '../../scheduler/node-input.ts';
+import { cancelDraft } from '../../scheduler/outbox.ts';
 import type { NodeStatus, SchedulerNode } from '../../scheduler/scheduler-node.ts';
 import type { SignedState } from '../../scheduler/signed-state.ts';
 import { nodeStatus } from '../model/node-status.ts';
@@ -35,6 +37,7 @@ export interface NodeTracker {
   readonly dispatcher: {
     node(nodeId: string): Readonly<SchedulerNode> | undefined;
     nodes(): Iterable<Readonly<SchedulerNode>>;
+    evictedAttempts(nodeId: string): readonly AttemptRef[];
   };
   track(input: NodeInput): void;
   /** After a controller stall, extends heartbeat deadlines so that healthy nodes do not appear silent. */
@@ -156,6 +159,10 @@ export class NodeDirectory implements LinkPeers {
     if (session.id < (this.live(nodeId)?.lastSession ?? 0)) return false;
     this.#deps.links.add(nodeId, session);
     this.#track({ type: 'register', nodeId, session: session.id, data });
+    // The acknowledgement renews the node's lease. If it came first and the link then broke, an evicted
+    // exclusive attempt would overlap with its replacement.
+    for (const ref of this.#deps.tracker().dispatcher.evictedAttempts(nodeId))
+      session.send(cancelDraft(ref, 'SIGKILL', true));
     return true;
   }
 
