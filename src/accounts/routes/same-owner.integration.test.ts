@@ -279,7 +279,10 @@ test('removing a user requires a decision about their work, which their successo
   const jon = await newKey('of-jon', 'jon');
   const { id }: { id: string } = await jon(201, 'POST tasks', task);
   await jon(200, 'POST services', { name: 'jons', spec: task });
-  const array: { id: string } = await jon(201, 'POST arrays', { spec: task, array: '0' });
+  const array: { id: string } = await jon(201, 'POST arrays', {
+    spec: task,
+    array: { first: 1, last: 1 },
+  });
   const schedule: { id: string } = await jon(201, 'POST schedules', {
     cron: '0 3 1 1 *',
     spec: task,

@@ -431,7 +431,7 @@ test('a submitter can use a stored file only after uploading its content', async
   const uses = async () => [
     await statusOf('HEAD', `blobs/${sha256}`),
     await statusOf('POST', 'tasks', { json: spec }),
-    await statusOf('POST', 'arrays', { json: { spec, array: '0' } }),
+    await statusOf('POST', 'arrays', { json: { spec, array: { first: 1, last: 1 } } }),
     await statusOf('POST', 'schedules', { json: { spec, cron: '0 3 1 1 *' } }),
     await statusOf('POST', 'services', { json: { spec, name: 'reader' } }),
   ];

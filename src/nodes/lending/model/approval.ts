@@ -31,7 +31,7 @@ export interface ProjectChange {
 }
 
 export function changedProjects(
-  { confirmed_projects: before = {} }: Partial<LendingRules>,
+  { confirmed_projects: before = {} }: Pick<LendingRules, 'confirmed_projects'>,
   { project, digest }: ProjectChange,
 ): Pick<LendingRules, 'confirmed_projects'> {
   const { [project]: _replaced, ...others } = before;
