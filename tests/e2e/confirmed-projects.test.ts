@@ -91,7 +91,7 @@ describe('confirmed projects', () => {
       async () => (await deploy(admin, 'net', 'third', '--yes')) === 'deployed',
     );
     await untilRuns('third');
-    await owner.expect('lend', 'revoke', 'net');
+    await owner.expect('lend', 'withdraw', 'net');
     await until('the revocation is known', async () =>
       (await deploy(admin, 'net', 'third', '--yes')).includes('lend confirm net'),
     );

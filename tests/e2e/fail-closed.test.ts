@@ -19,17 +19,16 @@ const everything = 'task network image service project';
 /** The user who starts the node, the missing programs, and the kinds of work that the node still runs. */
 const cases: readonly (readonly ['root' | 'user', string, string])[] = [
   ['root', 'bwrap', ''],
-  ['root', 'slirp4netns', everything],
-  ['root', 'ip', everything],
-  ['root', 'nft', everything],
+  ['root', 'slirp4netns', 'task image service'],
+  ['root', 'ip', 'task image service'],
+  ['root', 'nft', 'task network image service'],
   ['root', 'runc', everything],
-  ['root', 'unshare', everything],
-  ['root', 'nsenter', everything],
+  ['root', 'unshare', 'task image'],
+  ['root', 'nsenter', 'task image'],
   ['root', 'prlimit taskset script tini-static catatonit docker-init bindfs', everything],
-  ['user', '', everything],
+  ['user', '', 'task image'],
   ['user', 'bwrap', ''],
-  ['user', 'slirp4netns', everything],
-  ['user', 'unshare', everything],
+  ['user', 'unshare', 'task image'],
 ];
 
 describe('nodes that lack root or a program', () => {
@@ -45,6 +44,8 @@ describe('nodes that lack root or a program', () => {
     const node = await bed.node(name);
     for (const path of missing.split(' ').flatMap((program) => findProgram(program) ?? []))
       await node.machine.expect('mount', '--bind', '/dev/null', path);
+    // Distributions differ in who may open this device, which slirp4netns needs.
+    if (!isRoot) await node.machine.expect('mount', '-t', 'tmpfs', 'tmpfs', '/dev/net');
     await mkdir(node.home);
     if (!isRoot) await chown(node.home, nobody, nobody);
     const { code } = await (await controller.client()).request('POST /join/codes', {});
@@ -86,7 +87,7 @@ describe('nodes that lack root or a program', () => {
       async function submit(kind: string, verb: string, ...args: readonly string[]) {
         const { exitCode, stdout, stderr } = await controller.muster([verb, '--on', name, ...args]);
         if (exitCode === 0) accepted.push(kind);
-        else assert.match(stderr, /no node can/i, `${kind}: ${stderr}`);
+        else assert.match(stderr, /UNSATISFIABLE|no node can run/, `${kind}: ${stderr}`);
         return exitCode === 0 ? stdout : null;
       }
 

@@ -19,13 +19,13 @@ const ownerKey = await cluster.key('submitter');
 const otherKey = await cluster.key('submitter');
 const operator = await cluster.key('operator');
 
-async function upload(text: string): Promise<string> {
+async function upload(text: string, key = ownerKey): Promise<string> {
   const sha256 = createHash('sha256').update(text).digest('hex');
   const { status } = await client.call('PUT', `/api/v1/blobs/${sha256}`, {
-    key: ownerKey,
+    key,
     body: text,
   });
-  assert.equal(status, 201);
+  assert.equal(status, key === ownerKey ? 201 : 200);
   return sha256;
 }
 
@@ -48,6 +48,7 @@ const isStored = async (sha256: string) =>
 test('the owner or an operator can delete a finished task, along with its unshared files', async () => {
   const unshared = await upload('a');
   const shared = await upload('b');
+  await upload('b', otherKey);
   const other = await submit(otherKey, shared);
   const id = await submit(ownerKey, unshared, shared);
   const early = await call('DELETE', `tasks/${id}`);
@@ -73,7 +74,7 @@ test('a file of a deleted task is kept if another client is about to submit a ta
   const awaited = await upload('d');
   const id = await submit(ownerKey, unshared, awaited);
   await call('POST', `tasks/${id}/cancel`);
-  assert.equal((await call('HEAD', `blobs/${awaited}`, otherKey)).status, 200);
+  await upload('d', otherKey);
   const old = new Date(Date.now() - 10_000);
   const path = (sha256: string) => `${cluster.home}/blobs/${sha256.slice(0, 2)}/${sha256}`;
   for (const sha256 of [unshared, awaited]) await utimes(path(sha256), old, old);

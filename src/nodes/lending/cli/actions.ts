@@ -115,7 +115,7 @@ export async function confirmProject(
   await cli.showOne(lendingView, await changeProject(cli, { project, digest }));
 }
 
-export async function revokeProject(cli: Cli, [project = '']: Arguments): Promise<void> {
+export async function withdrawProject(cli: Cli, [project = '']: Arguments): Promise<void> {
   await cli.showOne(lendingView, await changeProject(cli, { project, digest: null }));
 }
 

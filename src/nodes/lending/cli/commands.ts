@@ -64,11 +64,11 @@ export function define(program: MusterCommand, run: Run): void {
     .argument('<digest>', 'digest of the version, from the plan of the deployment')
     .action(run(async () => (await actions()).confirmProject));
 
-  leaf(lend, 'revoke', 'withdraw the confirmation of a privileged project', [
-    ['muster lend revoke shop', 'running replicas continue, but no new one starts'],
+  leaf(lend, 'withdraw', 'withdraw the confirmation of a privileged project', [
+    ['muster lend withdraw shop', 'running replicas continue, but no new one starts'],
   ])
     .argument('<project>', 'project name')
-    .action(run(async () => (await actions()).revokeProject));
+    .action(run(async () => (await actions()).withdrawProject));
 
   defineShares(program, run);
 }
