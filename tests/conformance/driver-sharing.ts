@@ -1,10 +1,13 @@
 /** Driver conformance tests for the items of a job array, which share a sandbox. */
 
 import assert from 'node:assert/strict';
-import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { chown, mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
+import { accountPathOf, canMountTrees } from '../../src/drivers/mounts/work-overlay.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
+import { serviceUids } from '../../src/lib/system/service-users.ts';
 import { until } from '../support/until.ts';
 import { recordOf } from './driver-exec.ts';
 import { memoryEater } from './driver-limits.ts';
@@ -110,7 +113,7 @@ export function sharingTests(subject: DriverSubject): void {
     const sandboxes = new Set<string | undefined>();
     for (const other of others) sandboxes.add(await sandboxOf(await run('true', other)));
     assert.equal(sandboxes.size, others.length);
-    for (const own of [{ leased: true }, { secrets: { TOKEN: 'x' } }, { env: { OLDPWD: '/' } }])
+    for (const own of [{ leased: true }, { secrets: { RANDOM: 'x' } }, { env: { OLDPWD: '/' } }])
       assert.equal((await run('true', own)).exit.isSandboxShared, undefined, Object.keys(own)[0]);
   });
 
@@ -128,6 +131,77 @@ export function sharingTests(subject: DriverSubject): void {
         [exit.exitCode, exit.reason, exit.usage.oom_kills],
         [0, undefined, undefined],
       );
+    },
+  );
+
+  sharing(
+    'items share secrets until a value changes, and they are deleted with the sandbox',
+    async (run) => {
+      const secrets = { status: "it's", '/run/secrets/key': 'file' };
+      const script = 'echo "$status"; cat /run/secrets/key';
+      const first = await run(script, { secrets });
+      const second = await run(script, { secrets });
+      assert.equal(second.stdout, "it's\nfile");
+      assert.ok(second.exit.isSandboxShared);
+      assert.equal(await sandboxOf(second), await sandboxOf(first));
+      const rotated = await run('echo "$status"; : >/dev/shm/end', { secrets: { status: 'new' } });
+      assert.equal(rotated.stdout, 'new\n');
+      for (const { directory } of [first, rotated]) {
+        const { secretsFolder = '/' } = (await recordOf(directory)).sharedSandbox ?? {};
+        await until('the secrets are deleted', () => !existsSync(secretsFolder));
+      }
+    },
+  );
+
+  sharing('an item sees only its own devices', async (run) => {
+    const list = (device: string) => run('ls /dev/kmsg /dev/fuse', { devices: [device] });
+    const [first, second, other] = [
+      await list('/dev/kmsg'),
+      await list('/dev/kmsg'),
+      await list('/dev/fuse'),
+    ];
+    assert.deepEqual([second.stdout, other.stdout], ['/dev/kmsg\n', '/dev/fuse\n']);
+    assert.ok(second.exit.isSandboxShared);
+    assert.equal(await sandboxOf(second), await sandboxOf(first));
+  });
+
+  sharing(
+    'items share outbound access, also after a connection or a replaced sandbox',
+    async (run, world) => {
+      if (!world.capabilities?.networkFeatures?.includes('outbound')) return;
+      const connect = `python3 -c 'import socket as s; l = s.socket(); l.bind(("", 5000)); l.listen(); c = s.create_connection(("127.0.0.1", 5000)); l.accept()[0].close()'`;
+      const sandboxes = [];
+      for (const script of [connect, connect, ': >/dev/shm/end', connect]) {
+        const ended = await run(`${script} && grep -c tap0 /proc/net/dev`, { network: 'outbound' });
+        assert.equal(ended.stdout, '1\n', ended.stderr);
+        sandboxes.push(await sandboxOf(ended));
+      }
+      assert.equal(new Set(sandboxes).size, 2);
+    },
+  );
+
+  sharing(
+    'each item gets unchanged cached trees, and keeps what it changed',
+    async (run, world) => {
+      if (process.getuid?.() !== 0 || !(await canMountTrees(world.root))) return;
+      for (const name of ['a', 'b']) {
+        const files = join(world.root, accountPathOf(item.account), 'trees', name, 'files');
+        await mkdir(files, { recursive: true });
+        await writeFile(join(files, 'data'), name);
+        for (const path of [files, join(files, 'data')])
+          await chown(path, serviceUids.files, serviceUids.files);
+      }
+      const script =
+        'pwd -P; ls -A . /tmp; cat data; echo + >>data; touch new /tmp/t; grep -c "/work overlay" /proc/mounts';
+      const sandboxes = new Set();
+      for (const name of ['a', 'a', 'b']) {
+        const ended = await run(script, { trees: [name] });
+        assert.equal(ended.stdout, `/work\n.:\ndata\n\n/tmp:\n${name}1\n`, ended.stderr);
+        assert.equal(await readFile(join(ended.directory, 'work', 'data'), 'utf8'), `${name}+\n`);
+        assert.ok(ended.exit.isSandboxShared);
+        sandboxes.add(await sandboxOf(ended));
+      }
+      assert.equal(sandboxes.size, 1);
     },
   );
 

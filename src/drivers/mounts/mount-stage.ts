@@ -21,10 +21,12 @@ import {
   mountTmpfs,
   openUserNamespace,
   setMountAttributes,
+  shareMount,
 } from '../../lib/linux/mount-api.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 
 export const stagesDirectory = '/run/muster-mounts';
+const propagatingEntry = 'propagating';
 const commandTimeoutMs = 30_000;
 
 export interface StagedSource {
@@ -82,6 +84,28 @@ export class MountStage {
     using mount = cloneMount(fd);
     setMountAttributes(mount, { isReadOnly });
     return this.#attach(mount.fd);
+  }
+
+  /**
+   * Returns the path of a directory whose bind mounts, in any namespace, show what `propagate` mounts on it.
+   * The directory itself is private, so that a task cannot mistake it for that mount.
+   */
+  addPropagating(): string {
+    shareMount(this.#path);
+    const path = join(this.#path, propagatingEntry);
+    fs.mkdirSync(path, 0o700);
+    return path;
+  }
+
+  /** Mounts an open directory on the entry from `addPropagating`, until `withdraw`. */
+  static propagate(attemptDirectory: string, fd: number): void {
+    using mount = cloneMount(fd);
+    setMountAttributes(mount, { isReadOnly: false });
+    attachMount(mount.fd, join(pathOf(attemptDirectory), propagatingEntry));
+  }
+
+  static withdraw(attemptDirectory: string): void {
+    detachMount(join(pathOf(attemptDirectory), propagatingEntry));
   }
 
   /** Like `add`, with translated owners. Undefined if the file system has no ID-mapped mounts. */

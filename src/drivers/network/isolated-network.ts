@@ -218,12 +218,26 @@ export async function openEgress(
  * the host's loopback, because `--disable-host-loopback` covers only the gateway address.
  */
 async function keepLoopbackLocal(nsenter: string, ip: string, pid: number): Promise<void> {
-  const owner = process.getuid?.() === 0 ? [] : ['--preserve-credentials', '--user'];
   const route = ['route', 'add', 'local', '127.0.0.0/8', 'dev', 'tap0', 'metric', '1'];
-  const command = [`--target=${pid}`, '--net', ...owner, '--', ip, ...route];
+  const command = [...asOwnerOf(pid), ip, ...route];
   await runProgram(nsenter, command, { env: {} }).catch((error: unknown) => {
     throw noEgress(describeFailure(error));
   });
+}
+
+/**
+ * Makes a namespace free the port of a closed connection at once, so that it can be reused. Its connections
+ * end at slirp4netns, so no delayed segment can arrive. After a failure, it is only replaced more often.
+ */
+export async function skipTimeWait({ nsenter = 'nsenter', sh = 'sh' }: Programs, pid: number) {
+  const script = 'echo 0 >/proc/sys/net/ipv4/tcp_max_tw_buckets';
+  await runProgram(nsenter, [...asOwnerOf(pid), sh, '-c', script], { env: {} }).catch(() => {});
+}
+
+/** The options of nsenter for a command that configures the network of a process. */
+function asOwnerOf(pid: number): string[] {
+  const owner = process.getuid?.() === 0 ? [] : ['--preserve-credentials', '--user'];
+  return [`--target=${pid}`, '--net', ...owner, '--'];
 }
 
 /**
@@ -273,10 +287,18 @@ function noEgress(details: string): MusterError {
  * connections.
  */
 export function isNetworkIdle(pid: number): boolean {
+  return /^TCP: inuse 0 orphan \d+ tw 0 /m.test(readNetworkFile(pid, 'sockstat'));
+}
+
+/** Whether slirp4netns still serves the process's network namespace. Its device disappears with it. */
+export function isEgressOpen(pid: number): boolean {
+  return readNetworkFile(pid, 'dev').includes('tap0:');
+}
+
+function readNetworkFile(pid: number, name: string): string {
   try {
-    const counts = readFileSync(`/proc/${pid}/net/sockstat`, 'latin1');
-    return /^TCP: inuse 0 orphan \d+ tw 0 /m.test(counts);
+    return readFileSync(`/proc/${pid}/net/${name}`, 'latin1');
   } catch {
-    return false;
+    return '';
   }
 }

@@ -5,6 +5,7 @@ import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
 import { unmountWork } from '../mounts/work-overlay.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Attempt, FoundEnd } from './attempt.ts';
@@ -15,7 +16,12 @@ import type { RunnerPool } from './runner-pool.ts';
 import type { Runtime } from './runtime.ts';
 import { removeSecrets } from './secret-files.ts';
 import { exitReport, settleAttempt } from './settle-attempt.ts';
-import { finishMoves, reclaimDirectories } from './shared-sandbox.ts';
+import {
+  finishMoves,
+  reclaimDirectories,
+  releaseSandbox,
+  sandboxDirectoryOf,
+} from './shared-sandbox.ts';
 import type { SharedUidSweep } from './shared-uid-sweep.ts';
 import { isCache, type VolumeDirectories } from './volumes.ts';
 
@@ -56,6 +62,7 @@ export async function endAttempt(
     const stdinUsage = stdin?.usage() ?? {};
     await stdin?.close();
     await clear(deps, attempt, end);
+    if (!end.hasSuccessor) await detachSandbox(deps, attempt);
     await unmountWork(attempt.facts.directory);
     const { pipes } = attempt.facts.record;
     // The output can be finalised only now that all writers have exited.
@@ -97,11 +104,20 @@ export async function endAttempt(
   }
 }
 
+/** Takes an item's overlay out of its shared sandbox. The sandbox of an adopted item ends with it. */
+async function detachSandbox({ host }: AttemptEndingDeps, { facts: { record, runner } }: Attempt) {
+  if (!record.sharedSandbox) return;
+  const directory = sandboxDirectoryOf(host, record.runner);
+  if (!runner?.sandbox) await releaseSandbox(directory, record.sharedSandbox.secretsFolder);
+  else if (record.sharedSandbox.hasTrees) MountStage.withdraw(directory);
+}
+
 /** Separates an item's files from its shared sandbox, or else ends the sandbox. */
 async function leaveItem({ host }: AttemptEndingDeps, attempt: Attempt, canKeepSandbox: boolean) {
-  const { runner, directory } = attempt.facts;
+  const { runner, directory, record } = attempt.facts;
+  const { hasTrees } = record.sharedSandbox ?? {};
   if (runner?.sandbox && canKeepSandbox) {
-    if (await reclaimDirectories(host, runner, directory).catch(() => false)) return;
+    if (await reclaimDirectories(host, runner, directory, hasTrees).catch(() => false)) return;
   }
   await runner?.leaveSandbox();
   await finishMoves(directory);

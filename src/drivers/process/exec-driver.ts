@@ -48,8 +48,11 @@ import type { ExecHost } from './host-types.ts';
 import {
   checkLaunch,
   networkOf,
+  openSandbox,
+  type PrepareDeps,
   type PreparedAttempt,
   prepareAttempt,
+  prepareItem,
   traitsOf,
   uidKindOf,
 } from './launch-attempt.ts';
@@ -60,14 +63,22 @@ import { canUsePipes } from './output-fifos.ts';
 import { OutputPipes } from './output-pipes.ts';
 import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
 import { closeDirectory } from './prepare-directory.ts';
-import { leaseEnd, type Runner, type RunnerJob, startRunner, writeLease } from './runner.ts';
+import {
+  leaseEnd,
+  type Runner,
+  type RunnerJob,
+  type RunnerNetwork,
+  type SharedSandbox,
+  startRunner,
+  writeLease,
+} from './runner.ts';
 import { RunnerHomeSweep } from './runner-homes.ts';
 import { RunnerPool } from './runner-pool.ts';
 import type { Runtime } from './runtime.ts';
 import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
 import { mergeSupport, type Support } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
-import { groupSince } from './shared-sandbox.ts';
+import { groupSince, hasMovableInputs } from './shared-sandbox.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
 import type { AttemptSignal } from './signal-attempt.ts';
 import { VolumeDirectories } from './volumes.ts';
@@ -451,14 +462,11 @@ export class ExecDriver implements Driver {
     checkLaunch(this.#parts.host, launch);
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
-      const { host, pool, outputs } = this.#parts;
-      const { account, fileSizeBytes } = launch;
-      const sandboxKey = outputs && this.#runtime(traitsOf(launch)).sharing?.keyOf(launch);
-      const firstSlot = (await host.uids?.firstUidOf(uidKindOf(launch), account)) ?? 0;
-      const user = { firstSlot, account, sandboxKey, fileSizeBytes };
-      const runner = await pool.acquire(networkOf(host, launch), user);
+      const { host, pool } = this.#parts;
+      const shared = await this.#acquireSandbox(launch);
+      const runner = shared?.runner ?? (await this.#acquire(launch, networkOf(host, launch)));
       try {
-        const { attempt, job } = await this.#prepare(launch, runner, events, sandboxKey);
+        const { attempt, job } = await this.#prepare(launch, runner, events, shared?.sandbox);
         this.#attempts.set(name, attempt);
         // Images expect that no client comes from loopback. A command gets loopback clients only from
         // links and from the reverse proxy, which sends X-Forwarded-For.
@@ -478,6 +486,51 @@ export class ExecDriver implements Driver {
         throw error;
       }
     });
+  }
+
+  async #acquire(launch: Launch, network: RunnerNetwork, sandboxKey?: string): Promise<Runner> {
+    const { host, pool } = this.#parts;
+    const { account, fileSizeBytes } = launch;
+    const firstSlot = (await host.uids?.firstUidOf(uidKindOf(launch), account)) ?? 0;
+    return await pool.acquire(network, { firstSlot, account, sandboxKey, fileSizeBytes });
+  }
+
+  /**
+   * Returns a runner that is idle in a shared sandbox for the launch. Undefined if the launch needs its own
+   * sandbox, or if a shared one does not start, in which case its own reports the cause.
+   */
+  async #acquireSandbox(launch: Launch) {
+    const deps = this.#prepareDeps(launch);
+    const key = deps.runtime.sharing?.keyOf(launch);
+    if (key === undefined || !hasMovableInputs(launch)) return undefined;
+    const network = launch.network === 'outbound' ? 'shared online' : networkOf(deps.host, launch);
+    const runner = await this.#acquire(launch, network, key);
+    using unused = new DisposableStack();
+    unused.defer(() => this.#parts.pool.release(runner));
+    if (!runner.canShare(key)) {
+      await runner.leaveSandbox();
+      await openSandbox(deps, launch, runner, key);
+    }
+    const { sandbox } = runner;
+    if (!sandbox || sandbox.pipes !== deps.outputs?.nameFor(runner)) {
+      await runner.leaveSandbox();
+      return undefined;
+    }
+    unused.move();
+    return { runner, sandbox };
+  }
+
+  #prepareDeps(launch: Launch): PrepareDeps {
+    const { host, outputs } = this.#parts;
+    const runtime = this.#runtime(traitsOf(launch));
+    return {
+      host,
+      outputs,
+      runtime,
+      volumes: this.#volumes,
+      clock: this.#clock,
+      cgroups: this.#cgroups,
+    };
   }
 
   /**
@@ -516,7 +569,7 @@ export class ExecDriver implements Driver {
     requested: Launch,
     runner: Runner,
     events: DriverEvents,
-    sandboxKey: string | undefined,
+    sandbox: SharedSandbox | undefined,
   ) {
     const runtime = this.#runtime(traitsOf(requested));
     checkMountPaths(requested);
@@ -542,16 +595,10 @@ export class ExecDriver implements Driver {
       );
       for (const cache of hasOwnUsers ? Object.values(caches) : [])
         await this.#volumes.makeWorldWritable(cache);
-      const deps = {
-        volumes: this.#volumes,
-        host: this.#parts.host,
-        clock: this.#clock,
-        sandboxKey,
-        cgroups: this.#cgroups,
-        outputs: this.#parts.outputs,
-        runtime,
-      };
-      prepared = await prepareAttempt(deps, launch, runner, launched.promise);
+      const deps = this.#prepareDeps(launch);
+      prepared = await (sandbox
+        ? prepareItem(deps, launch, runner, sandbox)
+        : prepareAttempt(deps, launch, runner, launched.promise));
     } catch (error) {
       await this.#volumes.close(volumes, launch.directory);
       throw error;

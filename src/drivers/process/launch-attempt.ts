@@ -15,6 +15,7 @@ import { imageVariableName } from '../images/model/documents.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
 import { mountWork, unmountWork } from '../mounts/work-overlay.ts';
 import { missingFeature } from '../oci/prepare-container.ts';
 import type { Launch } from '../ports.ts';
@@ -38,7 +39,12 @@ import {
 import { homeOf, prepareJournal, writeScript } from './runner-homes.ts';
 import type { Invocation, Runtime } from './runtime.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
-import { groupSince, hasMovableInputs, lendDirectories } from './shared-sandbox.ts';
+import {
+  groupSince,
+  lendDirectories,
+  releaseSandbox,
+  resetSandboxDirectory,
+} from './shared-sandbox.ts';
 import { StdinStream } from './stdin-stream.ts';
 import type { UidKind } from './uid-range.ts';
 import type { VolumeDirectories } from './volumes.ts';
@@ -61,8 +67,6 @@ export interface PrepareDeps {
   readonly outputs: OutputPipes | undefined;
   readonly volumes: VolumeDirectories;
   readonly runtime: Runtime;
-  /** Set if the attempt runs in a shared sandbox. See `SandboxSharing.keyOf`. */
-  readonly sandboxKey: string | undefined;
 }
 
 /**
@@ -78,15 +82,10 @@ export async function prepareAttempt(
   runner: Runner,
   launched: Promise<void>,
 ): Promise<PreparedAttempt> {
-  const { host, cgroups, outputs, volumes, runtime, sandboxKey } = deps;
-  const { uid, sandbox: existing } = runner;
+  const { host, cgroups, outputs, volumes, runtime } = deps;
+  const { uid } = runner;
   const { directory } = launch;
   assertNotLaunched(directory);
-  const canJoin =
-    runner.canShare(sandboxKey) &&
-    existing?.pipes === outputs?.nameFor(runner) &&
-    hasMovableInputs(directory);
-  if (existing && canJoin) return await prepareItem(deps, launch, runner, existing);
   await runner.leaveSandbox();
   let group: AttemptGroup | undefined;
   let stdin: StdinStream | undefined;
@@ -109,31 +108,19 @@ export async function prepareAttempt(
     const visibleDirectory = join(host.visibleDirectory, name);
     const place = { volumes, runner, uid, group, name, visibleDirectory, secretsFolder };
     const base = await recordOf(deps, launch, runner, group !== undefined, output?.name);
-    const groupName = attemptName(launch.key);
-    const sandbox =
-      sandboxKey === undefined || !output
-        ? undefined
-        : { key: sandboxKey, pipes: output.name, group, groupName };
-    const sharing = sandbox && runtime.sharing;
-    invocation = await (sandbox && sharing
-      ? sharing.prepareSandbox(place, launch, sandbox.pipes)
-      : runtime.prepare(place, launch));
+    invocation = await runtime.prepare(place, launch);
     const record = {
       ...base,
       ...invocation.record,
-      ...(sandbox && { sharedSandbox: { groupName } }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
-    const limits = await processLimits(host, limited, group !== undefined, uid);
-    // An item sets its own file size limit, which must not apply to the item runner's journal.
-    const rlimits = sandbox ? { ...limits, fileSizeBytes: undefined } : limits;
-    if (sharing) writeScript(host, runner, 'item', sharing.itemScript(launch, record));
+    const rlimits = await processLimits(host, limited, group !== undefined, uid);
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
     await writeStartFiles(host, place, launch, { ...invocation, record, rlimits });
     await output?.ready;
     await writeLaunchRecord(directory, record);
-    return { record, group, stdin, job: { ...jobOf(host, launch, runner), sandbox } };
+    return { record, group, stdin, job: jobOf(host, launch, runner) };
   } catch (error) {
     invocation?.abandon?.();
     stdin?.abandon();
@@ -147,8 +134,65 @@ export async function prepareAttempt(
   }
 }
 
+/**
+ * Starts a sandbox for the items that have the same key as `item`, and waits until it is idle. If it cannot
+ * start, the runner has no sandbox afterwards.
+ */
+export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runner, key: string) {
+  const {
+    host,
+    cgroups,
+    outputs,
+    volumes,
+    runtime: { sharing },
+  } = deps;
+  if (!sharing || !outputs) return;
+  const { uid } = runner;
+  await prepareJournal(host, runner);
+  const directory = await resetSandboxDirectory(host, runner);
+  // The sandbox starts with an empty item.
+  const launch = { ...item, directory, command: [], workdir: '/' };
+  const groupName = attemptName(item.key);
+  const limits = groupLimits(launch);
+  await using undo = new AsyncDisposableStack();
+  const group = limits && cgroups?.create(groupName, limits, uid);
+  undo.defer(() => group?.remove());
+  await openDirectory(directory, uid, { hasPipes: true, hasTemporary: true });
+  const secretsFolder = launch.secrets && (await writeSecrets(launch, 'shell', uid));
+  const release = () => releaseSandbox(directory, secretsFolder);
+  undo.defer(release);
+  const workSource = launch.trees && MountStage.create(directory, uid ?? 0).addPropagating();
+  const name = directoryName(host, directory);
+  const visibleDirectory = join(host.visibleDirectory, name);
+  const place = { volumes, runner, uid, group, name, visibleDirectory, secretsFolder, workSource };
+  const { name: pipes, ready } = outputs.open(directory, runner);
+  try {
+    const record = { stdin: false, leased: false, sharedSandbox: { groupName } };
+    const rlimits = await processLimits(host, launch, group !== undefined, uid);
+    await writeStartFiles(host, place, launch, {
+      ...(await sharing.prepareSandbox(place, launch, pipes)),
+      record,
+      // Each item sets its own file size limit, which must not apply to the item runner's journal.
+      rlimits: { ...rlimits, fileSizeBytes: undefined },
+    });
+    writeScript(host, runner, 'item', sharing.itemScript(launch, record));
+    await ready;
+    const sandbox = { key, pipes, group, groupName, secretsFolder, release };
+    await new Promise<void>((ended) => {
+      runner.execute(
+        { ...jobOf(host, launch, runner), sandbox },
+        { started() {}, ended, died: ended },
+      );
+    });
+    runner.metered = undefined;
+    if (runner.sandbox) undo.move();
+  } finally {
+    if (!(await outputs.finish(pipes, directory))) await runner.leaveSandbox();
+  }
+}
+
 /** Like `prepareAttempt`, for an item in the runner's idle sandbox. A failure ends the runner. */
-async function prepareItem(
+export async function prepareItem(
   deps: PrepareDeps,
   launch: Launch,
   runner: Runner,
@@ -156,15 +200,17 @@ async function prepareItem(
 ): Promise<PreparedAttempt> {
   const { host, outputs, runtime } = deps;
   const { directory } = launch;
-  const { group, groupName, pipes } = sandbox;
+  const { group, groupName, pipes, secretsFolder } = sandbox;
+  const hasTrees = launch.trees !== undefined;
+  assertNotLaunched(directory);
   const output = outputs?.open(directory, runner);
   try {
     await openDirectory(directory, runner.uid, { hasPipes: true, hasTemporary: false });
-    await lendDirectories(host, runner, directory);
+    await lendDirectories(host, runner, launch);
     const usageBefore = group?.usage();
     const record = {
       ...(await recordOf(deps, launch, runner, group !== undefined, pipes)),
-      sharedSandbox: { groupName, ...(usageBefore && { usageBefore }) },
+      sharedSandbox: { groupName, hasTrees, secretsFolder, usageBefore },
     };
     writeScript(host, runner, 'item', runtime.sharing?.itemScript(launch, record) ?? 'exit 126');
     await output?.ready;
@@ -175,6 +221,7 @@ async function prepareItem(
     await runner.kill();
     if (output) await outputs?.finish(output.name, directory);
     host.cpuPins.release(attemptName(launch.key));
+    await unmountWork(directory).catch(() => undefined);
     if (runner.uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;
   }

@@ -54,7 +54,13 @@ export interface LaunchRecord {
   /** Whether the attempt has a cgroup. */
   readonly grouped: boolean;
   /** Set if the attempt runs in a shared sandbox, whose cgroup is named after its first item. */
-  readonly sharedSandbox?: { readonly groupName: string; readonly usageBefore?: GroupUsage };
+  readonly sharedSandbox?: {
+    readonly groupName: string;
+    readonly usageBefore?: GroupUsage | undefined;
+    readonly hasTrees?: boolean;
+    /** Unlike an attempt's own secrets, these exist until the sandbox ends. */
+    readonly secretsFolder?: string | undefined;
+  };
   /** Launch time in ms since boot, if available. */
   readonly uptimeMs?: number;
   /** The cgroup counters of the attempt's uid before the launch, if the uid has any. */

@@ -138,7 +138,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
 
 /** The inputs for the script of an item in a shared sandbox. Paths are as the sandbox sees them. */
 export interface ItemSettings
-  extends Pick<LaunchSettings, 'record' | 'command' | 'env' | 'taskset'> {
+  extends Pick<LaunchSettings, 'record' | 'command' | 'env' | 'taskset' | 'secretsFile'> {
   readonly outputs: readonly [string, string];
   readonly workdir: string;
   readonly fileSizeBytes: number | undefined;
@@ -146,7 +146,7 @@ export interface ItemSettings
 
 /** Renders the script that an item runner sources in a subshell. The other limits are the sandbox's. */
 export function renderItemScript(settings: ItemSettings): string {
-  const { outputs, workdir, fileSizeBytes, env, command } = settings;
+  const { outputs, workdir, fileSizeBytes, env, command, secretsFile } = settings;
   const [stdout, stderr] = outputs.map(shellQuote);
   const pinning = pinned(settings);
   return [
@@ -155,6 +155,7 @@ export function renderItemScript(settings: ItemSettings): string {
     ...(fileSizeBytes === undefined ? [] : renderUlimits({ fileSizeBytes })),
     `cd ${shellQuote(workdir)} || exit 126`,
     ...renderEnvironment(env),
+    ...(secretsFile === undefined ? [] : [`. ${shellQuote(secretsFile)}`]),
     `exec ${command.map(shellQuote).join(' ')}`,
     '',
   ].join('\n');

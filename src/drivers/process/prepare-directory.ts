@@ -9,7 +9,7 @@ import type { Launch } from '../ports.ts';
 import { attemptName } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord } from './launch-record.ts';
-import { type Rlimits, renderLaunchScript } from './launch-script.ts';
+import { type LaunchSettings, type Rlimits, renderLaunchScript } from './launch-script.ts';
 import { pipePathsOf } from './output-protocol.ts';
 import { journalOf, writeScript } from './runner-homes.ts';
 import type { Invocation, Place } from './runtime.ts';
@@ -95,7 +95,10 @@ export async function writeStartFiles(
   {
     files,
     ...settings
-  }: Omit<Invocation, 'record'> & { readonly record: LaunchRecord; readonly rlimits: Rlimits },
+  }: Omit<Invocation, 'record'> & {
+    readonly record: LaunchSettings['record'] & Pick<LaunchRecord, 'pipes' | 'sharedSandbox'>;
+    readonly rlimits: Rlimits;
+  },
 ): Promise<void> {
   const { pipes, sharedSandbox } = settings.record;
   const outputs =

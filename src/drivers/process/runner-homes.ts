@@ -8,12 +8,14 @@ import { join } from 'node:path';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isAlive, type ProcessIdentity } from '../../lib/system/process-table.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
 import { driverDirectoryName } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import { claimedDirectories, entryBytesMax } from './journal.ts';
 import { launchRecordFile, readLaunchRecord } from './launch-record.ts';
 import { reserveSpace } from './oldest-output.ts';
 import { journalBytesMax, type Runner } from './runner.ts';
+import { removeOrphanedSecrets } from './secret-files.ts';
 
 const homesDirectory = `${driverDirectoryName}/runners`;
 /** `start` is for the runner, and `item` for the item runner of its shared sandbox. */
@@ -112,6 +114,9 @@ export class RunnerHomeSweep {
       if (await isNeeded(root, home)) this.schedule();
       else await root.removeTreeSafely(home);
     }
+    // These remain if a shared sandbox was idle when its daemon was killed.
+    MountStage.removeStale();
+    await removeOrphanedSecrets();
   }
 }
 

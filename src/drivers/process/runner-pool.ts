@@ -9,7 +9,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
-import { isNetworkIdle } from '../network/isolated-network.ts';
+import { isEgressOpen, isNetworkIdle } from '../network/isolated-network.ts';
 import { entryBytesMax } from './journal.ts';
 import { journalBytesMax, type Runner, type RunnerNetwork } from './runner.ts';
 
@@ -168,6 +168,7 @@ export class RunnerPool {
     const isInRange = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
     const isUsable = ({ runner }: IdleRunner) =>
       runner.network === network &&
+      (network !== 'shared online' || (runner.canShare(sandboxKey) && isEgressOpen(runner.pid))) &&
       isAmong(runner.slot, first) &&
       this.#accounts.get(runner) === account &&
       runner.journalBytes + 2 * entryBytesMax <= fileSizeBytes;
@@ -222,7 +223,11 @@ export class RunnerPool {
     if (runner.isGone) return this.#vacate(runner.slot, runner);
     if (this.#isClosed) return runner.retire();
     const { network, pid, slot } = runner;
-    const isNetworkClean = network === 'host' || (network === 'empty' && isNetworkIdle(pid));
+    // An item runner has checked the network itself.
+    const isNetworkClean =
+      network === 'host' ||
+      runner.sandbox !== undefined ||
+      (network === 'empty' && isNetworkIdle(pid));
     // If the attempt may have left something behind, retire the runner so that the slot is cleaned
     // now.
     const isSpent =
@@ -313,7 +318,11 @@ export class RunnerPool {
       while (this.#idle.length > warmRunners && (this.#idle[0]?.since ?? Infinity) <= old) {
         this.#retire(this.#idle.shift()?.runner);
       }
-      for (const { runner, since } of this.#idle) if (since <= old) void runner.leaveSandbox();
+      const isExpired = ({ runner, since }: IdleRunner) => since <= old && runner.sandbox;
+      for (const { runner } of this.#idle.filter(isExpired)) {
+        this.#idle = this.#idle.filter((idle) => idle.runner !== runner);
+        this.#retire(runner);
+      }
       this.#arm();
     });
   }

@@ -15,13 +15,14 @@ import {
   makeEmptyNetwork,
   openEgress,
   openExitPipe,
+  skipTimeWait,
 } from '../network/isolated-network.ts';
 import type { JoinedNetwork } from '../ports.ts';
 import type { ExecHost } from './host-types.ts';
 
 /** Receives a runner's events for the attempt that it is executing. */
 interface RunnerListener {
-  /** The command is about to be executed. An item in an existing shared sandbox has no `mainPid`. */
+  /** The command is about to be executed. An item in a shared sandbox has no `mainPid`. */
   started(mainPid?: number): void;
   /** The attempt has ended, and the journal has its result unless the runner could not write it. */
   ended(): void;
@@ -35,9 +36,10 @@ interface RunnerListener {
  * - `empty`: a private namespace with only loopback, reused between attempts.
  * - `own`: a namespace for a single attempt, with port mappings or links.
  * - `online`: like `own`, with outbound access.
+ * - `shared online`: a namespace with outbound access, for the items in one shared sandbox.
  * - An object: the namespace of a project's member, for a single attempt.
  */
-export type RunnerNetwork = 'host' | 'empty' | 'own' | 'online' | JoinedNetwork;
+export type RunnerNetwork = 'host' | 'empty' | 'own' | 'online' | 'shared online' | JoinedNetwork;
 
 /** A sandbox in which a runner executes several attempts. See `item-runner.sh`. */
 export interface SharedSandbox {
@@ -47,6 +49,9 @@ export interface SharedSandbox {
   readonly pipes: string;
   readonly group: AttemptGroup | undefined;
   readonly groupName: string;
+  readonly secretsFolder: string | undefined;
+  /** Removes its secrets and mounts. */
+  release(): Promise<void>;
 }
 
 /** An attempt for a runner. Paths are relative to the attempts directory. */
@@ -184,12 +189,14 @@ export class Runner {
     return key !== undefined && this.#sandbox?.key === key && !this.#leaving;
   }
 
-  /** If an attempt is running, its end removes the cgroup, after reading the counters. */
+  /** If an attempt is running, its end cleans up instead, after reading the cgroup's counters. */
   #sandboxEnded(): void {
-    // The next daemon removes a cgroup that remains.
-    if (!this.#listener) void this.#sandbox?.group?.remove().catch(() => undefined);
+    const [idle, leaving] = [this.#listener ? undefined : this.#sandbox, this.#leaving];
+    // The next daemon removes anything that remains.
+    void Promise.allSettled([idle?.release(), idle?.group?.remove()]).then(() =>
+      leaving?.resolve(),
+    );
     this.#sandbox = undefined;
-    this.#leaving?.resolve();
     this.#leaving = undefined;
   }
 
@@ -275,7 +282,8 @@ export async function startRunner(
   network: RunnerNetwork,
   onGone: (runner: Runner) => void,
 ): Promise<Runner> {
-  const hasEgress = network === 'online';
+  const isShared = network === 'shared online';
+  const hasEgress = network === 'online' || isShared;
   using exitPipe = hasEgress ? await openExitPipe(host) : undefined;
   const namespace =
     typeof network === 'object'
@@ -318,6 +326,7 @@ export async function startRunner(
     // processes of its uid.
     await runner.ready;
     await openEgress(host.programs, namespace.pid, uid, exitPipe);
+    if (isShared) await skipTimeWait(host.programs, namespace.pid);
   } catch (error) {
     runner.retire();
     throw error;

@@ -82,8 +82,8 @@ export interface SandboxSharing {
    *
    * @param pipes The name of the runner's `OutputPipes`.
    */
-  prepareSandbox(place: Place, launch: Launch, pipes: string): Promise<Invocation>;
-  itemScript(launch: Launch, record: LaunchRecord): string;
+  prepareSandbox(place: Place, launch: Launch, pipes: string): Promise<Omit<Invocation, 'record'>>;
+  itemScript(launch: Launch, record: LaunchSettings['record']): string;
 }
 
 /** What the driver has set up for an attempt. */
@@ -98,6 +98,8 @@ export interface Place {
   /** The attempt directory as the runner sees it. */
   readonly visibleDirectory: string;
   readonly secretsFolder: string | undefined;
+  /** The directory to mount at /work. Default: `work/` in the attempt directory. */
+  readonly workSource?: string | undefined;
 }
 
 /** What the runner executes. */

@@ -2,16 +2,22 @@
  * The driver's part of a sandbox that the items of a job array share: its directories and its cgroup.
  *
  * A mount follows its directory when that is renamed. The two directories that the sandbox has mounted at
- * /work and /tmp therefore move into the directory of each item, and wait in the runner's directory in
- * between. Everything else treats a running item like any other attempt.
+ * /work and /tmp therefore move into the directory of each item, and wait in the sandbox's directory in
+ * between. An overlay cannot be emptied, so an item with cached trees gets a new one, which reaches /work by
+ * mount propagation. Everything else treats a running item like any other attempt.
  */
 
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { AttemptGroup, GroupUsage } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import type { ProcessIdentity } from '../../lib/system/process-table.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
+import { mountWork } from '../mounts/work-overlay.ts';
+import type { Launch } from '../ports.ts';
 import type { ExecHost } from './host-types.ts';
 import type { Runner } from './runner.ts';
 import { homeOf } from './runner-homes.ts';
+import { removeSecrets } from './secret-files.ts';
 
 const mounted = ['work', 'tmp'] as const;
 /** Collects an item's files while the mounted directory is being emptied, and then replaces it. */
@@ -21,8 +27,30 @@ const entriesMax = 128;
 /** A larger directory is not even listed. Most file systems never shrink one. */
 const directoryBytesMax = 16 << 10;
 
-function openHome({ attemptsDirectory }: ExecHost, { identity }: Runner): Directory {
-  return Directory.open(join(attemptsDirectory, homeOf(identity)));
+/** The directory of a runner's sandbox. It has the layout of an attempt directory. */
+export function sandboxDirectoryOf(
+  { attemptsDirectory }: ExecHost,
+  runner: ProcessIdentity,
+): string {
+  return join(attemptsDirectory, homeOf(runner), 'sandbox');
+}
+
+/** Replaces the directory of the runner's previous sandbox, and returns its path. */
+export async function resetSandboxDirectory(host: ExecHost, { identity }: Runner): Promise<string> {
+  const path = sandboxDirectoryOf(host, identity);
+  using home = Directory.open(dirname(path));
+  await home.removeTreeSafely('sandbox');
+  await home.makeDirectory('sandbox', 0o700);
+  // Clear the inherited setgid bit.
+  await home.chmod('sandbox', 0o700);
+  await home.makeDirectory('sandbox/work', 0o700);
+  return path;
+}
+
+/** Removes what a sandbox has outside its directory. Idempotent. */
+export async function releaseSandbox(directory: string, secretsFolder: string | undefined) {
+  MountStage.remove(directory);
+  await removeSecrets(secretsFolder);
 }
 
 async function moveEntries(from: Directory, to: Directory): Promise<void> {
@@ -45,31 +73,44 @@ function isReusable(attempt: Directory, name: string): boolean {
 }
 
 /** Whether `lendDirectories` can take the attempt's inputs. */
-export function hasMovableInputs(directory: string): boolean {
+export function hasMovableInputs({ directory, trees }: Launch): boolean {
   using attempt = Directory.open(directory);
-  return isReusable(attempt, 'work');
+  return trees !== undefined || isReusable(attempt, 'work');
 }
 
 /** Moves the sandbox's directories into the directory of an item, with the item's inputs in them. */
-export async function lendDirectories(host: ExecHost, runner: Runner, directory: string) {
-  using home = openHome(host, runner);
-  using attempt = Directory.open(directory);
+export async function lendDirectories(host: ExecHost, runner: Runner, launch: Launch) {
+  const path = sandboxDirectoryOf(host, runner.identity);
+  using home = Directory.open(path);
+  using attempt = Directory.open(launch.directory);
+  await home.rename('tmp', 'tmp', attempt);
+  if (launch.trees) {
+    await mountWork(host.attemptsDirectory, launch, runner.uid ?? 0);
+    using overlay = attempt.openDirectory('work');
+    return MountStage.propagate(path, overlay.fd);
+  }
   using inputs = attempt.openDirectory('work');
   using work = home.openDirectory('work');
   await moveEntries(inputs, work);
   await attempt.rename('work', stagingOf('work'));
-  for (const name of mounted) await home.rename(name, name, attempt);
+  await home.rename('work', 'work', attempt);
 }
 
 /**
  * Takes the sandbox's directories back from an item that has no process left. The item's files stay at their
  * paths. Resolves with false if the sandbox cannot be used again. After a rejection, call `finishMoves`.
  */
-export async function reclaimDirectories(host: ExecHost, runner: Runner, directory: string) {
-  using home = openHome(host, runner);
+export async function reclaimDirectories(
+  host: ExecHost,
+  runner: Runner,
+  directory: string,
+  hasTrees = false,
+) {
+  using home = Directory.open(sandboxDirectoryOf(host, runner.identity));
   using attempt = Directory.open(directory);
-  if (!mounted.every((name) => isReusable(attempt, name))) return false;
-  for (const name of mounted) {
+  const lent = hasTrees ? ['tmp'] : mounted;
+  if (!lent.every((name) => isReusable(attempt, name))) return false;
+  for (const name of lent) {
     if (name === 'tmp' && attempt.listBytes(name).length === 0) {
       await attempt.rename(name, name, home);
       continue;

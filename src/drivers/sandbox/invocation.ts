@@ -28,7 +28,7 @@ export interface SandboxContents {
 
 export async function invokeSandbox(
   host: ExecHost,
-  { runner, group, visibleDirectory, secretsFolder }: Place,
+  { runner, group, visibleDirectory, secretsFolder, workSource }: Place,
   launch: Launch,
   { image, binds, user, itemRunner }: SandboxContents,
 ): Promise<Omit<Invocation, 'record'>> {
@@ -48,7 +48,7 @@ export async function invokeSandbox(
     system: sandbox.system,
     image,
     user,
-    workDirectory: join(visibleDirectory, 'work'),
+    workDirectory: workSource ?? join(visibleDirectory, 'work'),
     temporaryDirectory: join(visibleDirectory, 'tmp'),
     groupDirectory: group?.exposedDirectory,
     env,
@@ -56,7 +56,7 @@ export async function invokeSandbox(
     isHostNetwork: launch.network === 'host',
     resolverFile: launch.joinedNetwork
       ? sandbox.projectResolverFile
-      : runner.network === 'online'
+      : launch.network === 'outbound'
         ? sandbox.resolverFile
         : undefined,
     hostsFile: launch.links && join(visibleDirectory, 'hosts'),
@@ -88,8 +88,8 @@ export async function invokeSandbox(
 /** bwrap fails with a status that the command could also return, so this looks for other evidence. */
 export async function sandboxStartProblem(exited: Exited): Promise<string | undefined> {
   const { status, isOutputLost, notes, record } = exited;
-  // The errors of a shared sandbox are in the journal, and those of its items come from a shell.
-  if (record.sharedSandbox) return /^bwrap: .*/m.exec(notes)?.[0] ?? (await execError(exited));
+  // A shell executes the items of a shared sandbox.
+  if (record.sharedSandbox) return await execError(exited);
   if (status !== 1 && !isOutputLost) return await execError(exited);
   if (commandRan(notes)) return undefined;
   const text = await readError(exited);

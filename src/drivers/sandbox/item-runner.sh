@@ -4,7 +4,7 @@
 #   sh item-runner.sh host      it is in the host's network
 #
 # It has taken over stdin and stdout from its runner, and descriptor 4 is the runner's journal. The runner
-# has already claimed the first item. stdin then has the line `item DIRECTORY` for each further one, and
+# has claimed a first, empty item. stdin then has the line `item DIRECTORY` for each further one, and
 # anything else ends the sandbox. stdout has the line `item ended` for each.
 #
 # If an item leaves anything behind, the item runner exits with the item's status. The kernel then destroys

@@ -1,5 +1,6 @@
 /** Runs the items of a job array in one bubblewrap sandbox per runner. See item-runner.sh. */
 
+import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import type { Launch } from '../ports.ts';
 import { itemRunnerFiles } from '../process/host.ts';
@@ -9,6 +10,7 @@ import { pipePathsOf } from '../process/output-protocol.ts';
 import { commandEnvironment } from '../process/prepare-directory.ts';
 import { homeOf } from '../process/runner-homes.ts';
 import type { SandboxSharing } from '../process/runtime.ts';
+import { secretFiles } from '../process/secret-files.ts';
 import { invokeSandbox } from './invocation.ts';
 import { sandboxUser } from './system-view.ts';
 
@@ -17,6 +19,7 @@ const inside = {
   shell: '/run/muster/sh',
   script: '/run/muster/item-runner.sh',
   item: '/run/muster/start',
+  secrets: '/run/muster/secret-variables',
   stdout: '/run/muster/stdout',
   stderr: '/run/muster/stderr',
   messageQueues: '/run/muster/mqueue',
@@ -31,6 +34,8 @@ const sandboxFields = [
   'memoryBytes',
   'cpus',
   'pids',
+  'devices',
+  'secrets',
 ] as const;
 /** The fields that can differ between the items in one sandbox. */
 const itemFields = [
@@ -38,6 +43,8 @@ const itemFields = [
   'directory',
   'command',
   'env',
+  'trees',
+  'workdir',
   'fileSizeBytes',
   'diskBytes',
   'outputBytes',
@@ -56,12 +63,11 @@ function sandboxKeyOf(launch: Launch): string | undefined {
   const isUsed = (value: unknown) => (Array.isArray(value) ? value.length > 0 : Boolean(value));
   const needsOwn =
     Object.entries(launch).some(([field, value]) => isUsed(value) && !supportedFields.has(field)) ||
-    // A runner with outbound access serves only one attempt.
-    launch.network === 'outbound' ||
     // The item runner is a shell, which cannot pass these on unchanged.
-    Object.keys(launch.env).some((name) => shellVariable.test(name));
+    Object.keys({ ...launch.env, ...launch.secrets }).some((name) => shellVariable.test(name));
   if (launch.series === undefined || needsOwn) return undefined;
-  return JSON.stringify(sandboxFields.map((field) => launch[field]));
+  const shape = [launch.trees !== undefined, ...sandboxFields.map((field) => launch[field])];
+  return hash('sha256', JSON.stringify(shape));
 }
 
 /** @param works Whether shared sandboxes work on this machine. */
@@ -80,25 +86,24 @@ export function bubblewrapSharing(host: ExecHost, works: () => boolean): Sandbox
         bind(stdout, inside.stdout, false),
         bind(stderr, inside.stderr, false),
       ];
+      if (place.secretsFolder !== undefined) {
+        const source = join(place.secretsFolder, secretFiles.variables);
+        binds.push({ source, target: inside.secrets, isReadOnly: true });
+      }
       const command = [inside.shell, inside.script, launch.network === 'host' ? 'host' : 'private'];
       const contents = { binds, itemRunner: { messageQueuesPath: inside.messageQueues } };
-      const invocation = await invokeSandbox(
-        host,
-        place,
-        { ...launch, command, env: {} },
-        contents,
-      );
-      return { ...invocation, record: {} };
+      return await invokeSandbox(host, place, { ...launch, command, env: {} }, contents);
     },
     itemScript(launch, record) {
-      const work = '/work';
-      const defaults = { user: sandboxUser, home: work, temporary: '/tmp', work };
+      const work = launch.workdir ?? '/work';
+      const defaults = { user: sandboxUser, home: '/work', temporary: '/tmp', work };
       return renderItemScript({
         record,
         command: launch.command,
         env: commandEnvironment(launch, defaults),
         outputs: [inside.stdout, inside.stderr],
         workdir: work,
+        secretsFile: launch.secrets && inside.secrets,
         fileSizeBytes: launch.fileSizeBytes,
         taskset: host.programs.taskset,
       });

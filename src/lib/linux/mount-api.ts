@@ -17,6 +17,7 @@ const closeOnExec = 0o200_0000;
 const moveFromEmptyPath = 0x4;
 const lazyUnmount = 0x2;
 const privatePropagation = 1 << 18;
+const sharedPropagation = 1 << 20;
 const attribute = {
   readOnly: 0x1,
   noSetuid: 0x2,
@@ -100,6 +101,11 @@ export function attachMount(fd: number, path: string): void {
     'move_mount',
     libc().syscall(number, fd, cString(''), currentDirectory, cString(path), moveFromEmptyPath),
   );
+}
+
+/** Makes later mounts below a mount point propagate to its copies. See mount_namespaces(7). */
+export function shareMount(path: string): void {
+  checked('mount', libc().mount(null, cString(path), null, sharedPropagation, null));
 }
 
 /** Mounts a tmpfs. */

@@ -264,6 +264,27 @@ test('an environment follows whatever its setup command depends on', sandboxed, 
   assert.match(hidden.stderr, /if it needs data, append " # data"/);
 });
 
+test(
+  'items with an environment share a sandbox, but their setup command does not',
+  sandboxed,
+  async () => {
+    const root = project({ data: 'synced\n' });
+    const report = 'test -e /run/muster/start && echo shared || echo fresh';
+    const flags = [...withSetup(`(${report}) >env`).slice(1), '--output', '{}.out'];
+    const items = ['1', '2', '3', '4', '5', '6'];
+    await succeed(
+      root,
+      'map',
+      ...flags,
+      `(cat data env; ${report}) >{}.out; rm data`,
+      ':::',
+      ...items,
+    );
+    for (const item of items)
+      assert.equal(readFileSync(join(root, `${item}.out`), 'utf8'), 'synced\nfresh\nshared\n');
+  },
+);
+
 test('a dependency file that is a symbolic link also causes rebuilds', sandboxed, async () => {
   const root = project({ 'cpu.lock': 'cpu', 'gpu.lock': 'gpu', 'deps/list': 'one' });
   const builtFrom = async (target: string) => {

@@ -455,7 +455,9 @@ export class Worker {
         network: this.#networkOf(spec, isolationLevel),
         leaseLeftMs: () => this.#executor?.leaseLeftMs(clock.now(), assignment) ?? 0,
       });
-      await driver.launch(settings);
+      // A setup command's directory is being observed, so its files cannot move into a shared sandbox.
+      const { series: _, ...unshared } = settings;
+      await driver.launch(attempt.onInitExit ? unshared : settings);
       // If the attempt was stopped during the launch, signal it again: the first signal may have
       // arrived before the process existed.
       if (abort.aborted) await driver.signal(settings.key, 'SIGTERM');
