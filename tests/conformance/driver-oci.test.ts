@@ -89,6 +89,23 @@ describe('an image in an OCI container', () => {
   );
 
   test(
+    'the items of a job array get new containers from one mount helper',
+    withImage(async (world, base) => {
+      const helpers = new Set<number>();
+      for (const _ of [1, 2, 3]) {
+        const script = 'mkdir /new /work/new && echo clean';
+        assert.equal(
+          (await world.run(['sh', '-c', script], { ...base, series: 'g1' })).stdout,
+          'clean\n',
+        );
+        for (const pid of await pidsWith('__mounts'))
+          if (readProcessStat(pid)?.parentPid === process.pid) helpers.add(pid);
+      }
+      assert.equal(helpers.size, 1);
+    }),
+  );
+
+  test(
     'leaves no setuid file or mount that a host user can reach',
     withImage(async (world, _, t) => {
       const base = await load(t, world, { attributes: { 'bin/busybox': [0, 0, 0o4755] } });

@@ -1,13 +1,14 @@
 /**
- * The subprocess that carries out a `MountPlan`, which it reads from descriptor 3. It runs as root in
- * a new mount namespace, and reads no file of an image or a task. It is a separate process because a
- * process with threads cannot change its mount namespace, and mount(8) supports ID-mapped mounts only
- * since util-linux 2.39.
+ * The subprocess that carries out mount plans. Each line of stdin is a `MountOrder`, and each line of stdout
+ * is null or an error message, in JSON. It runs as root, and reads no file of an image or a task. It is a
+ * separate process because it changes its namespaces, and mount(8) supports ID-mapped mounts only since
+ * util-linux 2.39.
  */
 
 import { read } from 'bun:ffi';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 import { getSystemErrorName } from 'node:util';
 import { Directory } from '../../lib/linux/directory.ts';
 import {
@@ -22,16 +23,19 @@ import { runProgramSync } from '../../lib/system/programs.ts';
 import { deviceNumbers } from '../process/device-numbers.ts';
 import {
   bundleDirectory,
+  type MountOrder,
   type MountPlan,
   type PlannedBind,
   plainRootDirectory,
 } from './model/mount-plan.ts';
 
-/** From linux/mount.h. */
-const linux = { MS_RDONLY: 1, MS_NOSUID: 2, MS_NODEV: 4, MS_NOEXEC: 8 } as const;
+/** From linux/mount.h and linux/sched.h. */
+const linux = { MS_RDONLY: 1, MS_NOSUID: 2, MS_NODEV: 4, MS_NOEXEC: 8, CLONE_FS: 0x200 } as const;
 
 const libc = openCLibrary({
   mount: { args: ['ptr', 'ptr', 'ptr', 'u64', 'ptr'], returns: 'int' },
+  unshare: { args: ['int'], returns: 'int' },
+  setns: { args: ['int', 'int'], returns: 'int' },
   __errno_location: { args: [], returns: 'ptr' },
 });
 // oxlint-disable-next-line eslint/no-underscore-dangle -- the C library's name
@@ -66,7 +70,7 @@ function attach(bind: PlannedBind, userNamespace: Descriptor | undefined): void 
 
 function carryOut(plan: MountPlan): void {
   const { rootId, userNamespace, binds, hasRoot, files, sysctls, devices = [] } = plan;
-  const namespace =
+  using namespace =
     userNamespace === undefined ? undefined : descriptor(fs.openSync(userNamespace, 'r'));
   const { MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_RDONLY } = linux;
   const owner = `uid=${rootId},gid=${rootId}`;
@@ -108,11 +112,28 @@ function carryOut(plan: MountPlan): void {
   mount('sysfs', at('sys'), MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC);
 }
 
-try {
-  process.umask(0o022);
-  // The parent process is root and wrote the plan.
-  carryOut(JSON.parse(fs.readFileSync(3, 'utf8')) as MountPlan);
-} catch (error) {
-  fs.writeSync(2, error instanceof Error ? error.message : String(error));
-  process.exitCode = 1;
+/** Moves this thread to the namespaces of a process. Other threads stay, so all calls must be synchronous. */
+function enter(pid: number): void {
+  for (const kind of ['net', 'mnt']) {
+    using namespace = descriptor(fs.openSync(`/proc/${pid}/ns/${kind}`, 'r'));
+    // A thread that shares its root directory cannot change its mount namespace.
+    if (libc.unshare(linux.CLONE_FS) !== 0 || libc.setns(namespace.fd, 0) !== 0)
+      throw new Error(`cannot enter the container's ${kind} namespace`);
+  }
+}
+
+process.umask(0o022);
+for await (const line of createInterface({ input: process.stdin })) {
+  let problem = null;
+  try {
+    // The parent process is root and wrote the line.
+    const { pid, plan } = JSON.parse(line) as MountOrder;
+    enter(pid);
+    carryOut(plan);
+    // Staying would keep the container's mounts alive.
+    enter(process.ppid);
+  } catch (error) {
+    problem = error instanceof Error ? error.message : String(error);
+  }
+  fs.writeSync(1, `${JSON.stringify(problem)}\n`);
 }

@@ -1,16 +1,16 @@
 /** Creates the user and mount namespaces in which runc starts a container. See README.md. */
 
-import { once } from 'node:events';
+import { type EventEmitter, once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { Socket } from 'node:net';
+import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { OciPrograms } from '../process/host-types.ts';
-import { shellQuote } from '../process/runner.ts';
 import { idsPerContainer } from './model/id-ranges.ts';
-import type { MountPlan } from './model/mount-plan.ts';
+import type { MountOrder, MountPlan } from './model/mount-plan.ts';
 
 /** A process that keeps namespaces alive. Disposing of it kills the process. */
 export interface Holder extends Disposable {
@@ -19,6 +19,41 @@ export interface Holder extends Disposable {
 
 /** Reports that the namespaces exist, and exits when this process does. */
 const holdScript = 'echo; exec >/dev/null 2>&1; read -r line';
+
+/** How long a mount helper waits for the next item of a job array. */
+const helperIdleMs = 5000;
+const idleHelpers = new Set<{ readonly helper: ReturnType<typeof startMountHelper> }>();
+
+function startMountHelper() {
+  const args = subprocessArguments('__mounts', import.meta.url);
+  const child = startProgram(process.execPath, args, {
+    cwd: '/',
+    stdio: ['pipe', 'pipe', 'ignore'],
+  });
+  for (const emitter of [child, child.stdin]) emitter.on('error', () => undefined);
+  return {
+    input: child.stdin,
+    replies: createInterface({ input: child.stdout })[Symbol.asyncIterator](),
+  };
+}
+
+/** Resolves with null, or with the problem. A helper has one order at a time, because a mount can hang. */
+async function orderMounts(order: MountOrder): Promise<string | null> {
+  const [known = { helper: startMountHelper() }] = idleHelpers;
+  idleHelpers.delete(known);
+  const { helper } = known;
+  helper.input.write(`${JSON.stringify(order)}\n`);
+  const reply = await helper.replies.next();
+  if (reply.done) return 'the mount helper exited';
+  // See mount-helper.ts for the format.
+  const problem = JSON.parse(reply.value) as string | null;
+  if (problem === null && order.plan.isInSeries) {
+    const idle = { helper };
+    idleHelpers.add(idle);
+    createSystemClock().after(helperIdleMs, () => idleHelpers.delete(idle) && helper.input.end());
+  } else helper.input.end();
+  return problem;
+}
 
 async function startHolder(
   [program, ...args]: readonly [string, ...string[]],
@@ -31,29 +66,39 @@ async function startHolder(
   });
   const { stdout, stderr } = child;
   if (!stdout || !stderr) throw new TypeError('the namespace holder has no stdio pipes');
-  const input = child.stdio[3];
-  if (input instanceof Socket) input.on('error', () => undefined).end(JSON.stringify(plan));
   const output = text(stderr).catch(() => '');
   const failed = once(child, 'exit').then(() => output, String);
-  const problem = await Promise.race([once(stdout, 'data').then(() => null), failed]);
-  input?.destroy();
-  if (problem !== null || child.pid === undefined) {
+  const reported = (stream: EventEmitter) =>
+    Promise.race([once(stream, 'data').then(() => null), failed]);
+  const {
+    pid = 0,
+    stdin,
+    stdio: { 3: unshared },
+  } = child;
+  let problem: string | null = null;
+  if (plan && unshared) {
+    problem = (await reported(unshared)) ?? (await orderMounts({ pid, plan }).catch(String));
+    unshared.destroy();
+    if (problem === null) stdin?.on('error', () => undefined).write('\n');
+  }
+  problem ??= await reported(stdout);
+  if (problem !== null) {
+    child.kill('SIGKILL');
     throw new MusterError('UNSATISFIABLE', 'cannot prepare the container', {
-      details: problem?.trim().slice(0, 500),
+      details: problem.trim().slice(0, 500),
     });
   }
   child.unref();
-  return { pid: child.pid, [Symbol.dispose]: () => void child.kill('SIGKILL') };
+  return { pid, [Symbol.dispose]: () => void child.kill('SIGKILL') };
 }
 
-/** The command that carries out the plan in a new mount namespace, and then runs `next` there. */
+/** The command that creates a mount namespace, waits for the planned mounts, and then runs `next` there. */
 function afterMounts(
   { nsenter, unshare, sh }: OciPrograms,
   networkPid: number,
   next: readonly string[],
 ): readonly [string, ...string[]] {
-  const helper = [process.execPath, ...subprocessArguments('__mounts', import.meta.url)];
-  const script = `${helper.map(shellQuote).join(' ')} </dev/null >/dev/null && exec "$@" 3<&-`;
+  const script = 'echo >&3; read -r mounted && exec "$@" 3<&-';
   return [
     nsenter,
     ...[`--net=/proc/${networkPid}/ns/net`, '--'],

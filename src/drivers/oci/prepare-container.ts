@@ -167,6 +167,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   const plan = {
     binds: mounts.planned,
     hasRoot: true,
+    isInSeries: launch.series !== undefined,
     files: { ...networkFiles, 'config.json': encodeRuntimeConfig(config) },
     sysctls: Object.fromEntries(sysctls),
     devices: hasHostRoot ? [] : devices.map(({ path }) => path),

@@ -27,6 +27,8 @@ export interface MountPlan {
   readonly rootId: number;
   /** The path of the container's user namespace. Absent if the container uses the host's namespace. */
   readonly userNamespace?: string;
+  /** Whether similar containers follow, so that the mount helper should wait for them. */
+  readonly isInSeries?: boolean;
   readonly binds: readonly PlannedBind[];
   /**
    * Mounts `rootfs`, an overlay of the bind named `image` and the directories `upper` and `work` in
@@ -39,4 +41,10 @@ export interface MountPlan {
   readonly devices?: readonly string[];
   /** Kernel parameters of the current network namespace. */
   readonly sysctls: Readonly<Record<string, string>>;
+}
+
+/** A plan, and a process in the mount and network namespaces in which to carry it out. */
+export interface MountOrder {
+  readonly pid: number;
+  readonly plan: MountPlan;
 }
