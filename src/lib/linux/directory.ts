@@ -20,7 +20,14 @@ import * as promises from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { MusterError } from '../errors.ts';
 import { startProgram } from '../system/programs.ts';
-import { entryPath, pathOnly, type Resolver, resolveBeneath } from './open-beneath.ts';
+import {
+  entryPath,
+  joinNames,
+  type Name,
+  pathOnly,
+  type Resolver,
+  resolveBeneath,
+} from './open-beneath.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = fs.constants;
 
@@ -383,7 +390,7 @@ export class Directory implements Disposable {
     return fs.watch(this.realPath(), (_event, name) => changed(name));
   }
 
-  #descend(names: readonly Buffer[]): Directory {
+  #descend(names: readonly Name[]): Directory {
     return new Directory(this.#resolve(this.fd, names), this.#resolve);
   }
 
@@ -393,7 +400,7 @@ export class Directory implements Disposable {
    *
    * @param use An `async` entry stays valid if this handle is closed.
    */
-  #entry(path: RelativePath, use?: 'async'): Disposable & { readonly path: Buffer } {
+  #entry(path: RelativePath, use?: 'async'): Disposable & { readonly path: Name } {
     const names = namesOf(path);
     // A path with a single name, which is the common case, needs no descriptor for its parent.
     if (names.length <= 1 && use !== 'async')
@@ -425,7 +432,7 @@ function closing(fd: number): Disposable {
   return { [Symbol.dispose]: () => fs.closeSync(fd) };
 }
 
-function hold(path: Buffer): HeldEntry {
+function hold(path: Name): HeldEntry {
   const fd = fs.openSync(path, pathOnly | O_NOFOLLOW);
   try {
     const stats = fs.fstatSync(fd);
@@ -474,19 +481,19 @@ async function changeHeldTree(
 }
 
 /** Deletes a tree without following links. `path` is a /proc path from `entryPath`. */
-async function removeHeldTree(path: Buffer): Promise<void> {
+async function removeHeldTree(path: Name): Promise<void> {
   using top = holdIfPresent(path);
   if (!top?.stats.isDirectory()) return await promises.unlink(path).catch(ignore('ENOENT'));
   /**
    * Directories below `removalDepthMax`, which are moved to the top of the tree and deleted later.
    * This bounds the number of open descriptors.
    */
-  const moved: Buffer[] = [];
+  const moved: Name[] = [];
   const removeContent = async (held: HeldEntry, depth: number) => {
     for (const name of await promises.readdir(held.path, 'buffer'))
       await remove(entryPath(held.fd, name), depth + 1);
   };
-  const remove = async (entry: Buffer, depth: number): Promise<void> => {
+  const remove = async (entry: Name, depth: number): Promise<void> => {
     using held = holdIfPresent(entry);
     if (!held?.stats.isDirectory()) return await promises.unlink(entry).catch(ignore('ENOENT'));
     makeRemovable(held);
@@ -512,7 +519,7 @@ function makeRemovable({ path, stats }: HeldEntry): void {
   if ((stats.mode & 0o700) !== 0o700) unlessFailed(() => fs.chmodSync(path, 0o700));
 }
 
-function holdIfPresent(path: Buffer): HeldEntry | undefined {
+function holdIfPresent(path: Name): HeldEntry | undefined {
   try {
     return hold(path);
   } catch (error) {
@@ -521,20 +528,16 @@ function holdIfPresent(path: Buffer): HeldEntry | undefined {
   }
 }
 
-/** Splits a path into the bytes of its names. Throws if it could leave the directory. */
-function namesOf(path: RelativePath): readonly Buffer[] {
-  const text = Buffer.from(path).toString('latin1');
+/** Splits a path into its names. Throws if it could leave the directory. */
+function namesOf(path: RelativePath): readonly Name[] {
+  const text = typeof path === 'string' ? path : Buffer.from(path).toString('latin1');
   const names = text.split('/').filter((name) => name !== '' && name !== '.');
   if (text.startsWith('/') || text.includes('\0') || names.includes('..')) {
     throw new MusterError('INVALID_ARGUMENT', 'the path must be inside its directory', {
       details: describe(path),
     });
   }
-  return names.map((name) => Buffer.from(name, 'latin1'));
-}
-
-function joinNames(names: readonly Buffer[]): Buffer {
-  return Buffer.from(names.map((name) => name.toString('latin1')).join('/'), 'latin1');
+  return typeof path === 'string' ? names : names.map((name) => Buffer.from(name, 'latin1'));
 }
 
 function describe(path: RelativePath): string {

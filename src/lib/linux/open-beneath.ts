@@ -7,22 +7,31 @@ export const pathOnly = 0o1000_0000;
 const closeOnExec = 0o200_0000;
 const directoryFlags = pathOnly | constants.O_DIRECTORY | constants.O_NOFOLLOW;
 
+/** A file name or path. Strings stay strings, because a buffer can cost more than the system call. */
+export type Name = string | Buffer;
+
 /**
  * Opens the directory that `names` lead to from the directory `fd`, and returns an O_PATH descriptor.
  * The names contain no `/`, NUL or `..`. Throws a system error if one of them is not a directory.
  */
-export type Resolver = (fd: number, names: readonly Buffer[]) => number;
+export type Resolver = (fd: number, names: readonly Name[]) => number;
 
 /**
  * Returns a /proc path to one entry of an open directory. The path stays valid if the directory is
  * moved.
  */
-export function entryPath(fd: number, name: Buffer | string): Buffer {
-  return Buffer.concat([Buffer.from(`/proc/self/fd/${fd}/`), Buffer.from(name)]);
+export function entryPath(fd: number, name: Name): Name {
+  const parent = `/proc/self/fd/${fd}/`;
+  return typeof name === 'string' ? parent + name : Buffer.concat([Buffer.from(parent), name]);
+}
+
+export function joinNames(names: readonly Name[]): Name {
+  if (names.every((name) => typeof name === 'string')) return names.join('/');
+  return Buffer.from(names.map((name) => Buffer.from(name).toString('latin1')).join('/'), 'latin1');
 }
 
 /** Opens one component at a time, each relative to the previous one. Works on every kernel. */
-export const resolveByComponent: Resolver = (fd, [first = Buffer.from('.'), ...rest]) => {
+export const resolveByComponent: Resolver = (fd, [first = '.', ...rest]) => {
   // For `.`, reopen the descriptor through /proc with O_PATH. Unlike looking up `.`, that needs no
   // search permission for the directory.
   let current = String(first) === '.' ? reopen(fd) : openSync(entryPath(fd, first), directoryFlags);
@@ -73,12 +82,9 @@ function loadOpenat2(): Openat2 | null {
 }
 
 /** Resolves all names in one system call. Undefined if that fails for any reason. */
-export function tryOpenat2(fd: number, names: readonly Buffer[]): number | undefined {
+export function tryOpenat2(fd: number, names: readonly Name[]): number | undefined {
   if (openat2 === undefined) openat2 = loadOpenat2();
-  const path = Buffer.from(
-    `./${names.map((name) => name.toString('latin1')).join('/')}\0`,
-    'latin1',
-  );
+  const path = Buffer.from(joinNames(['.', ...names, '\0']));
   const opened = openat2?.(fd, path) ?? -1;
   return opened < 0 ? undefined : opened;
 }
