@@ -13,6 +13,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { IsSummary, PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
+import { resultsMax } from './limits.ts';
 
 export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
 
@@ -70,9 +71,6 @@ export const JobArrayResult = namedObject('JobArrayResult', {
   }),
 });
 export type JobArrayResultView = Wire<typeof JobArrayResult>;
-
-/** The maximum number of items in one `results` response. */
-export const resultsMax = 100;
 
 const timeout = Type.Optional(
   Type.Integer({

@@ -29,10 +29,14 @@ import {
   storedOutputs,
 } from '../../cli/outputs.ts';
 import type { JobArrayResultView, JobArrayView } from '../api.ts';
+import { resultsMax } from '../limits.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
+/** The pause between pages while results keep arriving. A request costs about as much as a short task. */
+const pageIntervalMs = 100;
+const unpacedResults = 16;
 /** Retry delay while the controller is unreachable. */
 const retryDelayMs = 1000;
 /** Number of failures that are reported individually. The final summary counts all of them. */
@@ -126,6 +130,9 @@ export async function readArray(
       bar.count.add(ended - bar.shown);
       bar.shown = ended;
       if (results.length === 0 && (isOnce || array.ended_at !== null)) return array;
+      const hasCaughtUp = results.length < resultsMax;
+      // Do not delay the last results.
+      if (!isOnce && hasCaughtUp && array.count - ended > unpacedResults + results.length) await delay(pageIntervalMs);
     }
   } finally {
     await bar?.count.end().catch(() => {});

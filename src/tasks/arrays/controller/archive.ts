@@ -10,7 +10,7 @@ import { printable } from '../../../lib/printable.ts';
 import { PortableNames, type ZipFile, zipEnd, zipEntry, zipHeader } from '../../../lib/zip.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { Blobs } from '../../../storage/ports/blobs.ts';
-import { resultsMax } from '../api.ts';
+import { resultsMax } from '../limits.ts';
 import { type ArrayProgress, type ArrayRecord, indexOf, positionOfIndex } from '../model/array.ts';
 
 /** The consumer of the archive's bytes. */

@@ -27,12 +27,8 @@ import { waitMsMax } from '../../api/tasks.ts';
 import type { BlobAccess } from '../../controller/blob-access.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
-import {
-  type arrays as endpoints,
-  type JobArrayResultView,
-  type JobArrayView,
-  resultsMax,
-} from '../api.ts';
+import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
+import { resultsMax } from '../limits.ts';
 import {
   type ArrayProgress,
   type ArrayRecord,
