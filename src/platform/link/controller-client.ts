@@ -3,81 +3,38 @@
  * nodes.
  */
 
-import { createHash } from 'node:crypto';
 import { lookup } from 'node:dns';
-import { open } from 'node:fs/promises';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { type Agent, request } from 'node:https';
 import type { LookupFunction } from 'node:net';
 import { Readable } from 'node:stream';
-import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { urlToHttpOptions } from 'node:url';
 import { checkNodeIdentity, readPeerCertificate } from '../../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { imageHeaders } from '../../domain/runtimes/image-reference.ts';
-import { type BlobSource, BlobSourceResponse } from '../../domain/tasks/blob-source.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';
 import { HttpLimitError, sendRequest } from '../../lib/net/http-request.ts';
-import { Notifier } from '../../lib/notifier.ts';
-import type { Clock } from '../../lib/ports/clock.ts';
-import type { Log } from '../../lib/ports/log.ts';
 import type { Channel, ProxyChoice } from '../../lib/ports/network.ts';
-import { Type } from '../../lib/schema.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
-import { matches } from '../../lib/validate.ts';
+import { type BlobTransferOptions, BlobTransfers } from './blob-transfers.ts';
 import type {
   ControllerClient,
   ControllerTarget,
   JoinClient,
   JoinSteps,
-  OwnController,
   SentImage,
 } from './ports.ts';
 
-interface ControllerFilesOptions {
-  readonly clock: Clock;
-  readonly log?: Log;
+interface ControllerFilesOptions extends BlobTransferOptions {
   readonly credentials: () => TlsCredentials;
-  /** Returns the controller that this node has an open control link to, or null. */
-  readonly target: () => ControllerTarget | null;
-  /** The cache of input files, shared by all tasks on this node. */
-  readonly cache: {
-    stat(sha256: string): Promise<number | undefined>;
-    put(sha256: string, content: Readable, sizeBytes: number): Promise<unknown>;
-    pathOf(sha256: string): string;
-  };
-  /** Puts a blob in the cache without a copy, if this node stores it as a controller. */
-  readonly linkOwnBlob?: (sha256: string) => Promise<boolean>;
-  /** Exchanges blobs with other nodes. Default: every blob comes from the controller. */
-  readonly peers?: {
-    expect(sha256: string, download: Promise<unknown>): void;
-    open(source: BlobSource): Promise<Readable>;
-  };
-  /** Returns the controller that runs in this process, if there is one. */
-  readonly ownController?: () => OwnController | undefined;
-  /** Limits the rate of inputs, outputs and images. Default: no limit. */
-  readonly cap?: TransferCap | undefined;
-  /** The id of this node. Transfers with a controller on the same node are not capped. */
-  readonly nodeId?: string;
-  /** Default: false. */
-  readonly hasSeveralControllers?: () => boolean;
   /** How long to wait for a stalled controller. Default: 30 s. */
   readonly responseTimeoutMs?: number;
 }
 
 const defaultResponseTimeoutMs = 30_000;
-/** With several controllers, a download is retried for this long, which covers a failover. */
-const failoverMsMax = 30_000;
-const retryMs = 2000;
-/** A smaller blob arrives from the controller in less time than a ticket and a handshake take. */
-const peerDownloadBytesMin = 1 << 20;
-/** A file up to this size stays in memory between hashing and sending, so that it is read once. */
-const bufferedUploadBytesMax = 4 << 20;
-/** Sending a file of this size costs no more than checking whether the controller has it. */
-const uncheckedUploadBytesMax = 64 << 10;
 
 /**
  * Transfers bulk data to and from the controller over HTTPS, authenticated by this node's
@@ -87,14 +44,17 @@ export class HttpsControllerFiles implements ControllerClient {
   readonly #options: ControllerFilesOptions;
   /** The requests in progress, with the node id of their controller. */
   readonly #calls = new Map<ClientRequest, string>();
-  /** The downloads in progress. Tasks that need the same blob share one. */
-  readonly #fetches = new Map<string, Promise<string>>();
-  readonly #changed = new Notifier();
-  #isStopped = false;
+  readonly #blobs: BlobTransfers;
   #cachedAgent: { readonly key: string; readonly agent: Agent } | null = null;
 
   constructor(options: ControllerFilesOptions) {
     this.#options = options;
+    this.#blobs = new BlobTransfers(options, {
+      call: (...args) => this.#call(...args),
+      json: (...args) => this.#json(...args),
+      drain: (...args) => this.#drain(...args),
+      capped: (source) => this.#capped(source),
+    });
   }
 
   get #responseTimeoutMs(): number {
@@ -107,129 +67,25 @@ export class HttpsControllerFiles implements ControllerClient {
     for (const [call, nodeId] of this.#calls)
       if (nodeId !== leaderId)
         call.destroy(new MusterError('UNAVAILABLE', 'the controller is no longer the leader'));
-    this.#changed.notify();
+    this.#blobs.onConnected();
   }
 
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#changed.notify();
+    this.#blobs.stop();
     this.#cachedAgent?.agent.destroy();
     this.#cachedAgent = null;
   }
 
   fetchBlob(sha256: string, sizeBytes: number): Promise<string> {
-    // The size is part of the key, so that a task with a wrong size cannot fail the others.
-    const key = `${sha256} ${sizeBytes}`;
-    const fetch =
-      this.#fetches.get(key) ??
-      this.#fetchUnlessCached(sha256, sizeBytes).finally(() => this.#fetches.delete(key));
-    this.#fetches.set(key, fetch);
-    return fetch;
+    return this.#blobs.fetchBlob(sha256, sizeBytes);
   }
 
-  async #fetchUnlessCached(sha256: string, sizeBytes: number): Promise<string> {
-    const { cache, linkOwnBlob, peers } = this.#options;
-    if ((await cache.stat(sha256)) === undefined && !(await linkOwnBlob?.(sha256))) {
-      const download = this.#download(sha256, sizeBytes);
-      peers?.expect(sha256, download);
-      await download;
-    }
-    return cache.pathOf(sha256);
+  openBlob(sha256: string, sizeBytes: number): Promise<Readable> {
+    return this.#blobs.openBlob(sha256, sizeBytes);
   }
 
-  async #download(sha256: string, sizeBytes: number): Promise<void> {
-    const { cache, log, hasSeveralControllers } = this.#options;
-    try {
-      if (await this.#downloadFromPeer(sha256, sizeBytes)) return;
-    } catch (error) {
-      const { message: problem, details } = toMusterError(error);
-      log?.info('no other node sent the input; using the controller', { problem, details });
-    }
-    const download = async () => {
-      const body = await this.#call('GET', `/api/v1/blobs/${sha256}`);
-      await cache.put(sha256, this.#capped(body), sizeBytes);
-    };
-    await this.#acrossFailover(download, hasSeveralControllers?.() ? failoverMsMax : 0);
-  }
-
-  /** Resolves with false if the controller names no other node. The cache verifies the content. */
-  async #downloadFromPeer(sha256: string, sizeBytes: number): Promise<boolean> {
-    const { cache, peers } = this.#options;
-    if (peers === undefined || sizeBytes < peerDownloadBytesMin) return false;
-    const path = `/internal/blobs/${sha256}/source`;
-    const found = await this.#json('POST', path, undefined, { 'content-length': '0' });
-    if (!matches(BlobSourceResponse, found) || found.source === null) return false;
-    const body = await peers.open(found.source);
-    await cache.put(sha256, body, sizeBytes).finally(() => body.destroy());
-    return true;
-  }
-
-  async openBlob(sha256: string, sizeBytes: number): Promise<Readable> {
-    const file = await open(await this.fetchBlob(sha256, sizeBytes));
-    return file.createReadStream({ highWaterMark: 1 << 20 });
-  }
-
-  async storeFile(
-    read: () => Promise<Readable>,
-    sizeBytes: number,
-    taskId: string,
-  ): Promise<string> {
-    const { cap, nodeId, target, hasSeveralControllers, ownController } = this.#options;
-    const own = target()?.nodeId === nodeId ? ownController?.() : undefined;
-    if (own) {
-      const content = await read();
-      return await own.storeOutput(taskId, content).finally(() => content.destroy());
-    }
-    const headers = {
-      'content-length': String(sizeBytes),
-      'content-type': 'application/octet-stream',
-    };
-    const small = sizeBytes <= bufferedUploadBytesMax && (await buffer(await read()));
-    // A hash in advance saves a capped node an upload, and lets the leader replicate while the file arrives.
-    if (!small && cap === undefined && !hasSeveralControllers?.()) {
-      const added = await this.#storeWhileHashing(await read(), taskId, headers);
-      if (added !== undefined) return added;
-    }
-    const reread = small ? async () => Readable.from([small]) : read;
-    const hash = createHash('sha256');
-    await pipeline(await reread(), hash);
-    const sha256 = hash.digest('hex');
-    const upload = async () => {
-      if (sizeBytes > uncheckedUploadBytesMax && (await this.#has(sha256))) return;
-      const body = this.#capped(inSmallChunks(await reread()));
-      try {
-        await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
-      } finally {
-        body.destroy();
-      }
-    };
-    // Do not wait for a failover here, because the caller retries for as long as there is no leader.
-    await this.#acrossFailover(upload, 0);
-    return sha256;
-  }
-
-  /**
-   * Uploads a file in one pass, and resolves with its hash. Resolves with undefined if an upload by hash may
-   * still succeed, as with an older controller or one that was slow to store the file.
-   */
-  async #storeWhileHashing(
-    content: Readable,
-    taskId: string,
-    headers: Record<string, string>,
-  ): Promise<string | undefined> {
-    const hash = createHash('sha256');
-    const body = inSmallChunks(content, (chunk) => hash.update(chunk));
-    try {
-      const added = await this.#json('POST', `/api/v1/blobs?task=${taskId}`, body, headers);
-      const sha256 = hash.digest('hex');
-      return matches(Type.Object({ sha256: Type.Literal(sha256) }), added) ? sha256 : undefined;
-    } catch (error) {
-      const { code } = toMusterError(error);
-      if (code === 'STORAGE_FULL' || code === 'CONFLICT') throw error;
-      return undefined;
-    } finally {
-      body.destroy();
-    }
+  storeFile(read: () => Promise<Readable>, sizeBytes: number, taskId: string): Promise<string> {
+    return this.#blobs.storeFile(read, sizeBytes, taskId);
   }
 
   async openStdin(taskId: string, attempt: number): Promise<Readable> {
@@ -282,30 +138,6 @@ export class HttpsControllerFiles implements ControllerClient {
     await this.#drain('POST', '/internal/leave');
   }
 
-  /**
-   * Runs a transfer, and repeats it at once if it fails after the leader has changed.
-   * @param waitMsMax How long to keep retrying while the leader is unreachable.
-   */
-  async #acrossFailover(transfer: () => Promise<void>, waitMsMax: number): Promise<void> {
-    const { clock, target } = this.#options;
-    let endMs: number | undefined;
-    for (;;) {
-      const triedId = target()?.nodeId;
-      try {
-        return await transfer();
-      } catch (error) {
-        const { code } = toMusterError(error);
-        if (this.#isStopped || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
-        if ((target()?.nodeId ?? triedId) !== triedId) continue;
-        endMs ??= clock.now() + waitMsMax;
-        if (clock.now() >= endMs) throw error;
-      }
-      const cancel = clock.after(retryMs, () => this.#changed.notify());
-      await this.#changed.next();
-      cancel();
-    }
-  }
-
   /** Returns the stream at the capped rate. Destroying the result destroys the source. */
   #capped(source: Readable): Readable {
     const { cap, nodeId, target } = this.#options;
@@ -332,16 +164,6 @@ export class HttpsControllerFiles implements ControllerClient {
         done(error);
       },
     });
-  }
-
-  async #has(sha256: string): Promise<boolean> {
-    try {
-      await this.#drain('HEAD', `/api/v1/blobs/${sha256}`);
-      return true;
-    } catch (error) {
-      if (error instanceof MusterError && error.code === 'NOT_FOUND') return false;
-      throw error;
-    }
   }
 
   async #json(
@@ -439,22 +261,6 @@ function awaitResponse(call: ClientRequest, responseTimeoutMs: number): Promise<
     resolve(response);
   });
   return promise;
-}
-
-/** Bun's HTTP client sends chunks larger than 64 KiB one at a time, which is five times slower. */
-function inSmallChunks(source: Readable, onChunk?: (chunk: Buffer) => void): Readable {
-  const chunkBytes = 64 << 10;
-  async function* slices() {
-    // A stream without an encoding yields buffers.
-    for await (const chunk of source as AsyncIterable<Buffer>) {
-      onChunk?.(chunk);
-      for (let at = 0; at < chunk.length; at += chunkBytes)
-        yield chunk.subarray(at, at + chunkBytes);
-    }
-  }
-  // The consumer receives an early error of the source when it starts to read.
-  source.on('error', () => {});
-  return Readable.from(slices(), { objectMode: false }).once('close', () => source.destroy());
 }
 
 function bracketed(host: string): string {
