@@ -1,11 +1,12 @@
 /** Benchmark of tasks whose files are small, or are already on the node. */
-import { execFileSync, spawnSync } from 'node:child_process';
+
+import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { subprocessArguments } from '../src/lib/subprocess.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
+import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';
@@ -26,9 +27,7 @@ const repeat = (measure: () => number) => Array.from({ length: rounds }, measure
 export async function run(): Promise<void> {
   await ensurePackages(['bubblewrap', 'parallel']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const muster = join(directory, 'muster');
-  const entry = import.meta.resolve('../src/main.ts');
-  execFileSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
+  const muster = buildMuster(directory);
   const node = await startNode('127.0.0.97', { MUSTER_WORKER_CPUS: String(concurrency) });
   const env = { PATH: '/usr/bin:/bin', HOME: directory, SHELL: '/bin/sh', MUSTER_HOME: node.home };
   try {

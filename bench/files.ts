@@ -1,13 +1,14 @@
 /** Benchmark of task inputs, outputs and `--sync`. */
-import { execFileSync, spawnSync } from 'node:child_process';
+
+import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describeFile, uploadFile } from '../src/client/files.ts';
 import { isTerminal } from '../src/domain/tasks/states.ts';
-import { subprocessArguments } from '../src/lib/subprocess.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
+import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
 import { type BenchNode, cpuMilliseconds, readBytes, startNode } from './support/node.ts';
 import { record } from './support/results.ts';
@@ -30,12 +31,9 @@ interface Times {
 export async function run(): Promise<void> {
   await ensurePackages(['rsync']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const muster = join(directory, 'muster');
+  const muster = buildMuster(directory);
   const source = join(directory, 'source');
   const copy = join(directory, 'copy');
-  const entry = import.meta.resolve('../src/main.ts');
-  const build = [...subprocessArguments('__program', entry), 'linux-x64', muster];
-  execFileSync(process.execPath, build, { stdio: 'inherit' });
   const node = await startNode('127.0.0.76');
   const env = { PATH: '/usr/bin:/bin', HOME: directory, MUSTER_HOME: node.home };
 

@@ -28,6 +28,8 @@ const latencyRequestsPerSecond = 1000;
 const latencyRounds = 6;
 const latencySeconds = 5;
 
+const haproxyPair = 'haproxy, two processes';
+
 interface Proxy {
   readonly name: string;
   readonly port: number;
@@ -54,7 +56,7 @@ export async function run(): Promise<void> {
     writeFileSync(join(directory, 'both.pem'), `${web.certificatePem}\n${web.keyPem}`);
     const server = await startServer(directory);
     stops.push(server.stop);
-    const starts = [startHaproxy, startCaddy, startNginx];
+    const starts = [startHaproxy, startHaproxyPair, startCaddy, startNginx];
     const peers = await Promise.all(starts.map((startOne) => startOne(directory, server.port)));
     const gateways = await startGateways(directory, server.port);
     const proxies = [...peers, ...gateways];
@@ -71,23 +73,24 @@ export async function run(): Promise<void> {
 
 async function compare(proxies: readonly Proxy[]): Promise<void> {
   for (const proxy of proxies) await load(proxy, 1);
-  let peer = 0;
+  const rates = new Map<string, number>();
   for (const proxy of proxies) {
     const before = await cpuMs(proxy.pid);
     const { rate, requests, p50, p99 } = await load(proxy, seconds);
     const micros = ((await cpuMs(proxy.pid)) - before) / requests;
-    peer ||= rate;
+    rates.set(proxy.name, rate);
+    const relativeTo = (peer: string) => rate / (rates.get(peer) ?? 0);
     console.log(
       `${proxy.name.padEnd(24)} ${Math.round(rate).toLocaleString('en').padStart(8)} requests/s` +
-        `  ${(rate / peer).toFixed(2)} of HAProxy  ${(micros * 1000).toFixed(1)} µs CPU each  p50 ${p50}  p99 ${p99}`,
+        `  ${relativeTo('haproxy').toFixed(2)} of HAProxy  ${(micros * 1000).toFixed(1)} µs CPU each  p50 ${p50}  p99 ${p99}`,
     );
     if (!proxy.name.startsWith('muster')) continue;
     const isLocal = proxy.name === 'muster';
     record(
-      `Gateway throughput with TLS and a ${isLocal ? 'local' : 'remote'} replica, relative to HAProxy`,
-      rate / peer,
+      `Gateway throughput with TLS and a ${isLocal ? 'local' : 'remote'} replica, relative to ${isLocal ? 'HAProxy' : 'two HAProxy processes'}`,
+      relativeTo(isLocal ? 'haproxy' : haproxyPair),
       '×',
-      { min: isLocal ? 0.8 : 0.5 },
+      { min: 0.8 },
     );
   }
 }
@@ -95,18 +98,22 @@ async function compare(proxies: readonly Proxy[]): Promise<void> {
 /** HTTP/2, as browsers use it: 16 connections with four concurrent requests each. */
 async function compareHttp2(proxies: readonly Proxy[]): Promise<void> {
   for (const proxy of proxies) await loadHttp2(proxy, 2);
-  let peer = 0;
+  const rates = new Map<string, number>();
   for (const proxy of proxies) {
     const before = await cpuMs(proxy.pid);
     const { rate, requests } = await loadHttp2(proxy, seconds);
     const micros = (((await cpuMs(proxy.pid)) - before) / requests) * 1000;
-    peer ||= rate;
+    rates.set(proxy.name, rate);
+    const relativeTo = (peer: string) => rate / (rates.get(peer) ?? 0);
     console.log(
       `${proxy.name.padEnd(24)} ${Math.round(rate).toLocaleString('en').padStart(8)} HTTP/2 requests/s` +
-        `  ${(rate / peer).toFixed(2)} of HAProxy  ${micros.toFixed(1)} µs CPU each`,
+        `  ${relativeTo('haproxy').toFixed(2)} of HAProxy  ${micros.toFixed(1)} µs CPU each`,
     );
-    if (proxy.name === 'muster')
-      record('Gateway throughput with HTTP/2, relative to HAProxy', rate / peer, '×', { min: 0.5 });
+    if (proxy.name !== 'muster') continue;
+    record('Gateway throughput with HTTP/2, relative to HAProxy', relativeTo('haproxy'), '×');
+    record('Gateway throughput with HTTP/2, relative to Caddy', relativeTo('caddy'), '×', {
+      min: 1.5,
+    });
   }
 }
 
@@ -282,10 +289,22 @@ async function startNginxWith(
   return await start(name, port, ['nginx', '-p', directory, '-c', file, '-e', 'stderr']);
 }
 
-async function startHaproxy(directory: string, server: number): Promise<Proxy> {
+/** Like a gateway with a remote replica, the first process reaches the second one over TLS. */
+async function startHaproxyPair(directory: string, server: number): Promise<Proxy> {
+  const back = await startHaproxy(directory, server);
+  const front = await startHaproxy(directory, back.port, 'ssl verify none');
+  const stop = () => {
+    front.stop();
+    back.stop();
+  };
+  return { ...front, name: haproxyPair, stop };
+}
+
+async function startHaproxy(directory: string, server: number, serverOptions = ''): Promise<Proxy> {
   const port = await freePort('127.0.0.1');
+  const file = join(directory, `haproxy-${port}.cfg`);
   writeFileSync(
-    join(directory, 'haproxy.cfg'),
+    file,
     `global
   maxconn 4096
 defaults
@@ -299,16 +318,10 @@ frontend web
   default_backend servers
 backend servers
   http-reuse always
-  server one 127.0.0.1:${server}
+  server one 127.0.0.1:${server} ${serverOptions}
 `,
   );
-  return await start('haproxy', port, [
-    'haproxy',
-    '-q',
-    '-db',
-    '-f',
-    join(directory, 'haproxy.cfg'),
-  ]);
+  return await start('haproxy', port, ['haproxy', '-q', '-db', '-f', file]);
 }
 
 async function startCaddy(directory: string, server: number): Promise<Proxy> {

@@ -1,10 +1,11 @@
 /** Benchmark of `muster map`. */
-import { execFileSync, spawnSync } from 'node:child_process';
+
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { subprocessArguments } from '../src/lib/subprocess.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
+import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';
@@ -24,9 +25,7 @@ const comparisons = [
 export async function run(): Promise<void> {
   await ensurePackages(['bubblewrap', 'parallel']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const muster = join(directory, 'muster');
-  const entry = import.meta.resolve('../src/main.ts');
-  execFileSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
+  const muster = buildMuster(directory);
   const node = await startNode('127.0.0.75', { MUSTER_WORKER_CPUS: String(concurrency) });
   const items = Array.from({ length: tasks }, (_, index) => `${index}\n`).join('');
   const timed = ([program = '', ...args]: readonly string[]) => {

@@ -1,9 +1,10 @@
 /** Benchmark of CLI latency. */
-import { execFileSync, spawnSync } from 'node:child_process';
+
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { subprocessArguments } from '../src/lib/subprocess.ts';
+import { buildMuster } from './support/executable.ts';
 import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { nodePeer } from './support/peers.ts';
@@ -24,11 +25,9 @@ const rounds = 25;
  */
 export async function run(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
-  const muster = join(directory, 'muster');
+  const muster = buildMuster(directory);
   const empty = join(directory, 'empty.js');
   writeFileSync(empty, '');
-  const entry = import.meta.resolve('../src/main.ts');
-  execFileSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
   const node = await startNode('127.0.0.74');
   try {
     const commands = {

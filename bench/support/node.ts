@@ -43,7 +43,10 @@ export async function startNode(
       },
     },
   );
-  await ready(child);
+  await ready(child).catch((error: unknown) => {
+    child.kill('SIGTERM');
+    throw error;
+  });
   const client = await connect({ socketPath: join(home, 'muster.sock') });
   return {
     home,

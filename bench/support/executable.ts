@@ -1,0 +1,19 @@
+/** Builds the executable whose commands the benchmarks time. */
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { subprocessArguments } from '../../src/lib/subprocess.ts';
+
+/** Returns the path of a new executable in `directory`. */
+export function buildMuster(directory: string): string {
+  const path = join(directory, 'muster');
+  const program = subprocessArguments('__program', import.meta.resolve('../../src/main.ts'));
+  // The executable embeds the console and the documentation, which a new clone has not built yet.
+  const steps = [
+    ['tools/console.ts'],
+    ['tools/site.ts', '--if-changed'],
+    [...program, `linux-${process.arch}`, path],
+  ];
+  for (const args of steps)
+    execFileSync(process.execPath, args, { cwd: join(import.meta.dirname, '../..') });
+  return path;
+}
