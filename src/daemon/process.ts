@@ -28,10 +28,9 @@ export async function runAsProcess(argv: readonly string[]): Promise<void> {
   } catch (error) {
     const errorData = toErrorData(toMusterError(error));
     report({ error: errorData });
-    process.stderr.write(
-      `${JSON.stringify({ level: 'error', msg: errorData.message, ...errorData })}\n`,
-    );
-    process.exitCode = errorMeanings[errorData.code].exitCode;
+    writeSync(2, `${JSON.stringify({ level: 'error', msg: errorData.message, ...errorData })}\n`);
+    // A failed start can leave threads and timers, which would keep the process alive.
+    process.exit(errorMeanings[errorData.code].exitCode);
   }
 }
 
