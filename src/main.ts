@@ -59,6 +59,8 @@ else {
     daemon: () => import('./daemon/main.ts'),
     root: () => import('./daemon/drop-privileges.ts'),
     commands: () => import('./daemon/commands.ts'),
+    openHandover: async (...args) =>
+      (await import('./storage/handover-client.ts')).openHandover(...args),
     config: () => import('./daemon/config.ts'),
   });
   const exitCode = await runCommandLine(process.argv.slice(2), environment);

@@ -37,6 +37,8 @@ export class Cli {
    * the user's own process.
    */
   readonly remoteCaller: RemoteCaller | null;
+  /** Undefined unless the command runs in the user's own process. */
+  readonly openHandover: DaemonCode['openHandover'];
   readonly #daemonCode: DaemonCode | null;
   #remote: MusterClient | undefined;
   #local: MusterClient | undefined;
@@ -47,6 +49,7 @@ export class Cli {
   ) {
     this.env = env;
     this.#daemonCode = daemonCode;
+    this.openHandover = daemonCode?.openHandover;
     this.remoteCaller = remoteCaller;
     this.format = options.format;
     this.quiet = options.quiet;

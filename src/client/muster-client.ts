@@ -1,6 +1,7 @@
 /**
  * `MusterClient`, the typed client for the Muster API, with its MCP client and streaming helpers.
  */
+
 import type { IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
@@ -13,6 +14,7 @@ import type { Platform } from '../lib/executable.ts';
 import type { LogLineView } from '../lib/log-line.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
 import { failoverMsMax } from '../platform/http/model/failover.ts';
+import { handoverHeader, type OpenHandover } from '../storage/model/handover.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import type { JobArrayView } from '../tasks/arrays/api.ts';
 import {
@@ -302,11 +304,24 @@ export class MusterClient {
     return await sendStdin(this.#transport, apiPath('tasks', id, 'stdin'), content, signal);
   }
 
-  /** Downloads one output file of a finished task. */
-  async readOutput(id: string, path: string): Promise<Readable> {
+  /**
+   * Downloads one output file of a finished task.
+   * @param openHandover Lets a controller on this machine pass the open file instead.
+   */
+  async readOutput(id: string, path: string, openHandover?: OpenHandover): Promise<Readable> {
+    const { socketPath } = this.#transport;
+    using handover = socketPath === undefined ? undefined : await openHandover?.(socketPath);
     const response = await this.#transport.open({
       path: apiPath('tasks', id, 'outputs', ...path.split('/')),
+      ...(handover && { headers: { [handoverHeader]: handover.token } }),
     });
+    if (handover && response.headers[handoverHeader] !== undefined) {
+      response.resume();
+      const fd = handover.takeFile();
+      if (fd === undefined) return await this.readOutput(id, path);
+      const { createReadStream } = await import('node:fs');
+      return createReadStream('', { fd, start: 0, highWaterMark: 1 << 20 });
+    }
     return response;
   }
 
@@ -374,6 +389,27 @@ export class MusterClient {
   /** Uploads a file whose hash is not known yet, and resolves with the hash of what the server stored. */
   async addBlob(sizeBytes: number, content: Readable): Promise<string> {
     return (await this.#postBytes<{ sha256: string }>(apiPath('blobs'), sizeBytes, content)).sha256;
+  }
+
+  /**
+   * Passes an open file to a controller on this machine, which copies it. Resolves with undefined if the
+   * content must be sent instead.
+   */
+  async handOverBlob(fd: number, openHandover: OpenHandover, onBytes: (count: number) => void) {
+    const { socketPath } = this.#transport;
+    using handover = socketPath === undefined ? undefined : await openHandover(socketPath, fd);
+    if (!handover) return undefined;
+    const headers = {
+      [handoverHeader]: handover.token,
+      'content-type': 'application/octet-stream',
+    };
+    const call = { method: 'POST', path: apiPath('blobs'), headers, responseTimeoutMs: 0 } as const;
+    const progress = setInterval(() => onBytes(handover.takeProgress()), 100);
+    try {
+      return (await this.#transport.json<{ sha256: string; size_bytes: number }>(call)).data;
+    } finally {
+      clearInterval(progress);
+    }
   }
 
   /** Resolves with the hashes of the files that the cluster does not have. */

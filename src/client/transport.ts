@@ -110,6 +110,10 @@ export class Transport {
     this.#servers.setAlternatives(endpoint.alternatives ?? []);
   }
 
+  get socketPath(): string | undefined {
+    return this.#endpoint.socketPath;
+  }
+
   /** The default response timeout. */
   get responseTimeoutMs(): number {
     return this.#endpoint.responseTimeoutMs ?? answerMsDefault;

@@ -9,6 +9,7 @@ import type { TreeEntry } from '../domain/tasks/spec.ts';
 import { MusterError } from '../lib/errors.ts';
 import { forEachConcurrently } from '../lib/slots.ts';
 import { inBatches, writeBlobBatch } from '../storage/model/blob-batch.ts';
+import { handoverBytesMin, type OpenHandover } from '../storage/model/handover.ts';
 import {
   changed,
   hashFile,
@@ -37,6 +38,8 @@ export interface UploadOptions {
   /** Where the hashes of large files are remembered. */
   readonly cacheDirectory: string;
   readonly onBytes: OnBytes;
+  /** Lets a controller on this machine copy large files itself. */
+  readonly openHandover?: OpenHandover | undefined;
   /** Default: `Date.now`. */
   readonly wallNow?: () => number;
 }
@@ -100,24 +103,38 @@ async function hashOf({ localPath, file }: Input): Promise<string> {
 async function uploadLarge(
   client: MusterClient,
   input: Input,
-  { cacheDirectory, onBytes, wallNow = Date.now }: UploadOptions,
+  { cacheDirectory, onBytes, openHandover, wallNow = Date.now }: UploadOptions,
 ): Promise<string> {
   const { localPath, file } = input;
   const entry = await readHashEntry(cacheDirectory, localPath, wallNow());
   // Without a writable cache, every run would consider the file new and send it again.
   let isNew = !entry.isFamiliar && (await entry.save());
   let sha256 = entry.sha256;
+  let open = file.size_bytes >= handoverBytesMin ? openHandover : undefined;
   const upload = repeatable(async (count) => {
-    if (isNew) return await uploadWhileHashing(client, localPath, file.size_bytes, count);
+    if (isNew)
+      return (
+        (open && (await handOver(client, input, open, count))) ??
+        (await uploadWhileHashing(client, localPath, file.size_bytes, count))
+      );
     sha256 ??= await hashOf(input);
+    if (open) {
+      if (await client.hasBlob(sha256)) {
+        count(file.size_bytes);
+        return sha256;
+      }
+      const stored = await handOver(client, input, open, count);
+      if (stored === sha256) return sha256;
+      if (stored !== undefined) throw changed(localPath);
+    }
     await uploadFile(client, localPath, { ...file, sha256 }, count);
     return sha256;
   }, onBytes);
   try {
     // An upload by hash survives a failover and a rate limit, and works with an older controller.
     sha256 = await upload().catch((error: unknown) => {
-      if (!isNew || isFinal(error)) throw error;
-      isNew = false;
+      if (!(isNew || open) || isFinal(error)) throw error;
+      [isNew, open] = [false, undefined];
       return upload();
     });
     // No expected hash protects a single pass against a concurrent write.
@@ -128,6 +145,25 @@ async function uploadLarge(
   }
   if (sha256 !== entry.sha256) await entry.save(sha256);
   return sha256;
+}
+
+/** Resolves with the hash of what the controller copied, or with undefined if the file must be sent. */
+async function handOver(
+  client: MusterClient,
+  { localPath, file }: Input,
+  open: OpenHandover,
+  onBytes: OnBytes,
+): Promise<string | undefined> {
+  await using opened = await openInput(localPath);
+  let leftBytes = file.size_bytes;
+  const stored = await client.handOverBlob(opened.fd, open, (count) => {
+    leftBytes -= count;
+    onBytes(count);
+  });
+  // If the file has changed, sending it reports that.
+  if (stored?.size_bytes !== file.size_bytes) return undefined;
+  onBytes(leftBytes);
+  return stored.sha256;
 }
 
 /** Resolves with false if the controller is too old to accept batches. */

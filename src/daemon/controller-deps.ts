@@ -18,6 +18,7 @@ import { lookUpHost } from '../gateway/mdns-lookup.ts';
 import { MdnsResponder } from '../gateway/mdns-responder.ts';
 import { RelayServer } from '../gateway/relay-server.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
+import { nodeSocketPath } from '../lib/data-directory.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { NodeProcess } from '../lib/system/current-process.ts';
 import { version } from '../lib/version.ts';
@@ -28,6 +29,7 @@ import { TlsListener } from '../platform/link/tls/listener.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
+import { HandoverServer } from '../storage/handover-server.ts';
 import { Bucket, bucketOptions } from '../storage/s3/bucket.ts';
 import { S3Blobs, type S3BlobsDeps } from '../storage/s3/s3-blobs.ts';
 import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
@@ -59,6 +61,7 @@ export async function openControllerDeps(
 ): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
   const { env } = process;
+  const handover = new HandoverServer(nodeSocketPath(home), clock);
   const ownBlobs = role.newBlobs();
   const s3Blobs = await openS3Blobs(home, context, host, {
     previous: ownBlobs,
@@ -80,6 +83,7 @@ export async function openControllerDeps(
     nodeLog,
     telemetry: context.telemetry,
     blobs: s3Blobs ?? ownBlobs,
+    handover,
     programs,
     ownProcess,
     commandLine: commandProcesses(clock),
@@ -144,11 +148,13 @@ export async function openControllerDeps(
   await programs.start();
   await ownBlobs.start();
   await s3Blobs?.start();
+  handover.start();
   return {
     controllerDeps,
     listener: () => listener,
     async release() {
       ownProcess.stop();
+      handover.stop();
       s3Blobs?.stop();
       await ownBlobs.repair.stop();
       await programs.stop();

@@ -11,7 +11,12 @@ import { type Environment, runtimeFor } from './runtimes.ts';
 import { markUnsigned } from './signed-file.ts';
 
 /** Entry points that are started by path. All other modules are reached through imports. */
-const entries = ['main', 'platform/store/sqlite/thread', 'memory/persistence/thread'] as const;
+const entries = [
+  'main',
+  'platform/store/sqlite/thread',
+  'memory/persistence/thread',
+  'storage/copy-thread',
+] as const;
 
 /** Bun's compile target for each platform. */
 const targets: Readonly<Record<Platform, string>> = {

@@ -1,13 +1,16 @@
 /** A content-addressed file store for task inputs and outputs. */
 
 import { createHash, randomUUID } from 'node:crypto';
-import { statfsSync } from 'node:fs';
+import { existsSync, mkdirSync, renameSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { link, mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
-import { MusterError, succeeds, toMusterError } from '../lib/errors.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
+import { nextTurn } from '../lib/system/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
+import { BackgroundFlushes, flushTogether } from './flushes.ts';
+import { copyInThread, fileBehind } from './local-file.ts';
 import type {
   BlobAdded,
   BlobContent,
@@ -15,6 +18,7 @@ import type {
   BlobStored,
   BlobUsage,
   LocalBlobs,
+  SmallBlob,
 } from './ports/blobs.ts';
 import { writeWithHoles } from './sparse-files.ts';
 
@@ -25,8 +29,6 @@ const privateDirectory = 0o700;
 const uncheckedBytesMax = 1 << 20;
 /** The size of a read. A copy to another controller takes one round trip per read. */
 const readBytes = 256 << 10;
-/** Bytes between background flushes, which keep the final flush and the store's commits short. */
-const unflushedBytesMax = 32 << 20;
 /** The minimum disk usage of a file. */
 const smallFileBytes = 4096;
 
@@ -95,12 +97,7 @@ export class FileBlobs implements LocalBlobs {
   ): Promise<BlobAdded> {
     const temporary = join(this.#incoming, randomUUID());
     try {
-      const received = await receive(
-        this.#checkingFreeSpace(content),
-        temporary,
-        bytesMax,
-        onWrite,
-      );
+      const received = await this.#receive(content, temporary, bytesMax, onWrite);
       const { sha256 } = received;
       await onHashed?.(sha256);
       const path = this.pathOf(sha256);
@@ -121,12 +118,87 @@ export class FileBlobs implements LocalBlobs {
     }
   }
 
+  /** Writes the stream to a new file and flushes it. */
+  async #receive(
+    content: Readable,
+    path: string,
+    bytesMax: number,
+    onWrite?: (bytes: number) => void,
+  ): Promise<{ sha256: string; sizeBytes: number }> {
+    // Open the file first. Otherwise it could be created after the cleanup of an early failure.
+    await using handle = await open(path, 'wx', privateFile);
+    await using flushes = new BackgroundFlushes(handle);
+    const file = fileBehind(content);
+    if (file) {
+      if (file.sizeBytes > bytesMax) throw tooLarge(bytesMax);
+      this.#assertFreeSpace();
+      const sha256 = await copyInThread(content, file, handle.fd, (writtenBytes) => {
+        onWrite?.(writtenBytes);
+        this.#assertFreeSpace();
+        return flushes.add(writtenBytes);
+      });
+      await handle.truncate(file.sizeBytes);
+      await flushes.finish();
+      return { sha256, sizeBytes: file.sizeBytes };
+    }
+    const hash = createHash('sha256');
+    let sizeBytes = 0;
+    async function* checked(chunks: AsyncIterable<Buffer>) {
+      for await (const chunk of chunks) {
+        sizeBytes += chunk.length;
+        if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
+        hash.update(chunk);
+        yield chunk;
+        await flushes.add(chunk.length);
+      }
+    }
+    await writeWithHoles(handle, checked(this.#checkingFreeSpace(content)), onWrite);
+    await flushes.finish();
+    return { sha256: hash.digest('hex'), sizeBytes };
+  }
+
+  /** Flushes twice for the whole batch: the contents, and then their names. */
+  async preload(blobs: readonly SmallBlob[]): Promise<readonly SmallBlob[]> {
+    const drafts = new Map<string, SmallBlob & { readonly path: string }>();
+    try {
+      await forEachInTurns(blobs, (blob) => {
+        const { sha256, content } = blob;
+        const actual = createHash('sha256').update(content).digest('hex');
+        if (actual !== sha256) throw wrongHash(sha256, actual);
+        if (drafts.has(sha256) || existsSync(this.pathOf(sha256))) return;
+        this.#assertFreeSpace();
+        const path = join(this.#incoming, randomUUID());
+        drafts.set(sha256, { ...blob, path });
+        writeFileSync(path, content, { flag: 'wx', mode: privateFile });
+      });
+      await flushTogether([...drafts.values()].map(({ path }) => path));
+      const directories = new Set([this.#root]);
+      const created: SmallBlob[] = [];
+      await forEachInTurns([...drafts.values()], (draft) => {
+        const path = this.pathOf(draft.sha256);
+        directories.add(dirname(path));
+        if (existsSync(path)) return;
+        mkdirSync(dirname(path), { recursive: true, mode: privateDirectory });
+        renameSync(draft.path, path);
+        drafts.delete(draft.sha256);
+        this.#count(1, diskBytesOf(statSync(path)));
+        created.push(draft);
+      });
+      await flushTogether([...directories]);
+      return created;
+    } catch (error) {
+      throw toMusterError(error);
+    } finally {
+      for (const { path } of drafts.values()) await rm(path, { force: true });
+    }
+  }
+
   async get(sha256: string): Promise<(BlobContent & { readonly usedAt: number }) | undefined> {
     try {
       const file = await open(this.pathOf(sha256), 'r');
       const { size, mtimeMs } = await file.stat();
       const stream = file.createReadStream({ highWaterMark: readBytes });
-      return { sizeBytes: size, usedAt: mtimeMs, stream };
+      return { sizeBytes: size, usedAt: mtimeMs, stream, fd: file.fd };
     } catch (error) {
       return undefinedIfMissing(error);
     }
@@ -169,13 +241,17 @@ export class FileBlobs implements LocalBlobs {
     this.#bytes = Math.max(0, this.#bytes + bytes);
   }
 
+  #assertFreeSpace(): void {
+    if (spareBytes(this.#root, this.#keepFreeBytes) < 0) throw diskFull();
+  }
+
   async *#checkingFreeSpace(content: Readable): AsyncIterable<Buffer> {
     let uncheckedBytes = Number.POSITIVE_INFINITY;
     for await (const chunk of chunksOf(content)) {
       uncheckedBytes += chunk.length;
       if (uncheckedBytes > uncheckedBytesMax) {
         uncheckedBytes = 0;
-        if (spareBytes(this.#root, this.#keepFreeBytes) < 0) throw diskFull();
+        this.#assertFreeSpace();
       }
       yield chunk;
     }
@@ -235,46 +311,20 @@ export class FileBlobs implements LocalBlobs {
   }
 }
 
+/** Lets other requests proceed between synchronous calls, which cost far less than the thread pool. */
+async function forEachInTurns<Item>(
+  items: readonly Item[],
+  use: (item: Item) => void,
+): Promise<void> {
+  for (const item of items) {
+    use(item);
+    await nextTurn();
+  }
+}
+
 /** Iterates without destroying the stream on early exit, so that a response can still be sent. */
 function chunksOf(content: Readable): AsyncIterable<Buffer> {
   return content.iterator({ destroyOnReturn: false });
-}
-
-/** Writes the stream to a new file and syncs it. Resolves with its hash and size. */
-async function receive(
-  content: AsyncIterable<Buffer>,
-  path: string,
-  bytesMax: number,
-  onWrite?: (bytes: number) => void,
-): Promise<{ sha256: string; sizeBytes: number }> {
-  const hash = createHash('sha256');
-  let sizeBytes = 0;
-  // Open the file first. Otherwise it could be created after the cleanup of an early failure.
-  const handle = await open(path, 'wx', privateFile);
-  let flushing = Promise.resolve();
-  let flushedBytes = 0;
-  const checked = async function* (chunks: AsyncIterable<Buffer>) {
-    for await (const chunk of chunks) {
-      sizeBytes += chunk.length;
-      if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
-      hash.update(chunk);
-      yield chunk;
-      if (sizeBytes - flushedBytes < unflushedBytesMax) continue;
-      await flushing;
-      [flushing, flushedBytes] = [handle.datasync(), sizeBytes];
-      // The next `await` reports a failure. Linux reports a write error to only one flush.
-      flushing.catch(() => {});
-    }
-  };
-  try {
-    await writeWithHoles(handle, checked(content), onWrite);
-    await flushing;
-    await handle.sync();
-  } finally {
-    await succeeds(flushing);
-    await handle.close();
-  }
-  return { sha256: hash.digest('hex'), sizeBytes };
 }
 
 /** Reads the content without storing it, and returns its hash. */

@@ -11,6 +11,7 @@ import type { Static, TSchema } from '../lib/schema.ts';
 import { Slots } from '../lib/slots.ts';
 import { paddedBytes, tarEnd, tarHeader } from '../lib/tar.ts';
 import { matches } from '../lib/validate.ts';
+import { backWithFile, type LocalFile } from './local-file.ts';
 import type { FileStream, ProducedFile } from './ports/work-files.ts';
 import { descriptorsPerCallMax, workOutputs } from './work-protocol.ts';
 
@@ -54,9 +55,11 @@ export function streamOf<File extends Listed>(
   }
   const sizeOf = (file: File) =>
     isPacked ? headerOf(file).length + paddedBytes(file.sizeBytes) : file.sizeBytes;
+  const body = Readable.from(chunks(), { objectMode: false });
+  if (!isPacked && files[0]) backWithFile(body, localFileOf(source, files[0]));
   return {
     sizeBytes: files.reduce((sum, file) => sum + sizeOf(file), isPacked ? tarEnd.length : 0),
-    body: Readable.from(chunks(), { objectMode: false }),
+    body,
   };
 }
 
@@ -78,15 +81,34 @@ async function* contentOf<File extends Listed>(
 ): AsyncGenerator<Uint8Array> {
   // Reading a pipe or a socket could block one of the daemon's threads forever.
   if (fd === undefined || !fstatSync(fd).isFile()) throw invalidOutput();
-  const changed = () => new MusterError('CONFLICT', `${file.path} changed while it was being read`);
   for (let position = 0; position < file.sizeBytes; ) {
     const buffer = Buffer.allocUnsafe(Math.min(file.sizeBytes - position, chunkBytes));
     const { bytesRead } = await readAt(fd, buffer, 0, buffer.length, position);
-    if (bytesRead === 0) throw changed();
+    if (bytesRead === 0) throw changed(file);
     position += bytesRead;
     yield buffer.subarray(0, bytesRead);
   }
-  if (source.isUnchanged?.(file, fd) === false) throw changed();
+  if (source.isUnchanged?.(file, fd) === false) throw changed(file);
+}
+
+function localFileOf<File extends Listed>(source: FileSource<File>, file: File): LocalFile {
+  return {
+    sizeBytes: file.sizeBytes,
+    async open() {
+      using held = new DisposableStack();
+      const [opened, ...others] = (await source.open([file])).map((each) => held.use(each));
+      if (!opened || others.length > 0 || !fstatSync(opened.fd).isFile()) throw invalidOutput();
+      held.move();
+      return opened;
+    },
+    verify(fd) {
+      if (source.isUnchanged?.(file, fd) === false) throw changed(file);
+    },
+  };
+}
+
+function changed({ path }: Listed): MusterError {
+  return new MusterError('CONFLICT', `${path} changed while it was being read`);
 }
 
 /** Makes a call whose result is `workOutputs.descriptors`, and takes them. */

@@ -20,7 +20,7 @@ import { CallerQuota } from '../platform/http/controller/caller-quota.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import type { OwnerOf } from '../scheduler/active-task.ts';
 import { allowUnisolatedCommand } from '../scheduler/placement/isolation-gap.ts';
-import type { Blobs } from '../storage/ports/blobs.ts';
+import type { Blobs, FileHandover } from '../storage/ports/blobs.ts';
 import type { Admission } from './admission/admission.ts';
 import { files as fileEndpoints } from './api/files.ts';
 import { orphans as orphanEndpoints } from './api/orphans.ts';
@@ -45,6 +45,7 @@ import type { Schedules } from './schedules/controller.ts';
 
 export interface TasksAdapters {
   readonly blobs: Blobs;
+  readonly handover?: FileHandover | undefined;
   readonly fileRetention: FileRetentionPolicy;
   /** Absolute path of the directory that buffers the standard input of tasks. */
   readonly stdinDirectory: string;
@@ -203,6 +204,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
       dispatcher: queue.dispatcher,
       blobs,
       blobAccess,
+      handover: context.handover,
       uploads,
       identities,
       stdin,

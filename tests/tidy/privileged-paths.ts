@@ -45,6 +45,7 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     "reads /etc, and inspects devices that the machine's owner allows",
   'src/drivers/oci/mount-helper.ts':
     'writes to its own new tmpfs, and opens sources through Directory',
+  'src/storage/handover-server.ts': 'runs in the daemon, and removes only its own socket',
   'src/drivers/pty/libc.ts': 'opens terminal devices, after checking that they are on devpts',
   'src/drivers/pty/run-command.ts': 'opens files that the driver names, in its own directory',
 };

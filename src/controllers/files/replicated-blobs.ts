@@ -16,6 +16,7 @@ import type {
   BlobStored,
   Blobs,
   BlobUsage,
+  SmallBlob,
 } from '../../storage/ports/blobs.ts';
 import { type SecondCopy, secondCopyFor } from '../model/file-copies.ts';
 import { Repair, type RepairDeps } from './repair.ts';
@@ -145,6 +146,10 @@ export class ReplicatedBlobs implements Blobs {
       this.repair.onStored(added.sha256, holderId === undefined ? [nodeId] : [nodeId, holderId]);
     }
     return added;
+  }
+
+  async preload(blobs: readonly SmallBlob[]): Promise<readonly SmallBlob[]> {
+    return (await this.#deps.local.preload?.(blobs)) ?? [];
   }
 
   async get(sha256: string): Promise<BlobContent | undefined> {

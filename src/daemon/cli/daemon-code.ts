@@ -6,6 +6,7 @@ import type { OwnerChange } from '../../nodes/lending/model/approval.ts';
 import type { DoctorReport } from '../../observability/doctor/model/diagnose.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import type { ProviderDefinition } from '../../pools/model/definition.ts';
+import type { OpenHandover } from '../../storage/model/handover.ts';
 import type { BackupView } from '../api.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 import type { MigratedStore, StoreMigration } from '../model/store-migration.ts';
@@ -94,4 +95,5 @@ export interface DaemonCode {
   root(): Promise<RootModule>;
   commands(): Promise<CommandsModule>;
   config(): Promise<ConfigModule>;
+  readonly openHandover?: OpenHandover;
 }

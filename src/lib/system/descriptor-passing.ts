@@ -103,14 +103,14 @@ export function connectUnixSocket(path: string): number | undefined {
   return openUnixSocket(path, (fd, address) => connect(fd, address, address.length) === 0);
 }
 
-/** Returns a listening socket to which only the given user can connect, or undefined on failure. */
-export function listenUnixSocket(path: string, uid: number): number | undefined {
+/** Returns a listening socket to which only one user can connect, or undefined on failure. */
+export function listenUnixSocket(path: string, uid?: number): number | undefined {
   const { bind, listen } = (libc ??= openLibc());
   return openUnixSocket(path, (fd, address) => {
     // Set the mode before `bind`. On Linux, the socket file that `bind` creates gets this mode.
     fchmodSync(fd, 0o600);
     if (bind(fd, address, address.length) !== 0) return false;
-    chownSync(path, uid, uid);
+    if (uid !== undefined) chownSync(path, uid, uid);
     return listen(fd, linux.SOMAXCONN) === 0;
   });
 }

@@ -6,6 +6,21 @@ import type { TLSSocket } from 'node:tls';
 export interface BlobContent {
   readonly sizeBytes: number;
   readonly stream: Readable;
+  /** Set if the stream reads a local file. Valid until the stream is destroyed. */
+  readonly fd?: number;
+}
+
+export interface SmallBlob {
+  readonly sha256: string;
+  readonly content: Uint8Array;
+}
+
+/** Exchanges open files with commands on this machine. A token names a command's connection. */
+export interface FileHandover {
+  /** Calls `use` with the content of the file that the command has passed. Rejects with NOT_FOUND. */
+  receive<Result>(token: string, use: (content: Readable) => Promise<Result>): Promise<Result>;
+  /** Returns false if the file could not be passed. */
+  send(token: string, fd: number): boolean;
 }
 
 /** Task inputs and outputs, each stored once under the SHA-256 (lower-case hex) of its bytes. */
@@ -35,6 +50,11 @@ export interface Blobs {
   ): Promise<BlobStored>;
   /** Like `put`, for content whose hash is not known in advance. */
   add(content: Readable, bytesMax: number, onWrite?: (bytes: number) => void): Promise<BlobAdded>;
+  /**
+   * Writes a batch to the local disk with shared flushes, and resolves with the blobs that were new. Each
+   * still needs a `put`, which then only replicates it. Rejects like `put`.
+   */
+  preload?(blobs: readonly SmallBlob[]): Promise<readonly SmallBlob[]>;
   /** Opens the blob. Resolves with undefined if it is not stored. */
   get(sha256: string): Promise<BlobContent | undefined>;
   /** All blobs, least recently used first. */

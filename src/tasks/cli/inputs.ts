@@ -206,7 +206,11 @@ export async function uploadInputs(
   const total = inputs.reduce((sum, { file }) => sum + file.size_bytes, 0);
   const bar = showTransfer(cli, 'uploading', total);
   try {
-    return await uploadFiles(client, inputs, { cacheDirectory, onBytes: bar.add });
+    return await uploadFiles(client, inputs, {
+      cacheDirectory,
+      onBytes: bar.add,
+      openHandover: cli.openHandover,
+    });
   } finally {
     await bar.end();
   }

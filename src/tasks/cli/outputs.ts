@@ -1,4 +1,5 @@
 /** Selects and downloads the output files of a task. */
+
 import { existsSync } from 'node:fs';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname, posix } from 'node:path';
@@ -18,6 +19,7 @@ import { localPath } from '../../lib/byte-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
 import { printable } from '../../lib/printable.ts';
+import { handoverBytesMin } from '../../storage/model/handover.ts';
 import { type TaskView } from '../api/tasks.ts';
 
 /** Maximum number of file names in a message. */
@@ -115,7 +117,12 @@ export async function fetchOutputs(
     files,
     directory,
     globs,
-    read = (path) => client.readOutput(taskId, path),
+    read = (path) =>
+      client.readOutput(
+        taskId,
+        path,
+        files.some((file) => file.size_bytes >= handoverBytesMin) ? cli.openHandover : undefined,
+      ),
   }: {
     readonly read?: (path: string) => Promise<Readable>;
     readonly files: readonly StoredEntry[];

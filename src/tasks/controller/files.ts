@@ -17,6 +17,7 @@ import type { Call } from '../../platform/controller/module.ts';
 import {
   type AuthenticatedCaller,
   type Caller,
+  requireLocal,
   requireNode,
 } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
@@ -26,7 +27,7 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import { isTrustedFor } from '../../scheduler/placement/trust.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { readBlobBatch } from '../../storage/model/blob-batch.ts';
-import type { BlobAdded, BlobContent, Blobs } from '../../storage/ports/blobs.ts';
+import type { BlobAdded, BlobContent, Blobs, FileHandover } from '../../storage/ports/blobs.ts';
 import type { files as endpoints } from '../api/files.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { isAttemptOf } from './attempt-access.ts';
@@ -55,6 +56,7 @@ interface RetainedContent {
 export interface FileOperationsDeps {
   readonly access: Authoriser;
   readonly blobs: Blobs;
+  readonly handover?: FileHandover | undefined;
   readonly uploads: Uploads;
   readonly blobAccess: BlobAccess;
   readonly identities: Pick<Identities, 'roleOfOwner'>;
@@ -192,13 +194,34 @@ export class FileOperations {
     return [...missing];
   }
 
-  /**
-   * Stores the blobs of a batch, and resolves with their number. They are written concurrently, so that the
-   * file system can combine their flushes. A failure can leave some of them stored.
-   */
+  /** Stores the open file that a command on this machine has passed. */
+  async storeHandedOver(
+    caller: AuthenticatedCaller,
+    token: string,
+    signal: AbortSignal,
+  ): Promise<BlobAdded> {
+    requireLocal(caller);
+    const { handover } = this.#deps;
+    if (!handover) throw new MusterError('NOT_FOUND', 'this node does not accept open files');
+    return await handover.receive(token, (content) => {
+      signal.addEventListener('abort', () => content.destroy(), { once: true });
+      return this.storeBlob(caller, undefined, content);
+    });
+  }
+
+  /** Passes a blob to a command on this machine, and closes it. Returns false if it must be streamed. */
+  handOver({ principal }: Caller, token: string, { fd, stream }: BlobContent): boolean {
+    if (principal?.kind !== 'local' || fd === undefined || !this.#deps.handover?.send(token, fd))
+      return false;
+    stream.destroy();
+    return true;
+  }
+
+  /** Stores the blobs of a batch, and resolves with their number. A failure can leave some of them stored. */
   async storeBlobs(caller: AuthenticatedCaller, archive: Readable): Promise<number> {
     // The stream is not destroyed on failure, so that a response can still be sent.
     const blobs = await readBlobBatch(archive.iterator({ destroyOnReturn: false }));
+    await this.#deps.uploads.preload(this.#senderOf(caller), blobs);
     await forEachConcurrently(blobs, concurrentBlobsMax, ({ sha256, content }) =>
       this.storeBlob(caller, sha256, Readable.from([content])),
     );

@@ -7,7 +7,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
-import type { BlobAdded, Blobs } from '../../storage/ports/blobs.ts';
+import type { BlobAdded, Blobs, SmallBlob } from '../../storage/ports/blobs.ts';
 
 /** Overhead charged per file, because even a small file occupies a disk block. */
 const blockBytes = 4096;
@@ -110,6 +110,30 @@ export class Uploads {
         this.#charge(stored.sha256, share);
       }
       return stored;
+    } finally {
+      this.release([uploadName]);
+    }
+  }
+
+  /** Like `Blobs.preload`. Also rejects with STORAGE_FULL if the batch exceeds the sender's quota. */
+  async preload(sender: Sender, blobs: readonly SmallBlob[]): Promise<void> {
+    const bytesOf = ({ content }: SmallBlob) => blockBytes + content.length;
+    const uploadName = `coming ${++this.#uploadCount}`;
+    try {
+      this.charge(
+        sender,
+        uploadName,
+        blobs.reduce((sum, blob) => sum + bytesOf(blob), 0),
+      );
+      const created = (await this.#deps.blobs.preload?.(blobs)) ?? [];
+      this.release(created.map(({ sha256 }) => sha256));
+      for (const blob of sender.isQuotaEnforced ? created : [])
+        this.#charge(blob.sha256, {
+          account: sender.account,
+          bytes: bytesOf(blob),
+          usedMs: 0,
+          uncheckedBytes: 0,
+        });
     } finally {
       this.release([uploadName]);
     }

@@ -19,7 +19,7 @@ export function addTaskRoutes(
     outputRoutes(scope, files);
     retainedFileRoutes(scope, files, stopping);
     blobRoutes(scope, files);
-    bulkUploadRoutes(scope, files);
+    bulkUploadRoutes(scope, files, stopping);
     stdinRoutes(scope, files);
   });
 }

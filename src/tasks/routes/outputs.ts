@@ -17,10 +17,12 @@ import {
 import {
   abortOnPermissionLoss,
   disableIdleTimeout,
+  requestAbortSignal,
   sendChunks,
   streamingRoutes,
 } from '../../platform/http/streams.ts';
 import { blobBatchLimits } from '../../storage/model/blob-batch.ts';
+import { handoverHeader } from '../../storage/model/handover.ts';
 import type { FileOperations } from '../controller/files.ts';
 
 const OutputParams = Type.Object({
@@ -58,6 +60,9 @@ export function outputRoutes(app: App, files: FileOperations): void {
     async (request, reply) => {
       const { id, '*': path } = request.params;
       const file = await files.openOutput(authenticatedCaller(request.caller), id, path);
+      const token = request.headers[handoverHeader];
+      if (typeof token === 'string' && files.handOver(request.caller, token, file))
+        return reply.header(handoverHeader, token).type(octetStreamType).send();
       abortOnPermissionLoss(reply);
       return (
         reply
@@ -226,7 +231,7 @@ export function blobRoutes(app: App, files: FileOperations): void {
 }
 
 /** Registers the routes with which a sender avoids a separate hash pass, or requests for each small file. */
-export function bulkUploadRoutes(app: App, files: FileOperations): void {
+export function bulkUploadRoutes(app: App, files: FileOperations, stopping: AbortSignal): void {
   app.post(
     '/blobs/lookup',
     {
@@ -257,9 +262,14 @@ export function bulkUploadRoutes(app: App, files: FileOperations): void {
           response: jsonResponses(200, AddedBlob),
         },
       },
-      async (request) => {
+      async (request, reply) => {
         const caller = authenticatedCaller(request.caller);
-        const added = await files.storeBlob(caller, undefined, request.raw, request.query.task);
+        const token = request.headers[handoverHeader];
+        if (token !== undefined && caller.principal.kind === 'local')
+          disableIdleTimeout(request.raw);
+        const added = await (typeof token === 'string'
+          ? files.storeHandedOver(caller, token, requestAbortSignal(reply, stopping))
+          : files.storeBlob(caller, undefined, request.raw, request.query.task));
         return success(request, { sha256: added.sha256, size_bytes: added.sizeBytes });
       },
     );

@@ -132,7 +132,8 @@ export async function readArray(
       if (results.length === 0 && (isOnce || array.ended_at !== null)) return array;
       const hasCaughtUp = results.length < resultsMax;
       // Do not delay the last results.
-      if (!isOnce && hasCaughtUp && array.count - ended > unpacedResults + results.length) await delay(pageIntervalMs);
+      if (!isOnce && hasCaughtUp && array.count - ended > unpacedResults + results.length)
+        await delay(pageIntervalMs);
     }
   } finally {
     await bar?.count.end().catch(() => {});
@@ -364,7 +365,7 @@ async function fetchFilesOf(
   await prepareDirectory(into);
   const read = async (path: string) => {
     const content = included.find((file) => file.path === path)?.content_base64;
-    if (content === undefined) return await client.readOutput(task.id, path);
+    if (content === undefined) return await client.readOutput(task.id, path, cli.openHandover);
     return Readable.from([Buffer.from(content, 'base64')]);
   };
   await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read });
