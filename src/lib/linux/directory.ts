@@ -290,8 +290,12 @@ export class Directory implements Disposable {
   /** Removes a file, a link or an empty directory. Does nothing if its parent has no such entry. */
   async remove(path: RelativePath): Promise<void> {
     using entry = this.#entry(path, 'async');
-    const isDirectory = fs.lstatSync(entry.path, { throwIfNoEntry: false })?.isDirectory();
-    await (isDirectory ? promises.rmdir : promises.unlink)(entry.path).catch(ignore('ENOENT'));
+    const stats = fs.lstatSync(entry.path, { throwIfNoEntry: false });
+    const unlink =
+      (stats?.size ?? 0) > smallFileBytesMax
+        ? promises.unlink
+        : async (small: Name) => fs.unlinkSync(small);
+    await (stats?.isDirectory() ? promises.rmdir : unlink)(entry.path).catch(ignore('ENOENT'));
   }
 
   /** Like `remove`, but also deletes the content of a directory. */

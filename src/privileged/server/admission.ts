@@ -62,7 +62,7 @@ export class Admission {
     reserved.set(name, wanted);
     try {
       using directory = Directory.open(launch.directory);
-      await directory.replaceFile(fileName, JSON.stringify(wanted), 0o600);
+      await directory.writeFile(fileName, JSON.stringify(wanted), 0o600);
     } catch (error) {
       reserved.delete(name);
       throw error;
@@ -101,7 +101,7 @@ export class Admission {
     using active = Directory.find(this.#activeDirectory);
     for (const name of (await active?.list()) ?? []) {
       const file = await active?.read(`${name}/${fileName}`, fileBytesMax);
-      // The file can be incomplete after a power cut, which also ends the attempt.
+      // The file can be incomplete after a crash before the launch, or after a power cut.
       if (!file || !String(file.bytes).endsWith('}')) continue;
       // Only root can write this file.
       reserved.set(name, JSON.parse(String(file.bytes)) as Resources);
