@@ -41,6 +41,7 @@ import { giveWorkTo, statDevice } from '../process/prepare-directory.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
+import { signalBelowWrapper } from '../process/signal-attempt.ts';
 import type { VolumeDirectories } from '../process/volumes.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
@@ -562,8 +563,15 @@ export class ContainerDriver implements Driver {
     if (attempt && signal === 'SIGKILL') attempt.isKilled = true;
     await attempt?.launched.promise;
     if (!attempt || this.#isStopped) return;
-    const { name, terminal, stopSignal = 'SIGTERM' } = attempt.record;
+    const { name, terminal, stopSignal = 'SIGTERM', losesOldest: isService } = attempt.record;
     const signalName = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
+    const { clock } = this.#options;
+    if (
+      !terminal &&
+      !isService &&
+      (await signalBelowWrapper(clock, attempt.pid, `SIG${signalName}`))
+    )
+      return;
     // For a terminal, signal every process in the container. The engine's `kill` signals only the
     // init process, which would keep waiting for the terminal's command.
     const kill =

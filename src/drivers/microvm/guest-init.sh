@@ -203,21 +203,39 @@ run_session() {
 # Starts this script in a new session. With `&`, it would ignore SIGINT and SIGQUIT.
 spawn() { setsid setsid /init "$@"; }
 
-# A command that handles the signal receives it alone, as in a container. Otherwise every process does.
-send_signal() {
-  local signal="$1" pid name value
-  [ "$1" = 15 ] && signal=$stop_signal
-  read -r pid </run/main
+# Succeeds if the process $1 handles $signal, and sets `parent`. With an EXIT trap, bash catches all signals,
+# including SIGPIPE, SIGILL and SIGVTALRM but not SIGPROF, and yet exits at once.
+has_handler() {
+  local name value
+  parent=0
   while read -r name value; do
-    [ "$name" = SigCgt: ] && break
-  done <"/proc/$pid/status"
+    case $name in PPid:) parent=$value ;; SigCgt:) break ;; esac
+  done <"/proc/$1/status"
+  [ $((0x${value:-0} >> (signal - 1) & 1)) = 1 ] && [ $((0x$value & 0x6001008)) != $((0x2001008)) ]
+}
+
+# A command that handles the signal receives it alone, as in a container. Below a wrapper, the topmost
+# handlers receive it first, so that their workers and pipes last until they have saved their work.
+send_signal() {
+  local signal="$1" main pid parent handlers=
+  [ "$1" = 15 ] && signal=$stop_signal
+  read -r main </run/main
 # Every shell catches SIGINT.
-  if [ "$1" != 2 ] && [ $((0x${value:-0} >> (signal - 1) & 1)) = 1 ]; then
-    kill "-$signal" "$pid"
-  else
-    [ "$1" = 15 ] && echo >/run/stopping
-    kill "-$signal" "$pid" $(grep -vx "$pid" $group/cgroup.procs)
+  if [ "$1" != 2 ] && has_handler "$main"; then
+    kill "-$signal" "$main"
+    return
   fi
+  case $1 in 2 | 15) echo >/run/stopping ;; esac
+  [ "$1" = 15 ] && for pid in $(cat $group/cgroup.procs); do
+    has_handler "$pid" || continue
+    while [ "$parent" -gt 1 ]; do has_handler "$parent" && continue 2; done
+    handlers="$handlers $pid"
+  done
+  kill "-$signal" "$main" $handlers
+  (
+    for pid in $handlers; do while grep -qx "$pid" $group/cgroup.procs; do sleep 0.1; done; done
+    kill "-$signal" $(grep -vx "$main" $group/cgroup.procs)
+  ) 3>&- &
 }
 
 # Reports the task's TCP ports that have opened or closed. QEMU cannot forward to a loopback address, so a

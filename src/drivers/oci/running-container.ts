@@ -19,6 +19,7 @@ import { type Attempt, supervisorPid } from '../process/attempt.ts';
 import type { ExecHost, OciPrograms } from '../process/host-types.ts';
 import { readTerminalCommand } from '../process/launch-script.ts';
 import { attemptOomScore, shellQuote } from '../process/runner.ts';
+import { signalBelowWrapper } from '../process/signal-attempt.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { enterNamespaces } from './namespaces.ts';
@@ -120,7 +121,9 @@ export async function signalContainer(
   const isKill = signal === 'SIGKILL';
   const first = await (isKill ? firstProcess(host, attempt) : startedProcess(host, attempt, clock));
   if (!first) return false;
-  const targets = attempt.facts.record.terminal && !isKill ? await processes() : [first];
+  const { terminal, losesOldest: isService } = attempt.facts.record;
+  if (!terminal && !isService && (await signalBelowWrapper(clock, first.pid, signal))) return true;
+  const targets = terminal && !isKill ? await processes() : [first];
   for (const { pid } of targets) sendSignal(pid, signalNumber(signal));
   return true;
 }

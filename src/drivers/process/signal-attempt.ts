@@ -47,10 +47,8 @@ export async function signalGracefully(
 ): Promise<void> {
   const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
   const effective = effectiveSignal(attempt, signal);
-  const stopped =
-    isEnd && effective === signal
-      ? await signalHandlersFirst(clock, attempt, signal, await processes(attempt))
-      : [];
+  const table = isEnd && effective === signal ? await processes(attempt) : [];
+  const stopped = isEnd ? await signalHandlersFirst(clock, attempt, signal, table) : [];
   if (!stopped) return;
   await signalAttempt(host, clock, attempt, effective);
   for (const { pid } of stopped) sendSignal(pid, 'SIGCONT');
@@ -122,6 +120,8 @@ async function signalUid(host: ExecHost, uid: number, signal: AnySignal): Promis
 
 /** Interval between checks of whether the signalled processes have exited. */
 const shutdownPollMs = 50;
+/** Longer than `recentMs` in checkpoint.ts, so that the kill casts no doubt on the files just saved. */
+const wrapperKillMs = 2100;
 
 /** Signals that request termination. */
 type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
@@ -130,28 +130,39 @@ type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
  * Lets the children of a shell shut down gracefully. A signalled shell exits at once, which ends
  * the attempt and kills children that are still saving their work. This function therefore first
  * signals only the processes that have a handler, and waits for them to exit. Meanwhile their
- * ancestors are suspended, so that a shell does not start its next command. Nothing is signalled if
- * the attempt's main command has its own handler.
+ * ancestors are suspended, so that a shell does not start its next command. The workers of a handler,
+ * such as data loaders, do not get SIGTERM, because their death would abort its last step.
  *
  * Resolves with the suspended processes, which the caller must resume after it has signalled the
  * remaining ones. Resolves with undefined if the attempt has ended in the meantime.
  */
 async function signalHandlersFirst(
   clock: Clock,
-  attempt: Attempt,
+  attempt: Pick<Attempt, 'hasEnded'>,
   signal: EndSignal,
   table: readonly ProcessStat[],
 ): Promise<readonly ProcessStat[] | undefined> {
   const [command] = table.toSorted((a, b) => a.startTicks - b.startTicks);
-  const savers = table.filter(({ pid }) => hasHandler(pid, signal));
+  const workers = new Set(
+    signal === 'SIGTERM' ? table.flatMap(({ pid }) => workersOf(table, pid)) : [],
+  );
+  const savers = table.filter(({ pid }) => !workers.has(pid) && hasHandler(pid, signal));
   const isAbove = (pid: number) =>
     descendants(table, pid).some((below) => savers.some((saver) => saver.pid === below));
   const stopped = table.filter(({ isStopped }) => isStopped);
-  if (!command || savers.length === 0 || savers.includes(command)) return stopped;
-  const waiting = table.filter((one) => !savers.includes(one) && isAbove(one.pid));
+  if (!command || savers.length === 0 || (savers.includes(command) && workers.size === 0))
+    return stopped;
+  const waiting = table.filter(
+    (one) =>
+      !savers.includes(one) &&
+      !workers.has(one.pid) &&
+      !savers.includes(command) &&
+      isAbove(one.pid),
+  );
   for (const { pid } of waiting) sendSignal(pid, 'SIGSTOP');
   const targets = savers.flatMap(({ pid }) => [pid, ...descendants(table, pid)]);
-  for (const pid of new Set(targets)) sendSignal(pid, signal);
+  for (const pid of new Set(targets).difference(workers)) sendSignal(pid, signal);
+  for (const { pid } of stopped) if (targets.includes(pid)) sendSignal(pid, 'SIGCONT');
   while (!attempt.hasEnded && savers.some(isRunning)) await pause(clock, shutdownPollMs);
   return attempt.hasEnded ? undefined : [...waiting, ...stopped].filter(isRunning);
 }
@@ -161,19 +172,60 @@ function isRunning({ pid, startTicks }: ProcessStat): boolean {
   return now?.startTicks === startTicks && !now.isZombie;
 }
 
+/**
+ * Signals the programs that a container's first process has started, if that process is a wrapper that would
+ * ignore the signal. Resolves with false if the caller must signal the first process as usual.
+ */
+export async function signalBelowWrapper(
+  clock: Clock,
+  first: number,
+  signal: string,
+): Promise<boolean> {
+  if ((signal !== 'SIGTERM' && signal !== 'SIGINT') || hasHandler(first, signal)) return false;
+  // An engine's container may belong to another user, or its pid to another namespace.
+  if (!/^NSpid:.*\d\s+1$/m.test(readProc(first, 'status')) || !readProc(first, 'environ'))
+    return false;
+  const { table } = await scanProcesses();
+  const pids = new Set([first, ...descendants(table, first)]);
+  const inside = table.filter(({ pid, isZombie }) => pids.has(pid) && !isZombie);
+  const waiting = await signalHandlersFirst(clock, { hasEnded: false }, signal, inside);
+  const wrapper = waiting?.find(({ pid }) => pid === first);
+  if (wrapper === undefined) return false;
+  // Only SIGKILL keeps a PID 1 from running its next command.
+  await pause(clock, wrapperKillMs);
+  if (isRunning(wrapper)) sendSignal(first, 'SIGKILL');
+  return true;
+}
+
+/** The descendants of a program that handles SIGTERM, except other programs that also handle it. */
+function workersOf(table: readonly ProcessStat[], parent: number): readonly number[] {
+  if (!hasHandler(parent, 'SIGTERM') || isShell(parent)) return [];
+  const own = readProc(parent, 'cmdline');
+  const isCopy = (command: string) => command === own || command.includes('from multiprocessing.');
+  return descendants(table, parent).filter(
+    (pid) => !hasHandler(pid, 'SIGTERM') || isCopy(readProc(pid, 'cmdline')),
+  );
+}
+
 /** Whether the process has installed a handler for the signal. */
 function hasHandler(pid: number, signal: EndSignal): boolean {
+  const status = readProc(pid, 'status');
+  const caught = BigInt(`0x${/^SigCgt:\s*([\da-f]+)$/m.exec(status)?.[1] ?? '0'}`);
+  const has = (name: NodeJS.Signals) =>
+    (caught & (1n << BigInt(constants.signals[name] - 1))) !== 0n;
+  // A shell's caught signals are misleading: every shell catches SIGINT, and bash with an EXIT
+  // trap catches all signals, yet both exit at once. So a shell counts as having a handler only
+  // if it catches SIGTERM but not SIGILL, which indicates an explicit trap.
+  return isShell(pid) ? has('SIGTERM') && !has('SIGILL') : has(signal);
+}
+
+/** Reads the command line, because the name of a process that runs a script is that of the script. */
+const isShell = (pid: number) => /^([^\0]*\/|-)?(ba|da|a|k|z)?sh\0/.test(readProc(pid, 'cmdline'));
+
+function readProc(pid: number, name: string): string {
   try {
-    const status = readFileSync(`/proc/${pid}/status`, 'latin1');
-    const caught = BigInt(`0x${/^SigCgt:\s*([\da-f]+)$/m.exec(status)?.[1] ?? '0'}`);
-    const has = (number: number) => (caught & (1n << BigInt(number - 1))) !== 0n;
-    // A shell's caught signals are misleading: every shell catches SIGINT, and bash with an EXIT
-    // trap catches all signals, yet both exit at once. So a shell counts as having a handler only
-    // if it catches SIGTERM but not SIGILL, which indicates an explicit trap.
-    const isShell = /^Name:\s*(ba|da|a|k|z)?sh$/m.test(status);
-    if (isShell) return has(constants.signals.SIGTERM) && !has(constants.signals.SIGILL);
-    return has(constants.signals[signal]);
+    return readFileSync(`/proc/${pid}/${name}`, 'latin1');
   } catch {
-    return false;
+    return '';
   }
 }

@@ -44,6 +44,8 @@ export async function printCheckpointNotice(
     await cli.note(`muster: ${printable(checkpoint.problem)}`);
   if (checkpoint?.omitted)
     await cli.note(`muster: omitted from the checkpoint: ${printable(checkpoint.omitted)}`);
+  if (checkpoint?.saved_at === null && checkpoint.problem === null)
+    await cli.note(`muster: no checkpoint was saved: the task wrote no file to $MUSTER_CHECKPOINT`);
   if (!checkpoint?.saved_at) return;
   const resume =
     state === 'completed' ? '' : `, or resume with: ${commandName()} tasks retry ${id}`;
