@@ -39,8 +39,9 @@ function backupTarget({ backup }: VolumeView): string {
 
 function operationText({ operation }: VolumeView): string {
   if (operation === null) return '–';
-  const { kind, state, error } = operation;
-  return sanitise(`${kind} ${state}${error === null ? '' : `: ${error}`}`);
+  const { kind, state, error, warnings = [] } = operation;
+  const details = error ?? warnings.join('; ');
+  return sanitise(`${kind} ${state}${details && `: ${details}`}`);
 }
 
 export function Volumes() {

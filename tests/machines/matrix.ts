@@ -74,10 +74,7 @@ export const matrix = {
     packages: [],
     installation: 'package',
     outcomes: {
-      volumeBackup: knownFailure(
-        /^accepted, but then failed:.*restic is not installed/s,
-        'The package does not install restic. Muster saves the backup settings, and only then reports that.',
-      ),
+      volumeBackup: rejected('apt install restic', 'The package does not install restic.'),
       reboot: killedAtShutdown,
     },
   },
@@ -160,10 +157,7 @@ export const matrix = {
         if busybox --list | grep -qxF "\${path##*/}"; then busybox ln -sf /bin/busybox "$path"; fi
       done`,
     outcomes: {
-      volumeBackup: knownFailure(
-        /^the exported archive is empty/,
-        '`muster volumes export` reports success, but writes an empty archive. Install GNU tar.',
-      ),
+      volumeBackup: rejected('GNU tar is not installed', 'Exports and backups need GNU tar.'),
     },
   },
   'vm-cgroup-v2': {

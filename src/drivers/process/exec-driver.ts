@@ -187,7 +187,7 @@ export class ExecDriver implements Driver {
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
-    MountStage.removeStale();
+    MountStage.removeStale(resolve(this.#options.attemptsDirectory));
     const { uidBase, programDirectories, clock, hiddenDirectories = [] } = this.#options;
     const attemptsDirectory = resolve(this.#options.attemptsDirectory);
     let host: ExecHost;

@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { release } from 'node:os';
+import { createInterface } from 'node:readline';
 import { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Ids } from '../../lib/linux/mount-api.ts';
@@ -12,6 +13,8 @@ import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 
 export interface SandboxedCommand {
   readonly command: readonly [string, ...string[]];
+  /** The name in error messages. Default: that of the command. */
+  readonly program?: string;
   /** The bubblewrap options that mount the job's files. */
   readonly mounts: readonly string[];
   /** Whether the command creates files for any owner. Otherwise it can only read those of any owner. */
@@ -20,13 +23,15 @@ export interface SandboxedCommand {
   readonly user?: Ids | undefined;
   readonly hasNetwork?: boolean;
   readonly env?: Readonly<Record<string, string>>;
-  /** Exit statuses other than 0 that count as success. */
-  readonly toleratedStatuses?: readonly number[];
+  /** Another exit status that counts as success, if every line of the error output matches. */
+  readonly tolerated?: { readonly status: number; readonly lines: RegExp };
 }
 
 export interface JobStreams {
   readonly input?: AsyncIterable<Buffer> | undefined;
   readonly output?: ((chunk: Buffer) => Promise<void>) | undefined;
+  /** Receives each line of the error output. */
+  readonly warn?: ((line: string) => void) | undefined;
   readonly signal: AbortSignal;
 }
 
@@ -70,8 +75,12 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
     if (pipe instanceof Duplex) pipe.on('error', () => {}).end(content);
   }
   let errors = '';
-  child.stderr.on('data', (text: Buffer) => (errors = `${errors}${text}`.slice(-errorLengthMax)));
-  const errorsRead = once(child.stderr, 'close');
+  const lines = createInterface({ input: child.stderr }).on('line', (line) => {
+    streams.warn?.(line);
+    if (line === '' || job.tolerated?.lines.test(line) || errors.includes('BusyBox v')) return;
+    errors = `${errors}${line}\n`.slice(-errorLengthMax);
+  });
+  const errorsRead = once(lines, 'close');
   const kill = () => {
     const isRunning = child.exitCode === null && child.signalCode === null;
     if (child.pid !== undefined && isRunning) sendSignal(-child.pid, 'SIGKILL');
@@ -90,12 +99,13 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
     for await (const chunk of child.stdout as AsyncIterable<Buffer>) await streams.output?.(chunk);
     await Promise.all([closed, errorsRead]);
     const status = child.exitCode;
-    const isSuccess = status === 0 || job.toleratedStatuses?.includes(status ?? 0);
-    if (isSuccess && status !== null) await fed;
+    const isSuccess = status === 0 || (status === job.tolerated?.status && errors === '');
+    if (isSuccess) await fed;
     const [inputError] = inputErrors;
     if (inputError) throw inputError;
-    if (isSuccess && status !== null) return;
-    const [program] = job.command;
+    if (isSuccess) return;
+    const { program = job.command[0] } = job;
+    if (errors.includes('BusyBox v')) throw missingProgram(program, `GNU ${program}`);
     if (status === notFoundStatus) throw missingProgram(program);
     throw new MusterError('CONFLICT', `${program} failed`, { details: errors.trim() });
   } finally {
@@ -129,7 +139,9 @@ async function feed(
 
 function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: SandboxedCommand) {
   const isRoot = process.getuid?.() === 0;
-  const kept = setsOwners ? ['dac_override', 'chown', 'fowner', 'fsetid'] : ['dac_read_search'];
+  const kept = setsOwners
+    ? ['dac_override', 'chown', 'fowner', 'fsetid', 'setfcap']
+    : ['dac_read_search'];
   const capabilities = [...kept, 'setuid', 'setgid'].flatMap((name) => [
     '--cap-add',
     `CAP_${name.toUpperCase()}`,
@@ -149,7 +161,9 @@ function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: Sandboxed
     // does not exist, and each job has its own PID namespace.
     ...['--hostname', crypto.randomUUID(), '--die-with-parent'],
     ...['--perms', '755', '--dir', '/etc', ...shown.flatMap((it) => ['--ro-bind-try', it, it])],
-    ...['--proc', '/proc', '--dev', '/dev', '--perms', '1777', '--tmpfs', '/tmp'],
+    // A link in a hostile archive must not let the command change the owner of a device of the host.
+    ...(setsOwners ? [] : ['--dev', '/dev']),
+    ...['--proc', '/proc', '--remount-ro', '/proc', '--perms', '1777', '--tmpfs', '/tmp'],
     ...[...mounts, '--remount-ro', '/', '--chdir', '/', '--seccomp', String(seccompFd)],
     ...Object.entries(env).flatMap(([name, value]) => ['--setenv', name, value]),
   ];
@@ -160,8 +174,8 @@ function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: Sandboxed
   return { options, wrapper: isRoot ? wrapper : [] };
 }
 
-function missingProgram(name: string): MusterError {
-  return new MusterError('UNSATISFIABLE', `${name} is not installed on the node`, {
+function missingProgram(name: string, title = name): MusterError {
+  return new MusterError('UNSATISFIABLE', `${title} is not installed on the node`, {
     details: `install it there: apt install ${name}`,
   });
 }

@@ -1,17 +1,23 @@
 /** Tests volume jobs with real tar and restic, and an S3 server. */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { garageSkipReason, startGarage } from '../../../tests/support/garage.ts';
+import { needsBusybox } from '../../../tests/support/images.ts';
 import { until } from '../../../tests/support/until.ts';
 import type { HostNetworkRule } from '../../domain/runtimes/network-mode.ts';
 import { succeeds } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
 import { VolumeDirectories } from '../process/volumes.ts';
+import { runSandboxed } from './job-sandbox.ts';
 import { JobOutputDecoder, type VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 
@@ -91,4 +97,57 @@ test('an S3 repository is rejected if the owner forbids the host network', async
   await assert.rejects(run({ action: 'snapshots', name: 'data', repository }), {
     details: /forbids the host network/,
   });
+});
+
+test('the exit status of BusyBox tar is not mistaken for a changed file', async (t) => {
+  if (!needsBusybox(t)) return;
+  const tolerated = { status: 1, lines: /changed/ };
+  await assert.rejects(
+    runSandboxed(
+      { command: ['busybox', 'tar', '-c', '--xattrs'], mounts: [], tolerated },
+      { signal: t.signal },
+    ),
+    { code: 'UNSATISFIABLE' },
+  );
+});
+
+test('disappearing files and the lock of an interrupted run prevent neither a backup nor pruning', {
+  skip: noRestic,
+}, async (t) => {
+  const { run, jobs, volumes } = await setUp(t);
+  const repository = { kind: 'managed', location: 'data', password: 'pw' } as const;
+  const common = { name: 'data', repository, host: 'muster' };
+  const interrupted = await jobs.run(
+    { action: 'backup', ...common, has_input: true },
+    new PassThrough(),
+  );
+  const locks = join(volumes.path, '.backups/data/locks');
+  await until('the repository is locked', async () =>
+    (await readdir(locks)).some(({ length }) => length === 64),
+  );
+  interrupted.destroy();
+  const churn = spawn('sh', ['-c', 'until [ -e stop ]; do touch $(seq 300); rm [0-9]*; done'], {
+    cwd: volumes.filesOf('data'),
+  });
+  try {
+    await run({ action: 'backup', ...common, has_input: false });
+  } finally {
+    await Promise.all([once(churn, 'exit'), writeFile(join(volumes.filesOf('data'), 'stop'), '')]);
+  }
+  await run({ action: 'forget', ...common, keep: 1 });
+});
+
+test('only its own node removes the mounts of a job', {
+  skip: process.getuid?.() !== 0 && 'requires root',
+}, async (t) => {
+  const { volumes } = await setUp(t);
+  using source = Directory.open(volumes.path);
+  const entry = MountStage.create(join(volumes.path, 'job-1'), 0).add({
+    fd: source.fd,
+    isReadOnly: true,
+  });
+  MountStage.removeStale('/another/node');
+  const isKept = existsSync(entry);
+  MountStage.removeStale(join(volumes.path, '..'));
+  assert.deepEqual([isKept, existsSync(entry)], [true, false]);
 });

@@ -18,10 +18,10 @@ import {
   encodeFrame,
   frameBytesMax,
   keepAliveMs,
-  type Repository,
   snapshotPaths,
   type VolumeJob,
 } from './model/jobs.ts';
+import restoreScript from './restore.sh' with { type: 'text' };
 
 export interface VolumeJobsDeps {
   readonly volumes: VolumeDirectories;
@@ -32,15 +32,30 @@ export interface VolumeJobsDeps {
 }
 
 type Job<Action> = Extract<VolumeJob, { action: Action }>;
+type ResticJob = Job<'backup' | 'forget' | 'snapshots' | 'dump'>;
 type Restic = (
   args: readonly string[],
   streams: JobStreams,
-  mounts?: readonly string[],
+  options?: Partial<SandboxedCommand>,
 ) => Promise<void>;
 
 /** The directory of managed repositories, next to the volumes. No volume can have this name. */
 const repositoriesDirectory = '.backups';
-const tarOptions = ['--numeric-owner', '--xattrs', '--xattrs-include=user.*'];
+const tarOptions = [
+  '--numeric-owner',
+  '--acls',
+  '--xattrs',
+  '--xattrs-include=*',
+  '--xattrs-exclude=security.selinux',
+];
+/** The messages of tar and restic about files that a workload changes while they are read. */
+const changedFile =
+  /(changed as|removed before) we read it$|File shrank by|socket ignored$|\/volume\/.*no such file or directory$|^Warning: /;
+/** Their messages about devices, which no job may create, and about metadata that the node cannot store. */
+const omittedFile =
+  /^ignoring error for [^:]*: operation not permitted$|Cannot acl_|(mknod|xattr|lchown|acl_).*(not permitted|not supported|invalid argument)$|lost their holes$|^tar: Exiting|^Fatal: There were/i;
+const summaryLine = /^(tar: Exiting|Fatal: There were|Warning: |$)/;
+const warningsMax = 20;
 /**
  * The two blocks of zeros that end a tar archive. tar itself accepts an archive that is cut off between
  * files.
@@ -79,9 +94,14 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       cancelKeepAlive = this.#deps.clock.after(keepAliveMs, keepAlive);
     };
     keepAlive();
-    void this.#runCounted(job, { input, output, signal: ended.signal }, share)
+    const warnings: string[] = [];
+    const warn = (line: string) => {
+      if (summaryLine.test(line) || warnings.length > warningsMax) return;
+      warnings.push(warnings.length < warningsMax ? line.slice(0, 300) : 'and more');
+    };
+    void this.#runCounted(job, { input, output, warn, signal: ended.signal }, share)
       .then(
-        () => encodeFrame('done'),
+        () => encodeFrame('done', warnings.join('\n')),
         (error: unknown) => encodeFailure(toMusterError(error)),
       )
       .then((last) => {
@@ -107,23 +127,21 @@ export class SandboxedVolumeJobs implements VolumeJobs {
 
   async #run(job: VolumeJob, streams: JobStreams, place: string, share: string | undefined) {
     const { volumes, driver } = this.#deps;
-    const { output, signal } = streams;
-    const reading = { output, signal };
+    const reading = { ...streams, input: undefined };
     switch (job.action) {
       case 'measure': {
         const mounts = ['--ro-bind', volumes.path, '/volumes'];
         const paths = job.names.map((name) => `/volumes/${name}`);
         // du exits with 1 if a file or a volume is missing.
         const command = ['du', '-sk', ...paths] as const;
-        return await runSandboxed({ command, mounts, toleratedStatuses: [1] }, reading);
+        return await runSandboxed(
+          { command, mounts, tolerated: { status: 1, lines: /^/ } },
+          reading,
+        );
       }
       case 'export': {
         const mounts = await this.#read(job.name, place, job.must_be_idle);
-        const source = ['-C', snapshotPaths.directory, '.'];
-        const command = ['tar', '--create', '--sparse', ...tarOptions, ...source] as const;
-        // tar exits with 1 if a file changed while it was read.
-        const toleratedStatuses = job.must_be_idle ? [] : [1];
-        return await runSandboxed({ command, mounts, toleratedStatuses }, reading);
+        return await pack(mounts, !job.must_be_idle, reading);
       }
       case 'import':
         return await this.#import(job, streams, place);
@@ -140,28 +158,25 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   }
 
   async #runRestic(
-    job: Job<'backup' | 'forget' | 'snapshots' | 'dump'>,
+    job: ResticJob,
     streams: JobStreams,
     place: string,
     share: string | undefined,
   ): Promise<void> {
-    const restic = await this.#openRepository(
-      job.repository,
-      place,
-      share,
-      job.action === 'backup',
-    );
-    const { input, output, signal } = streams;
+    const restic = await this.#openRepository(job, place, share);
+    const { input, output, warn, signal } = streams;
     if (job.action === 'dump') {
-      const path = job.is_archive ? snapshotPaths.archive : '/';
-      return await restic(['dump', job.snapshot, path], { output, signal });
+      if (!job.is_archive) return await this.#restore(job, restic, streams, place);
+      return await restic(['dump', '--no-lock', job.snapshot, snapshotPaths.archive], {
+        output,
+        signal,
+      });
     }
     const tag = ['--tag', `volume=${job.name}`];
     if (job.action === 'snapshots')
       return await restic(['snapshots', '--no-lock', '--json', ...tag], { output, signal });
     const own = [...tag, '--host', job.host];
     if (job.action === 'forget') {
-      await restic(['unlock'], { signal });
       const policy = ['--group-by', '', '--keep-last', String(job.keep), '--prune'];
       return await restic(['forget', ...own, ...policy], { signal });
     }
@@ -169,12 +184,52 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       if (!toMusterError(error).details?.includes('unable to open config file')) throw error;
       await restic(['init'], { signal });
     });
+    // Remove the locks of interrupted runs. Other programs may use any but a managed repository, so there
+    // a lock must be stale, which takes 30 minutes.
+    await restic(['unlock', ...(job.repository.kind === 'managed' ? ['--remove-all'] : [])], {
+      signal,
+    });
     if (job.has_input) {
       const stdin = ['--stdin', '--stdin-filename', snapshotPaths.archive];
       return await restic(['backup', ...own, ...stdin], { input, signal });
     }
     const mounts = await this.#read(job.name, place, false);
-    await restic(['backup', ...own, snapshotPaths.directory], { signal }, mounts);
+    const tolerated = { status: 3, lines: changedFile };
+    await restic(
+      ['backup', ...own, snapshotPaths.directory],
+      { warn, signal },
+      { mounts, tolerated },
+    );
+    // restic skips sockets without a message.
+    const sockets = 'find /volume -type s 2>/dev/null | sed "s/$/: socket ignored/" >&2';
+    await runSandboxed({ command: ['sh', '-c', sockets], mounts }, { warn, signal });
+  }
+
+  /** `restic dump` loses hard links and pipes, so a snapshot for another node passes through a cache. */
+  async #restore(
+    { snapshot, into }: Job<'dump'>,
+    restic: Restic,
+    { output, warn, signal }: JobStreams,
+    place: string,
+  ) {
+    const { volumes } = this.#deps;
+    const name = into ?? `_${basename(place)}.0`;
+    const command = ['sh', '-c', restoreScript, 'sh', snapshot] as const;
+    const options = {
+      command,
+      program: 'restic',
+      setsOwners: true,
+      tolerated: { status: 1, lines: omittedFile },
+    };
+    try {
+      await volumes.replace(name, place, (path) =>
+        restic([], { warn, signal }, { ...options, mounts: ['--bind', path, '/restore/volume'] }),
+      );
+      if (!into) await pack(await this.#read(name, place, false), false, { output, signal });
+    } finally {
+      await volumes.close([name], place);
+      if (!into) await volumes.remove(name);
+    }
   }
 
   /** Registers the job as a user of the volume, and returns the options that mount it read-only. */
@@ -191,7 +246,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     streams: JobStreams,
     place: string,
   ) {
-    const { input = [], signal } = streams;
+    const { input = [], warn, signal } = streams;
     let tail = Buffer.alloc(0);
     async function* checked() {
       for await (const chunk of input) {
@@ -203,23 +258,31 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     }
     const rename = isSnapshot ? ['--transform', 's,^/\\?volume,.,S'] : [];
     const owners = process.getuid?.() === 0 ? ['--same-owner'] : [];
-    const options = [...tarOptions, ...owners, '--same-permissions', ...rename];
+    if (owners.length === 0) warn?.('the node does not run as root, so its user owns all files');
+    const options = [
+      ...tarOptions,
+      ...owners,
+      '--same-permissions',
+      '--warning=no-timestamp',
+      ...rename,
+    ];
     const command = ['tar', '--extract', ...options, '-C', snapshotPaths.directory] as const;
     await this.#deps.volumes.replace(name, place, (directory) => {
       const mounts = ['--bind', directory, snapshotPaths.directory];
-      return runSandboxed({ command, mounts, setsOwners: true }, { input: checked(), signal });
+      const job = {
+        command,
+        mounts,
+        setsOwners: true,
+        tolerated: { status: 2, lines: omittedFile },
+      };
+      return runSandboxed(job, { input: checked(), warn, signal });
     });
   }
 
   /** Returns a function that runs restic on the repository. */
-  async #openRepository(
-    repository: Repository,
-    place: string,
-    share: string | undefined,
-    mayCreate: boolean,
-  ): Promise<Restic> {
-    const { kind, location, password } = repository;
-    const { access_key_id: id = '', secret_access_key: key = '', region = '' } = repository;
+  async #openRepository(job: ResticJob, place: string, share: string | undefined): Promise<Restic> {
+    const { kind, location, password } = job.repository;
+    const { access_key_id: id = '', secret_access_key: key = '', region = '' } = job.repository;
     // Check the owner's host network setting as for an operator, because the controller requires that
     // role for S3.
     const details = kind === 's3' ? hostNetworkRefusal(this.#deps.hostNetwork, true) : null;
@@ -235,11 +298,11 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     const access =
       kind === 's3'
         ? { mounts: [], hasNetwork: true }
-        : await this.#mountRepository(repository, place, share, mayCreate);
-    return (args, streams, mounts = []) => {
+        : await this.#mountRepository(job, place, share);
+    return (args, streams, { mounts = [], ...options } = {}) => {
       const command = ['restic', '--no-cache', '--quiet', ...args] as const;
       return runSandboxed(
-        { ...access, command, env, mounts: [...access.mounts, ...mounts] },
+        { ...access, command, env, ...options, mounts: [...access.mounts, ...mounts] },
         streams,
       );
     };
@@ -250,27 +313,35 @@ export class SandboxedVolumeJobs implements VolumeJobs {
    * requires.
    */
   async #mountRepository(
-    { kind, location }: Repository,
+    { action, repository: { kind, location } }: ResticJob,
     place: string,
     share: string | undefined,
-    mayCreate: boolean,
   ): Promise<Pick<SandboxedCommand, 'mounts' | 'user'>> {
     const { volumes } = this.#deps;
+    // A hostile snapshot must not be able to put a setuid file into the repository.
+    const bind = action === 'dump' ? '--ro-bind' : '--bind';
     if (kind === 'managed') {
       if (!/^\w[\w.-]*$/.test(location))
         throw new MusterError('INVALID_ARGUMENT', 'invalid repository name');
       const path = await volumes.openRepository(join(repositoriesDirectory, location));
-      return { mounts: ['--bind', path, '/repository'] };
+      return { mounts: [bind, path, '/repository'] };
     }
     if (share === undefined) throw new MusterError('INVALID_ARGUMENT', `${location} is not shared`);
-    using source = await openSharedPath(location, { share, create: mayCreate });
+    using source = await openSharedPath(location, { share, create: action === 'backup' });
     if (process.getuid?.() !== 0) {
       volumes.claims.add(basename(place), { writable: [], resolved: [location] });
-      return { mounts: ['--bind', location, '/repository'] };
+      return { mounts: [bind, location, '/repository'] };
     }
     using root = Directory.open('/');
     using top = root.openDirectory(share.slice(1));
     const staged = MountStage.create(place, 0).add({ fd: source.fd, isReadOnly: false });
-    return { mounts: ['--bind', staged, '/repository'], user: fstatSync(top.fd) };
+    return { mounts: [bind, staged, '/repository'], user: fstatSync(top.fd) };
   }
+}
+
+/** Outputs the mounted volume as a tar archive. */
+function pack(mounts: readonly string[], mayChange: boolean, streams: JobStreams): Promise<void> {
+  const command = ['tar', '-cS', ...tarOptions, '-C', snapshotPaths.directory, '.'] as const;
+  const tolerance = mayChange && { tolerated: { status: 1, lines: changedFile } };
+  return runSandboxed({ command, mounts, ...tolerance }, streams);
 }

@@ -35,6 +35,7 @@ const operationView = viewOf<VolumeOperationView>('id', {
   kind: { title: 'operation' },
   state: {},
   error: [],
+  warnings: [],
   started_at: [],
 });
 
@@ -67,8 +68,17 @@ async function follow(cli: Cli, started: VolumeOperationView, stop = false): Pro
   const { kind, volume, error } = operation;
   if (error !== null)
     throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, { details: error });
+  await printWarnings(cli, operation);
   await cli.showOne(operationView, operation);
   if (stop) await untilServicesReady(cli, volume);
+}
+
+async function lastOperation(cli: Cli, volume: string) {
+  return (await cli.request('GET /volumes')).find(({ name }) => name === volume)?.operation;
+}
+
+async function printWarnings(cli: Cli, operation: VolumeOperationView | null | undefined) {
+  for (const warning of operation?.warnings ?? []) await cli.note(`muster: warning: ${warning}`);
 }
 
 /** Waits for the services that `--stop` interrupted. Their failure does not undo the operation. */
@@ -104,17 +114,20 @@ export async function exportVolume(cli: Cli, [name = '', path = '-']: Arguments)
   try {
     if (path === '-') {
       for await (const chunk of archive) await cli.out.write(chunk);
-      return;
+    } else {
+      const file = createWriteStream(partial, { mode: 0o600 });
+      await (/\.t?gz$/.test(path)
+        ? pipeline(archive, createGzip(), file)
+        : pipeline(archive, file));
+      await rename(partial, path);
     }
-    const file = createWriteStream(partial, { mode: 0o600 });
-    await (/\.t?gz$/.test(path) ? pipeline(archive, createGzip(), file) : pipeline(archive, file));
-    await rename(partial, path);
   } catch (error) {
     if (path !== '-') await rm(partial, { force: true });
     throw new MusterError('UNAVAILABLE', `the export of volume ${name} is incomplete`, {
       details: errorText(error),
     });
   }
+  await printWarnings(cli, await lastOperation(cli, name));
 }
 
 export async function importVolume(
@@ -128,6 +141,7 @@ export async function importVolume(
   });
   const options = defined({ node: flags.on, replace: flags.replace, stop: flags.stop });
   await (await cli.client()).importVolume(name, archive, options).finally(() => archive.destroy());
+  await printWarnings(cli, await lastOperation(cli, name));
   await cli.note(`muster: imported volume ${name}`);
   if (flags.stop) await untilServicesReady(cli, name);
 }

@@ -17,6 +17,11 @@ export const VolumeOperation = namedObject('VolumeOperation', {
   volume: Type.String(),
   state: Type.Enum(['running', 'succeeded', 'failed']),
   error: nullable(Type.String()),
+  warnings: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'the files that a successful operation omitted, or that changed meanwhile',
+    }),
+  ),
   started_at: Time,
 });
 export type VolumeOperationView = Wire<typeof VolumeOperation>;

@@ -51,8 +51,13 @@ export const VolumeJob = Type.Union([
   }),
   /** Outputs the JSON of `restic snapshots`. */
   jobOf('snapshots', { name: Name, repository: Repository }),
-  /** Outputs a snapshot as a tar archive. */
-  jobOf('dump', { repository: Repository, snapshot: Name, is_archive: Type.Boolean() }),
+  /** Outputs a snapshot as a tar archive, or restores one that is no archive `into` a local volume. */
+  jobOf('dump', {
+    repository: Repository,
+    snapshot: Name,
+    is_archive: Type.Boolean(),
+    into: Type.Optional(Name),
+  }),
   /** Runs a shell command in an attempt. */
   jobOf('exec', { task_id: Name, attempt: Type.Integer({ minimum: 1 }), command: Text }),
 ]);
@@ -108,6 +113,8 @@ export function encodeFrame(
 export class JobOutputDecoder {
   #pending: Buffer = Buffer.alloc(0);
   #isDone = false;
+  /** What a successful job has omitted: the lines of its `done` frame. */
+  warnings: readonly string[] = [];
 
   /** Returns the data of the complete frames. Throws the job's error. */
   push(chunk: Buffer): Buffer[] {
@@ -120,8 +127,10 @@ export class JobOutputDecoder {
       if (this.#pending.length < end) break;
       const content = this.#pending.subarray(headerBytes, end);
       this.#pending = this.#pending.subarray(end);
-      if (type === frameTypes.done) this.#isDone = true;
-      else if (type !== frameTypes.data) throw errorOf(String(content));
+      if (type === frameTypes.done) {
+        this.#isDone = true;
+        this.warnings = String(content.subarray(0, 8000)).split('\n').filter(Boolean);
+      } else if (type !== frameTypes.data) throw errorOf(String(content));
       else if (content.length > 0) data.push(content);
     }
     return data;

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { missingShare } from '../../../domain/nodes/shares.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
-import { errorText, MusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -36,7 +36,12 @@ import {
   type RepositoryRef,
   type SecretRef,
 } from '../model/backup.ts';
-import type { Operation, TransferDeps, VolumeTransfers } from './transfers.ts';
+import {
+  type Operation,
+  type TransferDeps,
+  type VolumeTransfers,
+  type Warnings,
+} from './transfers.ts';
 
 interface BackupDeps extends TransferDeps {
   readonly store: Store;
@@ -160,7 +165,13 @@ export class VolumeBackups {
     const unused = excess.find(([other]) => this.#deps.volumes.find(other) === undefined);
     const evicted = unused ? [this.#records.delete(unused[0])] : [];
     await commit.commit(store, [], [...evicted, this.#records.put(name, record)]);
-    return this.#start(record, volume);
+    const undo = () =>
+      commitWith().commit(
+        store,
+        [],
+        [known ? this.#records.put(name, known) : this.#records.delete(name)],
+      );
+    return this.#start(record, volume, undo);
   }
 
   async forget(name: string, caller: AuthenticatedCaller, commit: AuditedCommit): Promise<void> {
@@ -306,16 +317,24 @@ export class VolumeBackups {
     return { kind, location, password: open(password), ...keys, ...region };
   }
 
-  #start(record: BackupRecord, volume: VolumeRecord): Operation {
+  /** @param undo Restores the previous settings, if the new ones turn out to be unusable. */
+  #start(record: BackupRecord, volume: VolumeRecord, undo?: () => Promise<unknown>): Operation {
     const key = `${record.repository.nodeId} ${record.repository.location}`;
     return this.#deps.transfers.start('backup', record.name, async () => {
       const work = Promise.resolve(this.#turns.get(key)).then(() => this.#run(record, volume));
       const turn = work.catch(() => undefined);
       this.#turns.set(key, turn);
       try {
-        await work;
+        const warnings = await work;
         await this.#recordEnd(record, undefined);
+        return warnings;
       } catch (error) {
+        if (undo && isUnusable(error) && this.#records.get(record.name) === record) {
+          await undo();
+          throw new MusterError('UNSATISFIABLE', 'the backup settings were not saved', {
+            details: errorText(error),
+          });
+        }
         if (!this.#deps.stopping.aborted)
           await this.#recordEnd(record, printable(errorText(error)));
         throw error;
@@ -328,9 +347,10 @@ export class VolumeBackups {
   async #recordEnd(record: BackupRecord, error: string | undefined): Promise<void> {
     const { clock, store } = this.#deps;
     if (this.#records.get(record.name) !== record) return;
-    const { error: _earlier, ...rest } = record;
+    const { error: _earlier, failures = 0, ...rest } = record;
     const endedAt = clock.wallNow();
-    const result = error === undefined ? { succeededAt: endedAt } : { error };
+    const result =
+      error === undefined ? { succeededAt: endedAt } : { error, failures: failures + 1 };
     await commitWith().commit(
       store,
       [],
@@ -338,7 +358,7 @@ export class VolumeBackups {
     );
   }
 
-  async #run(record: BackupRecord, volume: VolumeRecord): Promise<void> {
+  async #run(record: BackupRecord, volume: VolumeRecord): Promise<Warnings> {
     const { jobs, transfers, stopping, clusterId } = this.#deps;
     const { name, keep, stops } = record;
     const { nodeId = volume.nodeId } = record.repository;
@@ -355,8 +375,17 @@ export class VolumeBackups {
     } as const;
     const save = () =>
       isRemote ? jobs.pipe(source, backup, stopping) : jobs.run(backup, stopping);
-    await this.#runPreCommand(record);
-    await (stops ? transfers.exclusively(name, save) : save());
+    // Do not stop the services again while the repository is still unavailable.
+    if (stops && record.error !== undefined)
+      await this.#listSnapshots(name, record.repository, nodeId).catch((error: unknown) => {
+        if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
+      });
+    const skipped = await this.#runPreCommand(record);
+    const writers =
+      stops || record.preCommand
+        ? []
+        : transfers.writerWarnings(name, 'pass --stop or --pre-command');
+    const warnings = await (stops ? transfers.exclusively(name, save) : save());
     await jobs
       .run({ nodeId, job: { action: 'forget', ...common, keep } }, stopping)
       .catch((error: unknown) => {
@@ -368,22 +397,20 @@ export class VolumeBackups {
           },
         );
       });
+    return [...skipped, ...writers, ...warnings];
   }
 
-  async #runPreCommand({ name, preCommand }: BackupRecord): Promise<void> {
+  async #runPreCommand({ name, preCommand }: BackupRecord): Promise<Warnings> {
     const { services, volumes, queue, jobs, stopping } = this.#deps;
-    // The files of a stopped or removed service are consistent without the command.
     const service = services.all.find(({ id }) => id === preCommand?.serviceId);
-    if (preCommand === undefined || service === undefined || service.isStopped) return;
+    if (preCommand === undefined || service === undefined) return [];
     const users = volumes.locations.usersOf(name).map((id) => queue.dispatcher.task(id));
     const replica = users.find(
       (task) => task?.group?.id === service.id && task.state === 'running',
     );
-    if (!replica?.nodeId)
-      throw new MusterError(
-        'UNAVAILABLE',
-        `${service.name} has no running replica for the pre-backup command`,
-      );
+    // A service that is stopped, asleep or waiting for a restart does not change its files.
+    if (service.isStopped || !replica?.nodeId)
+      return [`the pre-backup command was skipped, because ${service.name} has no running replica`];
     const privileges = adminReason({ ...this.#deps, tasks: queue.dispatcher }, replica.spec);
     if (!preCommand.isByAdmin && privileges !== undefined) {
       throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
@@ -391,7 +418,7 @@ export class VolumeBackups {
       });
     }
     const { id: task_id, attempt, nodeId } = replica;
-    await jobs.run(
+    return await jobs.run(
       { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },
       stopping,
     );
@@ -477,12 +504,22 @@ export class VolumeBackups {
     // The volume may have changed while the snapshots were listed.
     const volume = plan();
     const from = { nodeId: source.nodeId ?? volume.nodeId, job: dump };
+    if (from.nodeId === volume.nodeId && !snapshot.isArchive) {
+      const local = { ...from, job: { ...dump, into: name } };
+      return transfers.replace('restore', volume, () => jobs.run(local, stopping));
+    }
     const to = {
       nodeId: volume.nodeId,
       job: { action: 'import', name, is_snapshot: true },
     } as const;
     return transfers.replace('restore', volume, () => jobs.pipe(from, to, stopping));
   }
+}
+
+/** Whether a program is missing or the password is wrong. restic reports the latter only as text. */
+function isUnusable(error: unknown): boolean {
+  const { code, details = '' } = toMusterError(error);
+  return code === 'UNSATISFIABLE' || details.includes('wrong password or no key found');
 }
 
 function needsDestination(flag: string): MusterError {

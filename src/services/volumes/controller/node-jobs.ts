@@ -35,7 +35,7 @@ export class NodeJobs {
     this.#clock = clock;
   }
 
-  /** Rejects with the job's error, or with UNAVAILABLE if the node does not finish it. */
+  /** Resolves with the job's warnings. Rejects with its error, or with UNAVAILABLE if it does not finish. */
   async run({ nodeId, job }: PlacedJob, signal: AbortSignal, { input, output }: JobStreams = {}) {
     const decoder = new JobOutputDecoder();
     const silent = new AbortController();
@@ -66,6 +66,7 @@ export class NodeJobs {
       this.#inputs.delete(streamId);
     }
     decoder.end();
+    return decoder.warnings;
   }
 
   /** Returns the output of a job as text. */
@@ -83,7 +84,7 @@ export class NodeJobs {
   }
 
   /** Passes the output of one job to another. The input of `to` ends only if `from` has succeeded. */
-  async pipe(from: PlacedJob, to: PlacedJob, signal: AbortSignal): Promise<void> {
+  async pipe(from: PlacedJob, to: PlacedJob, signal: AbortSignal): Promise<readonly string[]> {
     const input = new PassThrough();
     const failed = new AbortController();
     const either = AbortSignal.any([signal, failed.signal]);
@@ -98,11 +99,17 @@ export class NodeJobs {
         await new Promise<void>((resolve) => (resume = resolve));
     };
     const jobs = [
-      this.run(from, either, { output }).then(() => input.end()),
+      this.run(from, either, { output }).then((warnings) => {
+        input.end();
+        return warnings;
+      }),
       this.run(to, either, { input }),
     ];
-    await Promise.all(jobs.map((job) => job.catch((error: unknown) => failed.abort(error))));
+    const results = await Promise.all(
+      jobs.map((job) => job.catch((error: unknown) => failed.abort(error))),
+    );
     failed.signal.throwIfAborted();
+    return results.flatMap((warnings) => warnings ?? []);
   }
 
   /** Returns the input of a job to the node that runs it. Throws NOT_FOUND. */

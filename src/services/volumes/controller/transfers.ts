@@ -9,7 +9,7 @@
 import { randomUUID } from 'node:crypto';
 import type { Readable } from 'node:stream';
 import type { Authoriser } from '../../../access/controller.ts';
-import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { mountedVolumesOf, writtenVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -52,10 +52,12 @@ export interface ReplaceOptions {
   readonly stop?: boolean | undefined;
 }
 
+export type Warnings = readonly string[];
+
 export interface Operation {
   readonly view: VolumeOperationView;
   /** Rejects if the operation fails. */
-  readonly ended: Promise<void>;
+  readonly ended: Promise<unknown>;
 }
 
 const stopPollMs = 100;
@@ -126,7 +128,11 @@ export class VolumeTransfers {
   }
 
   /** Starts an operation. Throws CONFLICT if the volume already has one. */
-  start(kind: VolumeOperationView['kind'], volume: string, work: () => Promise<void>): Operation {
+  start(
+    kind: VolumeOperationView['kind'],
+    volume: string,
+    work: () => Promise<Warnings>,
+  ): Operation {
     this.assertNotBusy(volume);
     const { clock, log } = this.#deps;
     const id = randomUUID();
@@ -145,7 +151,12 @@ export class VolumeTransfers {
       this.#operations.delete(oldest.id);
     const ended = work().finally(() => this.#running.delete(volume));
     ended.then(
-      () => this.#operations.set(id, { ...view, state: 'succeeded' }),
+      (warnings) =>
+        this.#operations.set(id, {
+          ...view,
+          state: 'succeeded',
+          warnings: warnings.map((line) => printable(line)),
+        }),
       (cause: unknown) => {
         const error = printable(errorText(cause));
         log.warn('a volume operation failed', { kind, volume, problem: error });
@@ -156,7 +167,7 @@ export class VolumeTransfers {
   }
 
   /** Runs `work` while no task uses the volume. Replicas that it stops start again afterwards. */
-  async exclusively(name: string, work: () => Promise<void>): Promise<void> {
+  async exclusively(name: string, work: () => Promise<Warnings>): Promise<Warnings> {
     const { volumes, queue, clock, stopping } = this.#deps;
     const { locations } = volumes;
     const purpose = `the ${this.#running.get(name)?.kind} operation`;
@@ -174,7 +185,7 @@ export class VolumeTransfers {
           throw new MusterError('TIMEOUT', `the workloads that use volume ${name} did not stop`);
         await new Promise<void>((resolve) => clock.after(stopPollMs, resolve));
       }
-      await work();
+      return await work();
     } finally {
       locations.locks.delete(name);
       if (!stopping.aborted) queue.volumesChanged();
@@ -214,6 +225,14 @@ export class VolumeTransfers {
     if (state !== 'online') throw new MusterError('UNAVAILABLE', `the node ${name} is ${state}`);
   }
 
+  /** Returns a warning if a workload can write to the volume while it is copied. */
+  writerWarnings(name: string, advice: string): Warnings {
+    const { volumes, queue } = this.#deps;
+    const users = volumes.locations.usersOf(name).map((id) => queue.dispatcher.task(id));
+    if (!users.some((task) => task && writtenVolumesOf(task.spec).includes(name))) return [];
+    return [`a workload was using the volume; for a consistent copy of a database, ${advice}`];
+  }
+
   /** Counts an export or import until the result is disposed. Throws RESOURCE_EXHAUSTED. */
   #claimStream(volume: VolumeRecord): Disposable {
     const max = serviceLimits.volumeStreamsMax;
@@ -238,7 +257,10 @@ export class VolumeTransfers {
   ) {
     const { name, nodeId } = volume;
     const job = { action: 'export', name, must_be_idle: false } as const;
-    const work = () => this.#deps.jobs.run({ nodeId, job }, signal, { output });
+    const work = async () => [
+      ...this.writerWarnings(name, 'stop it first'),
+      ...(await this.#deps.jobs.run({ nodeId, job }, signal, { output })),
+    ];
     using _ = this.#claimStream(volume);
     await this.start('export', name, work).ended;
   }
@@ -256,7 +278,7 @@ export class VolumeTransfers {
     using _ = this.#claimStream(volume);
     const { view, ended } = this.replace('import', volume, work);
     await ended;
-    return { ...view, state: 'succeeded' };
+    return this.operation(view.id);
   }
 
   /**
@@ -315,7 +337,7 @@ export class VolumeTransfers {
   replace(
     kind: VolumeOperationView['kind'],
     volume: VolumeRecord,
-    work: () => Promise<void>,
+    work: () => Promise<Warnings>,
   ): Operation {
     const { volumes, staleCopies } = this.#deps;
     const { name, nodeId } = volume;
@@ -323,10 +345,13 @@ export class VolumeTransfers {
     return this.start(kind, name, () =>
       this.exclusively(name, async () => {
         await staleCopies.delete(volume);
-        await (volumes.find(name) ? work() : volumes.reserve(volume, work));
+        const warnings: string[] = [];
+        const write = async () => void warnings.push(...(await work()));
+        await (volumes.find(name) ? write() : volumes.reserve(volume, write));
         await volumes.place({ ...volume, ...volumes.find(name), nodeId });
         // The deletion is retried if it outlasts the request, or if the node is offline.
         await staleCopies.delete({ name, nodeId: previousId }).catch(() => staleCopies.wake());
+        return warnings;
       }),
     );
   }

@@ -28,4 +28,7 @@ test('a scheduled backup becomes stale when it is overdue, and stays failed unti
   const done = { ...record, endedAt: 3.5 * hourMs, succeededAt: 3.5 * hourMs };
   assert.deepEqual(states(done), ['ok', 'ok', 'stale']);
   assert.deepEqual(states({ ...done, error: 'no space' }), ['failed', 'failed', 'failed']);
+  const retryMs = (failures: number) =>
+    (dueAt({ ...done, error: 'no space', failures }) ?? 0) - done.endedAt;
+  assert.deepEqual([1, 2, 5000].map(retryMs), [30_000, 60_000, hourMs]);
 });

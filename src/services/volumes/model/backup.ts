@@ -1,4 +1,6 @@
 /** The backup settings of a volume, and the rules for when a backup is due, stale or failed. */
+
+import { backoffMs } from '../../../lib/backoff.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -59,6 +61,8 @@ export interface BackupRecord extends Owned {
   readonly succeededAt?: number;
   /** The error of the last backup, if it failed. */
   readonly error?: string;
+  /** The number of consecutive backups that have failed. */
+  readonly failures?: number;
 }
 
 /** A backup is stale if it has not succeeded this long after it was due. */
@@ -66,9 +70,20 @@ const staleAfterMs = 6 * 3_600_000;
 
 export const backupStates = ['pending', 'ok', 'failed', 'stale'] as const;
 
-/** Returns when the next scheduled backup is due. One that was missed is due at once. */
-export function dueAt({ schedule, configuredAt, endedAt = 0 }: BackupRecord): number | null {
-  return schedule ? nextRun(schedule, Math.max(configuredAt, endedAt)) : null;
+const retryBackoff = { firstMs: 30_000, maxMs: 3_600_000 };
+/** Retry less often if each try interrupts the services. */
+const stoppingRetryBackoff = { firstMs: 120_000, maxMs: 6 * 3_600_000 };
+
+/** Returns when the next scheduled backup or retry is due. A missed one is due at once. */
+export function dueAt(record: BackupRecord): number | null {
+  const { schedule, configuredAt, endedAt = 0, error, failures = 1, stops } = record;
+  if (!schedule) return null;
+  const scheduledAt = nextRun(schedule, Math.max(configuredAt, endedAt));
+  if (error === undefined) return scheduledAt;
+  return Math.min(
+    scheduledAt ?? Infinity,
+    endedAt + backoffMs(stops ? stoppingRetryBackoff : retryBackoff, failures - 1),
+  );
 }
 
 export function backupStatus(record: BackupRecord, wallMs: number) {
