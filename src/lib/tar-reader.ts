@@ -22,6 +22,8 @@ export interface TarEntry {
   readonly gid: number;
   /** Modification time, in seconds since 1970. */
   readonly changedAt: number;
+  /** Extended attributes, including ACLs, if there are any. Names and values are encoded like `name`. */
+  readonly xattrs?: ReadonlyMap<string, string>;
   /** Offset of the content in the archive. */
   readonly offsetBytes: number;
 }
@@ -227,11 +229,25 @@ function toEntry(header: Header, offsetBytes: number, input: RawInput): TarEntry
     ? paxBytes(raw, 'linkpath', header.linkname)
     : header.linkname || '';
   if (Math.max(name.length, link.length) > pathBytesMax) throw nameTooLong();
-  const changedAt = header.mtime.getTime() / 1000 || 0;
+  const exactTime = Number(pax.get('mtime'));
+  const changedAt = Math.abs(exactTime) < 8e12 ? exactTime : header.mtime.getTime() / 1000 || 0;
+  const xattrs = raw.includes(' SCHILY.xattr.') && { xattrs: xattrsOf(raw) };
   const modes = { mode: header.mode & 0o777, specialMode: header.mode & 0o7000 };
   const idOf = (key: 'uid' | 'gid') => Number(pax.get(key) ?? header[key]) || 0;
   const owner = { uid: idOf('uid'), gid: idOf('gid') };
-  return { name, type, link, sizeBytes, ...modes, ...owner, changedAt, offsetBytes };
+  return { name, type, link, sizeBytes, ...modes, ...owner, ...xattrs, changedAt, offsetBytes };
+}
+
+/** Reads the binary values of PAX records from the raw headers. */
+function xattrsOf(raw: string): ReadonlyMap<string, string> {
+  const xattrs = new Map<string, string>();
+  const start = /(?<=[\n\0])(\d{1,7}) SCHILY\.xattr\.([^=\0]{1,255})=/g;
+  for (let record = start.exec(raw); record; record = start.exec(raw)) {
+    const end = Math.max(start.lastIndex, record.index + Number(record[1]) - 1);
+    xattrs.set(record[2] ?? '', raw.slice(start.lastIndex, end));
+    start.lastIndex = end;
+  }
+  return xattrs;
 }
 
 /** Recovers the original bytes of a PAX value that tar-stream has decoded as UTF-8. */

@@ -9,6 +9,7 @@ import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { nextTurn } from '../lib/system/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
+import { writeWithHoles } from '../lib/system/sparse-files.ts';
 import { BackgroundFlushes, flushTogether } from './flushes.ts';
 import { copyInThread, fileBehind } from './local-file.ts';
 import type {
@@ -20,7 +21,6 @@ import type {
   LocalBlobs,
   SmallBlob,
 } from './ports/blobs.ts';
-import { writeWithHoles } from './sparse-files.ts';
 
 const hashPattern = /^[0-9a-f]{64}$/;
 const privateFile = 0o600;

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { readSync, writeSync } from 'node:fs';
 import { parentPort } from 'node:worker_threads';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
+import { dataRanges } from '../lib/system/sparse-files.ts';
 import type { Slice, SliceResult } from './local-file.ts';
-import { dataRanges } from './sparse-files.ts';
 
 /** Small enough to stay in the processor's cache between reading, hashing and writing. */
 const buffer = Buffer.allocUnsafe(256 << 10);

@@ -7,7 +7,12 @@ import { connectWithDescriptors, type DescriptorChannel } from '../lib/rpc/descr
 import { checkIntervalMs, ended } from './file-processes.ts';
 import { versionOf } from './hold-files.ts';
 import type { AttemptDirectories, SnapshotQuery } from './ports/attempt-directories.ts';
-import type { FileStream, Snapshot, SnapshotFile } from './ports/work-files.ts';
+import {
+  type FileStream,
+  type ProducedFile,
+  type Snapshot,
+  type SnapshotFile,
+} from './ports/work-files.ts';
 import { checked, receiveDescriptors, streamOf } from './read-descriptors.ts';
 import { type snapshotProtocol, workOutputs } from './work-protocol.ts';
 
@@ -16,6 +21,8 @@ type Connection = DescriptorChannel<typeof snapshotProtocol>;
 interface OpenSnapshot extends Connection {
   readonly isCheckpoint: boolean;
   files: readonly SnapshotFile[];
+  /** The directories and links, which an archive also contains. */
+  layout: readonly Omit<ProducedFile, 'source'>[];
 }
 
 /** Each snapshot has its own process, which holds a descriptor for each file. */
@@ -37,12 +44,21 @@ export class Snapshots {
       (socket) => this.#directories.startSnapshot(directory, query, socket),
     );
     const id = ++this.#lastId;
-    const snapshot: OpenSnapshot = { ...connection, isCheckpoint: query.isCheckpoint, files: [] };
+    const snapshot: OpenSnapshot = {
+      ...connection,
+      isCheckpoint: query.isCheckpoint,
+      files: [],
+      layout: [],
+    };
     this.#open.set(id, snapshot);
     try {
       const listed = await this.#waitFor(snapshot, snapshot.channel.call('list', {}));
       const found = checked(workOutputs.snapshot, listed);
       snapshot.files = found.files;
+      snapshot.layout = [
+        ...found.directories.map((entry) => ({ ...entry, directory: true })),
+        ...found.links.map(({ path, target }) => ({ path, link: target })),
+      ].map((entry) => ({ ...entry, sizeBytes: 0, mode: 0o755 }));
       return { ...found, id };
     } catch (error) {
       this.close(id);
@@ -55,7 +71,11 @@ export class Snapshots {
     if (!snapshot) throw ended(false, undefined);
     const { channel, descriptors, files, isCheckpoint } = snapshot;
     const selected = position === null ? files : files.slice(position, position + 1);
-    const indexed = selected.map((file, at) => ({ ...file, index: position ?? at }));
+    const layout = position === null ? snapshot.layout : [];
+    const indexed = [
+      ...layout.map((entry) => ({ ...entry, index: 0, version: '' })),
+      ...selected.map((file, at) => ({ ...file, index: position ?? at })),
+    ];
     const open = (batch: typeof indexed) => {
       const indexes = batch.map(({ index }) => index);
       return this.#waitFor(snapshot, channel.call('open', { indexes }));

@@ -262,11 +262,11 @@ export class ProcessWorkFiles implements WorkFiles {
   async copyTrees(
     key: WorkKey,
     trees: readonly string[],
-    except: readonly string[] = [],
+    above: readonly string[] = [],
     keepsTimes = false,
   ) {
     if (trees.length === 0) return;
-    const input = { trees, except, keepsTimes, nowMs: this.#clock.wallNow() };
+    const input = { trees, above, keepsTimes, nowMs: this.#clock.wallNow() };
     await this.#inWork(key, ({ channel }, work) => channel.call('copyTrees', { ...input, work }));
   }
 

@@ -117,7 +117,7 @@ export const workProtocol = {
     Type.Object({
       work: Name,
       trees: Type.Array(Name),
-      except: Texts,
+      above: Type.Array(Name),
       nowMs,
       keepsTimes: Type.Boolean(),
     }),

@@ -162,8 +162,11 @@ export const stages = [
     wants: [
       'actionlint',
       'age',
+      'acl',
+      'attr',
       'bindfs',
       'restic',
+      'rsync',
       'tinyproxy-bin',
       'busybox',
       'caddy',
@@ -240,8 +243,11 @@ export const stages = [
     filesPerJob: 10,
     sharesModules: true,
     wants: [
+      'acl',
       'actionlint',
+      'attr',
       'restic',
+      'rsync',
       'bubblewrap',
       'busybox',
       'ca-certificates',

@@ -18,8 +18,10 @@ import { run } from './run.js';
  * also works on distributions that name the package differently.
  */
 export const systemPackages = /** @type {const} */ ({
+  acl: 'setfacl',
   actionlint: 'actionlint',
   age: 'age',
+  attr: 'setfattr',
   bindfs: 'bindfs',
   binutils: 'ld',
   bubblewrap: 'bwrap',

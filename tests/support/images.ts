@@ -34,6 +34,8 @@ export interface TestImage {
   readonly hostPrograms?: readonly string[];
   /** Files and directories of this machine to copy. */
   readonly hostFiles?: readonly string[];
+  /** A directory of this machine, to add as `/tree` with all of its metadata. */
+  readonly tree?: string;
   /** Additional entries for the archive's manifest.json. */
   readonly others?: readonly unknown[];
 }
@@ -70,7 +72,9 @@ export async function makeImage(
     await chown(join(root, name), uid, gid);
     await chmod(join(root, name), mode);
   }
-  execFileSync('tar', ['-cf', join(directory, 'layer.tar'), '-C', root, '.']);
+  if (image.tree) execFileSync('cp', ['-a', image.tree, join(root, 'tree')]);
+  const metadata = image.tree ? ['--xattrs', '--warning=none'] : [];
+  execFileSync('tar', [...metadata, '-cf', join(directory, 'layer.tar'), '-C', root, '.']);
   const layer = createHash('sha256')
     .update(readFileSync(join(directory, 'layer.tar')))
     .digest('hex');

@@ -45,6 +45,10 @@ export function setupViewOf(spec: TaskSpec, replacing: readonly string[]): TaskS
   };
 }
 
+export function isDependencyFile(path: string): boolean {
+  return lockFile.test(path);
+}
+
 export function isDownloadCache(path: string): boolean {
   return downloadCache.test(path);
 }
@@ -90,6 +94,8 @@ export function setupIdentity(view: TaskSpec, facts: SetupFacts): string {
     withoutTimes(view);
   return canonicalJson({
     ...facts,
+    // Earlier environments lack the changes to synced files.
+    format: 2,
     ...{ setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs },
     regions: view.memory_inputs,
     user: view.container?.user,

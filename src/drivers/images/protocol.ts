@@ -65,10 +65,16 @@ export const RegistryImage = Type.Object({
 });
 export type RegistryImage = Wire<typeof RegistryImage>;
 
-export const UnpackResult = Type.Object({ passwd: Document });
+/** The entries and attributes of the layers that were left out. */
+const omitted = Type.Optional(Type.String({ maxLength: 2000 }));
+export const UnpackResult = Type.Object({ passwd: Document, omitted });
 
 /** What a container needs from an image's config, /etc/passwd and /etc/group. */
-export const ContainerDocuments = Type.Object({ config: ImageConfig, accounts: ImageAccounts });
+export const ContainerDocuments = Type.Object({
+  config: ImageConfig,
+  accounts: ImageAccounts,
+  omitted,
+});
 export type ContainerDocuments = Wire<typeof ContainerDocuments>;
 
 export const AttemptFiles = Type.Object({

@@ -8,7 +8,7 @@ import { startConfinedHelper } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { Download, DownloadContext, ImageProcess } from './download.ts';
 import { type AttributeTable, decodeAttributes } from './model/file-attributes.ts';
-import { imageMountPoints, imageNetworkFiles } from './model/image-paths.ts';
+import { imageMountPoints, imageNetworkFiles, omittedPrefix } from './model/image-paths.ts';
 import {
   attributesFile,
   ContainerDocuments,
@@ -45,11 +45,16 @@ export async function unpackImage(
   const { directory } = context;
   const result = await withImageProcess(download, context, async (helper, parts) => {
     const operation = format === 'container' ? 'unpackForContainer' : 'unpackForMicrovm';
-    const documents =
-      format !== 'sandbox'
-        ? JSON.stringify(validResult(ContainerDocuments, await helper.call(operation, parts)))
-        : validResult(UnpackResult, await helper.call('unpack', parts)).passwd;
-    return { parts, documents };
+    const isSandbox = format === 'sandbox';
+    const unpacked = await helper.call(isSandbox ? 'unpack' : operation, parts);
+    const valid = isSandbox
+      ? validResult(UnpackResult, unpacked)
+      : validResult(ContainerDocuments, unpacked);
+    if (valid.omitted) context.onProgress(omittedPrefix + valid.omitted);
+    return {
+      parts,
+      documents: isSandbox && 'passwd' in valid ? valid.passwd : JSON.stringify(valid),
+    };
   });
   let attributes: AttributeTable | undefined;
   if (format === 'container') {
@@ -109,7 +114,8 @@ export async function sealImageRoot(
 ): Promise<void> {
   const owner = process.getuid?.() === 0 ? { uid: 0 } : {};
   const isComplete = await directory.changeTree(rootDirectory, (stats: Stats) => {
-    if (!stats.isFile() && !stats.isDirectory() && !stats.isSymbolicLink()) throw invalidResult();
+    const isPlain = stats.isFile() || stats.isDirectory() || stats.isSymbolicLink();
+    if (!isPlain && !(attributes && stats.isFIFO())) throw invalidResult();
     const mode = stats.isFile() && (stats.mode & 0o111) === 0 ? 0o644 : 0o755;
     return attributes?.get(stats.ino) ?? { ...owner, mode };
   });

@@ -28,6 +28,7 @@ import {
   type Resolver,
   resolveBeneath,
 } from './open-beneath.ts';
+import { setXattr } from './special-files.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = fs.constants;
 
@@ -63,6 +64,8 @@ export interface EntryChange {
   readonly uid?: number;
   readonly gid?: number;
   readonly mode?: number;
+  /** The `security.capability` attribute of a regular file, with one character per byte. */
+  readonly capability?: string;
 }
 
 /**
@@ -470,9 +473,12 @@ async function changeHeldTree(
   const visit = async (held: HeldEntry, depth: number): Promise<void> => {
     if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
     if (!hasFoundAllLinks(held)) return;
-    const { uid, gid, mode } = changeOf(held.stats, depth);
+    const { uid, gid, mode, capability } = changeOf(held.stats, depth);
     if (uid !== undefined) fs.chownSync(held.path, uid, gid ?? uid);
     if (mode !== undefined && !held.stats.isSymbolicLink()) fs.chmodSync(held.path, mode);
+    // A change of owner removes this attribute, so it comes last.
+    if (capability && held.stats.isFile())
+      setXattr(Buffer.from(held.path), 'security.capability', capability);
     if (!held.stats.isDirectory()) return;
     if (depth >= treeDepthMax) return void (skippedDirectories += 1);
     for (const name of await promises.readdir(held.path, 'buffer')) {

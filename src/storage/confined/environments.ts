@@ -8,13 +8,13 @@ import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { progressFile } from '../../domain/tasks/mount-points.ts';
-import { isDownloadCache } from '../../domain/tasks/setup.ts';
+import { isDependencyFile, isDownloadCache } from '../../domain/tasks/setup.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
 import { chunksOf } from './file-content.ts';
 import { OpenedFiles } from './opened-files.ts';
 import { linux } from './system-calls.ts';
-import { bytePath, type Entry, type TreeCache, tooManyEntries, walk } from './trees.ts';
+import { bytePath, type Entry, setTime, type TreeCache, tooManyEntries, walk } from './trees.ts';
 
 /** The content of `dependencies.json`, next to an environment's files. */
 interface Dependencies {
@@ -77,25 +77,30 @@ export async function findEnvironment(
   return undefined;
 }
 
-/** Changes when the file is replaced or written to, or gets a hard link through which it could be read. */
-function stateOf({ ino, nlink, mtimeMs }: fs.Stats): string {
-  return `${ino} ${nlink} ${mtimeMs}`;
+type FileState = Pick<fs.Stats, 'ino' | 'nlink' | 'mtimeMs' | 'mode' | 'size'>;
+
+function stateOf({ ino, nlink, mtimeMs, mode, size }: fs.Stats): FileState {
+  return { ino, nlink, mtimeMs, mode, size };
+}
+
+function isRewritten(before: FileState, now: FileState): boolean {
+  return before.ino !== now.ino || before.mtimeMs !== now.mtimeMs || before.size !== now.size;
 }
 
 /** Observes a setup command in a working directory that has a copy of the synced files. */
 export class SetupWatch {
   readonly #synced: SyncedFiles;
   /** The state of every entry before the setup command. */
-  readonly #baseline: ReadonlyMap<string, string>;
+  readonly #baseline: ReadonlyMap<string, FileState>;
   readonly #opened: OpenedFiles;
 
   static async start(work: string, syncRoot: string | undefined): Promise<SetupWatch> {
-    const baseline = new Map<string, string>();
+    const baseline = new Map<string, FileState>();
     await walk(work, ({ path, stats }) => baseline.set(path, stateOf(stats)).has(path));
     return new SetupWatch(work, await listSynced(syncRoot), baseline);
   }
 
-  private constructor(work: string, synced: SyncedFiles, baseline: ReadonlyMap<string, string>) {
+  private constructor(work: string, synced: SyncedFiles, baseline: ReadonlyMap<string, FileState>) {
     this.#synced = synced;
     this.#baseline = baseline;
     this.#opened = new OpenedFiles(work, this.#syncedFiles);
@@ -109,7 +114,7 @@ export class SetupWatch {
     this.#opened.stop();
   }
 
-  /** Moves the new files from the working directory to a draft, and flushes it. */
+  /** Moves the new and changed files from the working directory to a draft, and flushes it. */
   async save(work: string, cache: TreeCache, draft: string): Promise<void> {
     const opened = this.#opened.stop();
     const unchanged = await this.#keepNewFiles(work);
@@ -132,16 +137,31 @@ export class SetupWatch {
     const unwanted: Entry[] = [];
     /** The download caches and the directories in them. Micromamba needs a cache's own directory. */
     const cached = new Set<string>();
+    const deleted = new Set(
+      this.#synced.entries
+        .filter(({ path, stats }) => !stats.isDirectory() && this.#baseline.has(path))
+        .map(({ path }) => path),
+    );
+    const directories: Entry[] = [];
     let [entries, files] = [0, 0];
     await walk(work, ({ path, stats }) => {
-      const isOld = this.#baseline.has(path);
-      if (this.#baseline.get(path) === stateOf(stats)) unchanged.add(path);
+      const before = this.#baseline.get(path);
+      const isSynced = deleted.delete(path);
+      const isWritten = before !== undefined && !stats.isDirectory() && isRewritten(before, stats);
+      // Installers rewrite their lock files, usually with the same content.
+      if (isWritten && !isSynced && !isDependencyFile(path) && path !== progressFile)
+        throw lostChange(`changed the input ${path}`, 'change a copy of it');
+      const isChanged = isSynced && (isWritten || before?.mode !== stats.mode);
+      const isOld = before !== undefined && !isChanged;
+      // A file with a new hard link could have been read through that link.
+      if (isOld && before.nlink === stats.nlink) unchanged.add(path);
       const isInCache = cached.has(path.slice(0, Math.max(0, path.lastIndexOf('/'))));
       const isStorable = stats.isDirectory() || stats.isFile() || stats.isSymbolicLink();
       const isForeign = stats.uid !== uid;
       const isKept = isStorable && !isForeign && !isInCache && path !== progressFile;
       if (!isKept || (isOld && !stats.isDirectory())) unwanted.push({ path, stats });
       else if (!isOld) [entries, files] = [entries + 1, files + Number(!stats.isDirectory())];
+      if (isKept && stats.isDirectory()) directories.push({ path, stats });
       if (isForeign || stats.isSymbolicLink()) return false;
       if (stats.isDirectory() && (!isKept || isDownloadCache(path))) cached.add(path);
       // Some programs make directories read-only (Go's module cache), and a copy must read every file.
@@ -149,18 +169,34 @@ export class SetupWatch {
       if ((stats.mode & 0o7777) !== mode) fs.chmodSync(bytePath(work, path), mode);
       return true;
     });
+    const [missing] = deleted;
+    if (missing !== undefined)
+      throw lostChange(
+        `deleted the synced file ${missing}`,
+        'keep the file, or list it in .musterignore',
+      );
     if (files === 0) throw nothingBuilt();
     if (entries > taskLimits.syncEntriesMax) throw tooManyEntries();
     for (const { path, stats } of unwanted.toReversed())
       await (stats.isDirectory() ? fs.promises.rmdir : fs.promises.unlink)(bytePath(work, path));
+    for (const { path, stats } of directories.toReversed()) {
+      const local = bytePath(work, path);
+      if (this.#baseline.has(path) && fs.readdirSync(local).length === 0) fs.rmdirSync(local);
+      else setTime(local, stats.mtimeMs);
+    }
     return unchanged;
   }
+}
+
+function lostChange(change: string, advice: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `the setup command ${change}`, {
+    details: `the task would not see this change; ${advice}`,
+  });
 }
 
 function nothingBuilt(): MusterError {
   // Put the advice in `details`, because the task's status does not show a suggestion.
   return new MusterError('INVALID_ARGUMENT', 'the setup command created no files in /work', {
-    details:
-      'only new files in that directory are kept; install into a directory such as /work/.venv',
+    details: 'only files in that directory are kept; install into a directory such as /work/.venv',
   });
 }

@@ -20,8 +20,8 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { uploadsDirectory } from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { assertStorable } from '../../lib/operating-system.ts';
+import { dataRanges } from '../../lib/system/sparse-files.ts';
 import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
-import { dataRanges } from '../sparse-files.ts';
 import { setTime } from './trees.ts';
 
 /** A file whose content is being written. */

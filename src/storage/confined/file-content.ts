@@ -9,8 +9,8 @@ import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Descriptor, descriptor } from '../../lib/linux/mount-api.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
+import { dataRanges, writeWithHoles } from '../../lib/system/sparse-files.ts';
 import type { ProducedFile } from '../ports/work-files.ts';
-import { dataRanges, writeWithHoles } from '../sparse-files.ts';
 import { reflink } from './system-calls.ts';
 
 const chunkBytes = 1 << 20;

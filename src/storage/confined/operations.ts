@@ -75,12 +75,15 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
     },
     placeEntries: ({ work, entries }) => placeEntries(lent(work), entries),
     placeStream: ({ work, path, mode, body }) => placeFile(lent(work), path, body, mode),
-    async copyTrees({ work, trees, except, nowMs, keepsTimes }) {
+    async copyTrees({ work, trees, above, nowMs, keepsTimes }) {
       const directory = lent(work);
       for (const name of trees) {
         const times = !keepsTimes &&
           isTreeOfKind(name, 'sync') && { modifiedAt: syncTimeOf(nowMs) };
-        await copyTree(cache.filesOf(name), directory, { except, ...times });
+        await copyTree(cache.filesOf(name), directory, {
+          above: above.map((tree) => cache.filesOf(tree)),
+          ...times,
+        });
       }
     },
     placeLayout: ({ work, ...layout }) => placeLayout(lent(work), layout),

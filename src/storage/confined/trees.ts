@@ -5,7 +5,7 @@
 import * as fs from 'node:fs';
 import { wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { bytesOfPath, localPath } from '../../lib/byte-names.ts';
+import { localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
 import { renameWhenFree } from '../../lib/system/rename-when-free.ts';
@@ -127,18 +127,22 @@ export function isTaken(root: string, path: string): boolean {
 /**
  * Copies a tree with the result of an overlay: directories merge, and any other entry of `target` hides
  * the tree's.
+ * @param options.above The roots of mounted trees that take precedence.
  * @param options.modifiedAt The modification time for all files, in seconds. Default: their own.
  */
 export async function copyTree(
   source: string,
   target: string,
-  { except, modifiedAt }: { readonly except: readonly string[]; readonly modifiedAt?: number },
+  { above, modifiedAt }: { readonly above: readonly string[]; readonly modifiedAt?: number },
 ): Promise<void> {
-  const skipped = new Set(except.map((path) => Buffer.from(bytesOfPath(path)).toString('latin1')));
   /** The times of directories and links. Adding an entry changes the time of its directory. */
   const times = new Map<Buffer, number>();
   await walk(source, async ({ path, stats }) => {
-    if (skipped.has(path)) return false;
+    const covers = above.map((root) =>
+      fs.lstatSync(bytePath(root, path), { throwIfNoEntry: false }),
+    );
+    if (covers.some((cover) => cover && !(cover.isDirectory() && stats.isDirectory())))
+      return false;
     const [from, to] = [bytePath(source, path), bytePath(target, path)];
     const existing = fs.lstatSync(to, { throwIfNoEntry: false });
     if (!stats.isFile() && modifiedAt === undefined) times.set(to, (existing ?? stats).mtimeMs);

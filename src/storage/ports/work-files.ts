@@ -166,14 +166,14 @@ export interface WorkFiles {
   /** Like `placeInputs`, for content that is not a blob. */
   placeStream(work: WorkKey, path: string, content: Readable, mode: number): Promise<void>;
   /**
-   * Copies trees into the working directory, topmost first. Skips entries whose path is taken or is in
-   * `except`. Call this after `placeInputs`, which may follow the symbolic links of the trees.
+   * Copies trees into the working directory, topmost first. Skips entries whose path is taken, also in a
+   * tree `above`. Call this after `placeInputs`, which may follow the symbolic links of the trees.
    * @param keepsTimes Whether synced files keep their modification times. Default: they get the current time.
    */
   copyTrees(
     work: WorkKey,
     trees: readonly string[],
-    except?: readonly string[],
+    above?: readonly string[],
     keepsTimes?: boolean,
   ): Promise<void>;
   /** Creates a directory with subdirectories and links. Rejects links that leave it. */

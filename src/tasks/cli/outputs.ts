@@ -151,8 +151,7 @@ export async function fetchOutputs(
         );
       });
     }
-    for (const link of await layout.finish())
-      await cli.note(`muster: skipped the symbolic link ${printable(link)}`);
+    await noteSkippedLinks(cli, await layout.finish());
   } catch (error) {
     throw withFetchHint(error, taskId);
   } finally {
@@ -171,10 +170,11 @@ export async function fetchRetainedFiles(
   { glob: named, directory }: { readonly glob: string | null; readonly directory: string },
 ): Promise<void> {
   const glob = named ?? '*';
-  const { saveOutputs } = await import('../../client/files.ts');
+  const { LayoutWriter, saveOutputs } = await import('../../client/files.ts');
   const archive = await client.readRetainedFiles(taskId, glob);
   const sizeBytes = Number(archive.headers['content-length']);
   const bar = showTransfer(cli, 'downloading', sizeBytes);
+  const layout = new LayoutWriter(directory, (path) => matchesPatterns([glob], path));
   const skipped: string[] = [];
   const isWanted = (path: string) => {
     const exists = named === null && existsSync(localPath(directory, path));
@@ -185,6 +185,7 @@ export async function fetchRetainedFiles(
     await withInterruptCleanup(cli.remoteCaller, (signal) =>
       saveOutputs(async () => archive, { path: glob, size_bytes: sizeBytes }, directory, {
         isWanted,
+        layout,
         signal,
         onBytes: bar.add,
       }),
@@ -192,10 +193,15 @@ export async function fetchRetainedFiles(
   } finally {
     await bar.end();
   }
+  await noteSkippedLinks(cli, await layout.finish());
   if (skipped.length === 0) return;
   const names =
     skipped.slice(0, namesShownMax).join(', ') + (skipped.length > namesShownMax ? ' …' : '');
   await cli.note(`muster: skipped files that already exist (name them to overwrite): ${names}`);
+}
+
+async function noteSkippedLinks(cli: Cli, links: readonly string[]): Promise<void> {
+  for (const link of links) await cli.note(`muster: skipped the symbolic link ${printable(link)}`);
 }
 
 /** Returns the command that fetches a task's files. */

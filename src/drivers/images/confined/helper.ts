@@ -3,6 +3,8 @@
 import { statfsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { omissionsOf } from '../../../domain/tasks/file-tree.ts';
+import { loadSpecialFileCalls } from '../../../lib/linux/special-files.ts';
 import { dispatchTo, type Handlers } from '../../../lib/rpc/operations.ts';
 import { serveConfined } from '../../../lib/system/confine.ts';
 import { loadTarParser } from '../../../lib/tar-reader.ts';
@@ -32,7 +34,7 @@ import {
 } from '../protocol.ts';
 import { readDecompressed } from './decompress.ts';
 import { readArchive } from './image-archive.ts';
-import { ImageRoot } from './image-root.ts';
+import { ImageRoot, type RootFormat } from './image-root.ts';
 import { convertToMappedFiles } from './mapped-files.ts';
 import { verifyArchive, verifyManifests } from './verify-image.ts';
 import { copyDirectory, copyWritableDirectories } from './writable-directories.ts';
@@ -41,18 +43,22 @@ const volumesMax = 100;
 
 process.umask(0o022);
 await loadTarParser();
+loadSpecialFileCalls();
 serveConfined((directory) => dispatchTo(imageOperations, handlersFor(directory)));
 
 function handlersFor(directory: string): Handlers<typeof imageOperations> {
   const bounds = new ImageBounds(() => statfsSync(directory));
-  async function extract(parts: ImageParts) {
+  async function extract(parts: ImageParts, format: RootFormat) {
     const config = parseDocument(ImageConfig, parts.config);
     checkPlatform(config, process.arch);
     const path = join(directory, outputDirectory, rootDirectory);
     await mkdir(path);
     const root = new ImageRoot(path, bounds);
     for (const { file, start, size } of parts.layers)
-      await root.apply(await readDecompressed(join(directory, file), { start, end: start + size }));
+      await root.apply(
+        await readDecompressed(join(directory, file), { start, end: start + size }),
+        format,
+      );
     for (const mountPoint of imageMountPoints) root.ensure(mountPoint, 'directory');
     for (const file of imageNetworkFiles) root.ensure(file, 'file');
     root.enter(config.config?.WorkingDir ?? '/');
@@ -63,23 +69,23 @@ function handlersFor(directory: string): Handlers<typeof imageOperations> {
       digest === undefined ? readArchive(directory, bounds) : verifyArchive(directory, digest),
     verifyManifests: ({ digest, image }) => verifyManifests(digest, image),
     async unpack(parts) {
-      const { root, path } = await extract(parts);
-      return { passwd: await addDefaultUser(root, path) };
+      const { root, path } = await extract(parts, 'sandbox');
+      return { passwd: await addDefaultUser(root, path), ...finish(root) };
     },
     async unpackForContainer(parts) {
-      const { root, config } = await extract(parts);
+      const { root, config } = await extract(parts, 'container');
       const documents = documentsOf(root, config);
       await writeFile(
         join(directory, outputDirectory, attributesFile),
         encodeAttributes(root.attributes),
       );
-      return documents;
+      return { ...documents, ...finish(root) };
     },
     async unpackForMicrovm(parts) {
-      const { root, path, config } = await extract(parts);
+      const { root, path, config } = await extract(parts, 'microvm');
       const documents = documentsOf(root, config);
       convertToMappedFiles(path, root.attributes, bounds);
-      return documents;
+      return { ...documents, ...finish(root) };
     },
     prepareAttempt({ passwd, staging, mountPaths, volumes, ...request }) {
       const config = parseDocument(ImageConfig, request.config);
@@ -93,6 +99,11 @@ function handlersFor(directory: string): Handlers<typeof imageOperations> {
       return { config: commandSettingsOf(config), user, ...copies };
     },
   };
+}
+
+function finish(root: ImageRoot) {
+  root.finish();
+  return omissionsOf(root.omitted);
 }
 
 /** Reads the settings of a container or a microVM, and adds the file for its host name. */

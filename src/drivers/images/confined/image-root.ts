@@ -5,9 +5,11 @@ import {
   closeSync,
   constants,
   fchmodSync,
+  ftruncateSync,
   futimesSync,
   linkSync,
   lstatSync,
+  lutimesSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -18,9 +20,15 @@ import {
   unlinkSync,
   writeSync,
 } from 'node:fs';
+import { makeFifo, setXattr } from '../../../lib/linux/special-files.ts';
+import { dataRanges } from '../../../lib/system/sparse-files.ts';
 import { readTar, type TarEntry } from '../../../lib/tar-reader.ts';
 import type { ImageBounds } from '../image-bounds.ts';
-import type { AttributeTable, FileAttributes } from '../model/file-attributes.ts';
+import {
+  type AttributeTable,
+  type FileAttributes,
+  isKeptCapability,
+} from '../model/file-attributes.ts';
 import { checkPathBytes, ImagePath, isAbsolutePath, isDotDot, splitPath } from './image-path.ts';
 
 /**
@@ -38,6 +46,16 @@ const layerPathBytesMax = 256 << 20;
 /** The cache of resolved directories is emptied when it reaches this size. */
 const resolvedMax = 4096;
 const textBytesMax = 1 << 20;
+const omissionsMax = 1000;
+const defaultAcl = 'system.posix_acl_default';
+
+/** The extended attributes that each format can show to a workload. */
+const keptXattrs = {
+  container: /^(user\.(?!overlay\.)|system\.posix_acl_(access|default)$)/,
+  sandbox: /^user\./,
+  microvm: /^$/,
+};
+export type RootFormat = keyof typeof keptXattrs;
 
 /**
  * The root directory of an image, built layer by layer. Paths in layers are untrusted, so every
@@ -54,6 +72,14 @@ const textBytesMax = 1 << 20;
  */
 export class ImageRoot {
   readonly attributes: AttributeTable = new Map();
+  /** The first entries and attributes that were left out, such as `dev/sda (a device)`. */
+  readonly omitted: string[] = [];
+  /** By inode number. Adding an entry would change a directory's time, and inherit its default ACL. */
+  readonly #deferred = new Map<
+    number,
+    { readonly path: ImagePath; readonly changedAt: number; readonly acl: string | undefined }
+  >();
+  #deferredBytes = 0;
   readonly #root: string;
   readonly #bounds: Pick<ImageBounds, 'count'>;
   readonly #pathBytesMax: number;
@@ -68,12 +94,13 @@ export class ImageRoot {
   }
 
   /** Extracts a layer's tar stream on top of the layers applied so far. */
-  async apply(layer: AsyncIterable<Uint8Array>): Promise<void> {
+  async apply(layer: AsyncIterable<Uint8Array>, format: RootFormat = 'sandbox'): Promise<void> {
     const ofThisLayer = new Set<string>();
     this.#layerPathBytes = 0;
-    let file: { readonly fd: number; readonly changedAt: number } | null = null;
+    let file: OpenFile | null = null;
     const finish = () => {
       if (!file) return;
+      if (file.writtenBytes < file.sizeBytes) ftruncateSync(file.fd, file.sizeBytes);
       // Preserve mtimes, which Python and other runtimes use to validate compiled files.
       futimesSync(file.fd, file.changedAt, file.changedAt);
       closeSync(file.fd);
@@ -84,12 +111,12 @@ export class ImageRoot {
         if (part instanceof Uint8Array) {
           this.#bounds.count(0, part.length);
           // Discard the content of entries that are not regular files.
-          if (file) writeAll(file.fd, part);
+          if (file) append(file, part);
         } else {
           finish();
           this.#bounds.count(1, 0);
-          const fd = this.#add(part, ofThisLayer);
-          if (fd !== null) file = { fd, changedAt: part.changedAt };
+          const fd = this.#add(part, ofThisLayer, format);
+          if (fd !== null) file = { fd, changedAt: part.changedAt, sizeBytes: 0, writtenBytes: 0 };
         }
       }
     } finally {
@@ -131,7 +158,7 @@ export class ImageRoot {
   }
 
   /** @returns The file descriptor to write the content to, or null if the entry has no content. */
-  #add(entry: TarEntry, ofThisLayer: Set<string>): number | null {
+  #add(entry: TarEntry, ofThisLayer: Set<string>, format: RootFormat): number | null {
     const components = componentsOf(tarBytes(entry.name));
     const name = components.pop();
     if (name === undefined) return null;
@@ -149,17 +176,69 @@ export class ImageRoot {
       this.#layerPathBytes += at.key.length;
     }
     if (this.#layerPathBytes > this.#pathBytesMax) throw new Error('the image is too large');
-    const fd = this.#createEntry(entry, path);
     const { type, uid, gid, mode, specialMode } = entry;
-    if (!'1346'.includes(type)) this.#record(path, { uid, gid, mode: mode | specialMode });
+    // Without an overlay, a named pipe would connect the attempts that share the image.
+    if (type === '3' || type === '4' || (type === '6' && format !== 'container')) {
+      this.#omit(path, type === '6' ? 'a named pipe' : 'a device');
+      return null;
+    }
+    const fd = this.#createEntry(entry, path);
+    if (type === '1') return null;
+    const capability = this.#setMetadata(entry, path, format);
+    // An ACL changes the mode, so the mode on the disk cannot show whether the default applies.
+    const attributes = { uid, gid, mode: mode | specialMode, ...(capability && { capability }) };
+    this.#record(path, attributes, type === '6' || entry.xattrs !== undefined);
     return fd;
   }
 
-  #record(path: ImagePath, attributes: FileAttributes): void {
+  /** Returns the file's capabilities, which only root can set. */
+  #setMetadata(
+    { type, changedAt, xattrs }: TarEntry,
+    path: ImagePath,
+    format: RootFormat,
+  ): string | undefined {
+    let capability: string | undefined;
+    let acl: string | undefined;
+    for (const [name, value] of xattrs ?? []) {
+      this.#bounds.count(0, value.length);
+      if (format === 'container' && name === 'security.capability' && isKeptCapability(value))
+        capability = value;
+      else if (type === '2' || !keptXattrs[format].test(name)) this.#omit(path, name);
+      else if (name === defaultAcl) acl = value;
+      else if (!setXattr(this.#hostPath(path), name, value)) this.#omit(path, name);
+    }
+    if (type === '2' || type === '6') lutimesSync(this.#hostPath(path), changedAt, changedAt);
+    if (type !== '5') return capability;
+    const { ino, mode } = lstatSync(this.#hostPath(path));
+    // An ACL must not make the directory read-only during the extraction.
+    if (xattrs) chmodSync(this.#hostPath(path), (mode & 0o777) | 0o700);
+    if (!this.#deferred.has(ino)) this.#deferredBytes += path.key.length;
+    this.#deferredBytes += acl?.length ?? 0;
+    if (this.#deferredBytes > layerPathBytesMax) throw new Error('the image is too large');
+    this.#deferred.set(ino, { path, changedAt, acl });
+    return undefined;
+  }
+
+  /** Sets the times and default ACLs of the directories. Call this after the last change. */
+  finish(): void {
+    for (const { path, changedAt, acl } of this.#deferred.values()) {
+      if (acl && !setXattr(this.#hostPath(path), defaultAcl, acl)) this.#omit(path, defaultAcl);
+      lutimesSync(this.#hostPath(path), changedAt, changedAt);
+    }
+  }
+
+  #omit({ key }: ImagePath, what: string): void {
+    // The runtime replaces /dev, and the node's policy assigns SELinux labels.
+    if (/^\/?dev\//.test(key) || what === 'security.selinux') return;
+    if (this.omitted.length < omissionsMax) this.omitted.push(`${tarBytes(key)} (${what})`);
+  }
+
+  #record(path: ImagePath, attributes: FileAttributes, isForced = false): void {
     const stats = this.#lstat(path);
     if (!stats) return;
     const hasMode = stats.isSymbolicLink() || attributes.mode === (stats.mode & 0o7777);
-    if (attributes.uid === 0 && attributes.gid === 0 && hasMode) this.attributes.delete(stats.ino);
+    if (attributes.uid === 0 && attributes.gid === 0 && hasMode && !isForced)
+      this.attributes.delete(stats.ino);
     else this.attributes.set(stats.ino, attributes);
   }
 
@@ -167,14 +246,14 @@ export class ImageRoot {
     const target = tarBytes(link);
     checkPathBytes(target);
     const found = this.#lstat(path);
-    // Skip device nodes and FIFOs.
-    if (['3', '4', '6'].includes(type) || (type === '5' && found?.isDirectory())) return null;
+    if (type === '5' && found?.isDirectory()) return null;
     const source = type === '1' ? this.#target(target) : undefined;
     if (source?.key === path.key) return null;
     if (found) this.#remove(path);
     if (source !== undefined) linkSync(this.#hostPath(source), this.#hostPath(path));
     else if (type === '2') symlinkSync(target, this.#hostPath(path));
     else if (type === '5') this.#makeDirectory(path);
+    else if (type === '6') makeFifo(this.#hostPath(path));
     else return this.#create(path, (mode & 0o111) === 0 ? 0o644 : 0o755);
     return null;
   }
@@ -244,6 +323,7 @@ export class ImageRoot {
     // Forget the attributes when the last link is removed, because a later file may reuse the inode
     // number.
     if (found.isDirectory() || found.nlink === 1) this.attributes.delete(found.ino);
+    this.#deferred.delete(found.ino);
     if (!found.isDirectory()) return unlinkSync(this.#hostPath(path));
     for (const inner of this.#entriesOf(path)) this.#remove(inner);
     rmdirSync(this.#hostPath(path));
@@ -285,6 +365,19 @@ function componentsOf(path: Buffer): Buffer[] {
   throw new Error('a path in the image points outside its root');
 }
 
-function writeAll(fd: number, bytes: Uint8Array): void {
-  for (let at = 0; at < bytes.length; ) at += writeSync(fd, bytes, at);
+interface OpenFile {
+  readonly fd: number;
+  readonly changedAt: number;
+  sizeBytes: number;
+  /** The end of the last write. It is less than the size if the file ends with a hole. */
+  writtenBytes: number;
+}
+
+function append(file: OpenFile, chunk: Uint8Array): void {
+  for (const [from, to] of dataRanges(chunk, file.sizeBytes)) {
+    for (let at = from; at < to; )
+      at += writeSync(file.fd, chunk, at, to - at, file.sizeBytes + at);
+    file.writtenBytes = file.sizeBytes + to;
+  }
+  file.sizeBytes += chunk.length;
 }

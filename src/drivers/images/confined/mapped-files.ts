@@ -54,6 +54,7 @@ export function convertToMappedFiles(
       bounds.count(0, target.length);
       fs.unlinkSync(path);
       fs.writeFileSync(path, target, { flag: 'wx' });
+      fs.utimesSync(path, stats.mtime, stats.mtime);
     }
   }
 

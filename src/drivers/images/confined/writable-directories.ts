@@ -48,6 +48,7 @@ export function copyWritableDirectories(
         fs.writeFileSync(at, '');
         readOnlyPaths.push(within);
       }
+      fs.lutimesSync(at, found.mtime, found.mtime);
     }
   };
   for (const imagePath of imagePaths) {

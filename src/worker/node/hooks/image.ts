@@ -2,8 +2,10 @@
 
 import { hasRole } from '../../../domain/roles.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import { omittedPrefix } from '../../../drivers/images/model/image-paths.ts';
 import type { Driver, ImageSource } from '../../../drivers/ports.ts';
 import { errorText, toMusterError } from '../../../lib/errors.ts';
+import type { Log } from '../../../lib/ports/log.ts';
 import type { TransferCap } from '../../../lib/transfer-cap.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
@@ -11,6 +13,7 @@ import { unlessAborted } from '../waiting.ts';
 import { isImageArchive } from './inputs.ts';
 
 interface Deps {
+  readonly log: Log;
   readonly driver: Pick<Driver, 'pullImage'>;
   readonly files: Pick<ControllerFiles, 'openBlob' | 'openImage'>;
   readonly identity: { readonly nodeId: string };
@@ -26,6 +29,7 @@ export function imageHook({
   transferCap,
   identity,
   sharesPrivateImages,
+  log,
 }: Deps): AttemptHook {
   const capped = transferCap && { pace: (bytes: number) => transferCap.pace(bytes) };
   return {
@@ -45,7 +49,13 @@ export function imageHook({
         ...origin,
         ...capped,
       };
-      const pull = () => unlessAborted(abort, driver.pullImage(source, reportProgress));
+      const onProgress = (message: string) => {
+        // The next status of the task replaces this message.
+        if (message.includes(omittedPrefix))
+          log.warn('an image was unpacked with omissions', { taskId: assignment.taskId, message });
+        reportProgress(message);
+      };
+      const pull = () => unlessAborted(abort, driver.pullImage(source, onProgress));
       return { image: await timer.measure('image', pull) };
     },
   };

@@ -1,6 +1,6 @@
 /**
- * Fills a task's working directory with its inputs, mounted files, volume seeds, synced files and
- * environment, in that order of precedence. Trees are mounted if that gives the same result as a copy.
+ * Fills a task's working directory with its inputs, mounted files, volume seeds, environment and
+ * synced files, in that order of precedence. Trees are mounted if that gives the same result as a copy.
  */
 
 import { isRegularFile, withoutTimes } from '../../../domain/tasks/file-tree.ts';
@@ -39,7 +39,7 @@ export function inputsHook(deps: Deps): AttemptHook {
       if (canRestartLocally(spec))
         for (const blob of blobsOf({ inputs, ...(spec.sync && { sync: spec.sync }) }))
           await blobOf(deps.files, blob, abort).fetch();
-      const cached = [syncTree, environment].filter((name) => name !== undefined);
+      const cached = [environment, syncTree].filter((name) => name !== undefined);
       const large = inputs
         .filter((file) => file.size_bytes >= taskLimits.mountedInputBytesMin)
         .toSorted((a, b) => b.size_bytes - a.size_bytes)
@@ -66,9 +66,8 @@ export function inputsHook(deps: Deps): AttemptHook {
         return undefined;
       }
       if (syncTree === undefined || keepsTimes) return { trees };
-      const except = mounted.map(({ path }) => path);
-      await unlessAborted(abort, workFiles.copyTrees(assignment, [syncTree], except));
       const others = trees.filter((name) => name !== syncTree);
+      await unlessAborted(abort, workFiles.copyTrees(assignment, [syncTree], others));
       return others.length > 0 ? { trees: others } : undefined;
     },
   };
