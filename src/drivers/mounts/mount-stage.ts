@@ -66,15 +66,18 @@ export class MountStage {
     fs.rmSync(`${path}.attempt`, { force: true });
   }
 
-  /** Removes the stages of deleted attempts, and of this node's earlier volume jobs. */
-  static removeStale(attemptsDirectory: string): void {
+  /**
+   * Removes the stages of deleted attempts.
+   * @param startingNode The attempts directory of a node whose volume jobs have all ended.
+   */
+  static removeStale(startingNode?: string): void {
     if (process.getuid?.() !== 0 || !fs.existsSync(stagesDirectory)) return;
     for (const name of fs.readdirSync(stagesDirectory).filter((it) => it.endsWith('.attempt'))) {
       try {
         const attemptDirectory = fs.readlinkSync(join(stagesDirectory, name));
         // A job has no directory, and one of another node on this machine may still be running.
         const owner = attemptDirectory.replace(/\/volumes\/job-[\w-]+$/, '');
-        if (owner === attemptsDirectory || !fs.existsSync(owner))
+        if (owner === startingNode || !fs.existsSync(owner))
           MountStage.remove(attemptDirectory);
       } catch {
         // Another node on this machine has removed it.
