@@ -18,6 +18,10 @@ const everything = 'task network image service project';
 
 /** The user who starts the node, the missing programs, and the kinds of work that the node still runs. */
 const cases: readonly (readonly ['root' | 'user', string, string])[] = [
+  ['user', '', 'task network image project'],
+  ['user', 'bwrap', ''],
+  ['user', 'slirp4netns', 'task image'],
+  ['user', 'unshare', 'task image'],
   ['root', 'bwrap', ''],
   ['root', 'slirp4netns', 'task image service'],
   ['root', 'ip', 'task image service'],
@@ -26,9 +30,6 @@ const cases: readonly (readonly ['root' | 'user', string, string])[] = [
   ['root', 'unshare', 'task image'],
   ['root', 'nsenter', 'task image'],
   ['root', 'prlimit taskset script tini-static catatonit docker-init bindfs', everything],
-  ['user', '', 'task image'],
-  ['user', 'bwrap', ''],
-  ['user', 'unshare', 'task image'],
 ];
 
 describe('nodes that lack root or a program', () => {
@@ -44,8 +45,9 @@ describe('nodes that lack root or a program', () => {
     const node = await bed.node(name);
     for (const path of missing.split(' ').flatMap((program) => findProgram(program) ?? []))
       await node.machine.expect('mount', '--bind', '/dev/null', path);
-    // Distributions differ in who may open this device, which slirp4netns needs.
-    if (!isRoot) await node.machine.expect('mount', '-t', 'tmpfs', 'tmpfs', '/dev/net');
+    // udev gives every user access to this device on ordinary machines.
+    const openTun = 'mount -t tmpfs -o mode=755 tun /dev/net && mknod -m 666 /dev/net/tun c 10 200';
+    await node.machine.expect('sh', '-c', openTun);
     await mkdir(node.home);
     if (!isRoot) await chown(node.home, nobody, nobody);
     const { code } = await (await controller.client()).request('POST /join/codes', {});
