@@ -128,7 +128,9 @@ describe('a Compose project with real applications', () => {
       if (runtime === 'runc') assert.match(refused.stderr, /build needs Docker or Podman/);
       else {
         assert.equal(refused.exitCode, 7, refused.stderr);
-        await node.expect(...build, '--yes');
+        // A command in the test's own process cannot write root's record of the confirmation.
+        const confirmed = await node.start([...build, '--yes']).ended;
+        assert.equal(confirmed.exitCode, 0, confirmed.stderr);
         assert.equal(
           await node.expect('projects', 'logs', 'built'),
           'app | built for Ann\napp | kept\n',
