@@ -51,7 +51,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
     title: 'Ollama',
     setupNotes:
       'Runs language models, and frees the GPU when it is idle. To use the CPU instead, clear GPUs. Clients send a Muster API key as their bearer token. To download a model, run this with the ID of the replica:',
-    setupCommand: 'muster attach TASK -- ollama pull llama3.2',
+    setupCommand: 'muster exec TASK -- ollama pull llama3.2',
     source: 'https://docs.ollama.com/docker',
     form: {
       name: 'ollama',

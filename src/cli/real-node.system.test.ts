@@ -8,7 +8,7 @@ import {
   chown,
   mkdir,
   mkdtemp,
-  readdir,
+  open, readdir,
   readFile,
   realpath,
   rm,
@@ -355,15 +355,40 @@ test('Ctrl-C cancels the task as well as the command', async () => {
   assert.match((await muster('status')).stdout, /^TASKS .*\b\d+ cancelled$/m);
 });
 
-test('attach ends when its piped input ends, even without a final newline', async (t) => {
+test('exec passes bytes, the end of input and the exit status unchanged', async (t) => {
   const id = (await muster('run --detach --quiet -- sleep 600')).stdout.trim();
   t.after(() => muster(`tasks cancel ${id}`));
   await until('the task is running', async () =>
     /^STATE +running/m.test((await muster(`tasks show ${id}`)).stdout),
   );
-  const { code, stdout } = await runCli(['attach', id, 'tr', 'a-z', 'A-Z'], { home, stdin: 'hi' });
-  assert.equal(code, 0);
-  assert.match(stdout, /HI/);
+  const stdin = `${'x'.repeat(3 << 20)}\r\n\x03\x04\0end`;
+  for (const name of ['exec', 'attach']) {
+    const script = 'cat; echo problem >&2; exit 7';
+    const { code, stdout, stderr } = await runCli([name, id, '--', 'sh', '-c', script], {
+      home,
+      stdin,
+    });
+    assert.deepEqual([code, stdout === stdin, stderr], [7, true, 'problem\n']);
+  }
+  await using endless = await open('/dev/zero');
+  const first = await runCli(['exec', id, 'head', '-c1'], { home, stdin: { fd: endless.fd } });
+  assert.deepEqual([first.code, first.stdout], [0, '\0']);
+  const typed = await runCli(['exec', '-it', id, 'tr', 'a-z', 'A-Z'], { home, stdin: 'hi' });
+  assert.equal(typed.code, 0);
+  assert.match(typed.stdout, /HI/);
+
+  const interrupted = startCli(['exec', id, 'sh', '-c', 'echo $$ >pid; cat; : >complete'], {
+    home, stdin: { open: true },
+  });
+  const succeeds = async (script: string) =>
+    (await runCli(['exec', '-n', id, 'sh', '-c', script], { home })).code === 0;
+  await until('the command has started', () => succeeds('test -s pid'));
+  interrupted.kill('SIGKILL');
+  await until('the command has ended', () => succeeds('! kill -0 $(cat pid)'));
+  assert.ok(
+    await succeeds('! test -e complete'),
+    'a broken connection is not the end of the input',
+  );
 });
 
 test('an interrupted deployment continues, and its table has no empty rows', async () => {

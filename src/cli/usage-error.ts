@@ -30,10 +30,7 @@ function helpCommand(program: Command, argv: readonly string[]): string {
 }
 
 /** Muster's equivalents of Docker commands. */
-const dockerCommands = new Map([
-  ['compose', 'muster deploy -f compose.yaml'],
-  ['exec', 'muster attach'],
-]);
+const dockerCommands = new Map([['compose', 'muster deploy -f compose.yaml']]);
 
 function missingCommand(program: Command, argv: readonly string[]): MusterError {
   const { command } = resolveCommand(program, argv);

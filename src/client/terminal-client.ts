@@ -1,14 +1,15 @@
-/** Opens interactive terminals in attempts and on nodes over a WebSocket. */
+/** Opens terminals and runs commands in attempts and on nodes over a WebSocket. */
 import type { WebSocket } from 'ws';
 import { MusterError } from '../lib/errors.ts';
-import { limits } from '../lib/limits.ts';
+import { FrameDecoder, type OutputChunk } from '../lib/output-frames.ts';
 import {
   errorOfControl,
+  messagesOf,
   parseControl,
   type TerminalEnd,
 } from '../tasks/terminals/model/control.ts';
 import { apiPath, type Transport } from './transport.ts';
-import { waitUntilOpen } from './websocket.ts';
+import { keepAlive, waitUntilOpen } from './websocket.ts';
 
 export interface TerminalTarget {
   /** `console` selects the serial console of the task's microVM. */
@@ -21,6 +22,17 @@ export interface TerminalTarget {
   readonly rows: number;
   /** Receives terminal output. Resolve the promise when ready for more (backpressure). */
   shown(bytes: Uint8Array): Promise<void>;
+}
+
+/** A command without a terminal, whose input and output arrive unchanged. */
+export interface ExecOptions {
+  readonly target: { readonly task: string } | { readonly node: string };
+  /** Program and arguments. An empty list starts `sh`, which reads its commands from `stdin`. */
+  readonly command: readonly string[];
+  /** Default: no input. If it fails, the command is terminated before it sees the end of its input. */
+  readonly stdin?: AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+  /** Receives the output. Resolve the promise when ready for more (backpressure). */
+  output(chunk: OutputChunk): Promise<void> | void;
 }
 
 /** An open terminal session. */
@@ -47,18 +59,47 @@ export class TerminalClient {
    * `ended`.
    */
   async open({ target, command, columns, rows, shown }: TerminalTarget): Promise<RemoteTerminal> {
-    const query = {
-      ...target,
-      columns,
-      rows,
-      ...(command.length === 0 ? {} : { command: JSON.stringify(command) }),
+    const { socket, ended } = await this.#connect({ ...target, columns, rows }, command, shown);
+    return {
+      ended,
+      type: (bytes) => sendData(socket, bytes),
+      resize: (width, height) =>
+        void send(socket, JSON.stringify({ type: 'resize', columns: width, rows: height })),
+      close: () => socket.close(),
     };
-    const socket = await this.#transport.webSocket(apiPath('attach'), query);
+  }
+
+  /**
+   * Runs a command with pipes. Resolves with its exit status once all output has been delivered. Rejects
+   * with `MusterError` if the connection ends first.
+   */
+  async exec({ target, command, stdin = [], output }: ExecOptions): RemoteTerminal['ended'] {
+    const decoder = new FrameDecoder();
+    const receive = async (bytes: Uint8Array) => {
+      for (const chunk of decoder.decode(bytes)) await output(chunk);
+    };
+    const { socket, ended } = await this.#connect({ ...target, pipes: true }, command, receive);
+    try {
+      return await Promise.race([ended, sendInput(socket, stdin).then(() => ended)]);
+    } finally {
+      // A closing handshake would wait behind input that the command has not read.
+      socket.terminate();
+    }
+  }
+
+  async #connect(
+    query: Readonly<Record<string, string | number | boolean>>,
+    command: readonly string[],
+    receive: TerminalTarget['shown'],
+  ) {
+    const argv = command.length > 0 && { command: JSON.stringify(command) };
+    const socket = await this.#transport.webSocket(apiPath('attach'), { ...query, ...argv });
     const open = waitUntilOpen(this.#transport, socket);
-    const ended = endOf(socket, shown);
+    const ended = endOf(socket, receive);
     // If opening fails, the caller never gets `ended`, so avoid an unhandled rejection.
     ended.catch(() => undefined);
-    return terminalOn(await open, ended);
+    keepAlive(await open);
+    return { socket, ended };
   }
 }
 
@@ -73,8 +114,9 @@ function endOf(
     if (isBinary) {
       // Apply backpressure: pause the socket until the output has been displayed.
       socket.pause();
-      drawn = drawn.then(() => shown(data)).catch(reject);
-      return void drawn.then(() => socket.resume());
+      const latest = drawn.then(() => shown(data)).catch(reject);
+      drawn = latest;
+      return void latest.then(() => drawn === latest && socket.resume());
     }
     const control = parseControl(data.toString('utf8'));
     if (control?.type === 'exit') void drawn.then(() => resolve(control));
@@ -84,26 +126,24 @@ function endOf(
   return promise;
 }
 
-function terminalOn(socket: WebSocket, ended: RemoteTerminal['ended']): RemoteTerminal {
-  const send = (message: string | Uint8Array): Promise<void> =>
-    new Promise((resolve) => {
-      if (socket.readyState !== socket.OPEN) return resolve();
-      socket.send(message, { binary: typeof message !== 'string' }, () => resolve());
-    });
-  return {
-    ended,
-    async type(bytes) {
-      for (let offset = 0; offset < bytes.length; offset += chunkBytes) {
-        await send(bytes.subarray(offset, offset + chunkBytes));
-      }
-    },
-    resize: (columns, rows) => void send(JSON.stringify({ type: 'resize', columns, rows })),
-    close: () => socket.close(),
-  };
+function send(socket: WebSocket, message: string | Uint8Array): Promise<void> {
+  return new Promise((resolve) => {
+    if (socket.readyState !== socket.OPEN) return resolve();
+    socket.send(message, { binary: typeof message !== 'string' }, () => resolve());
+  });
 }
 
-/** Pasted input is split into chunks well below the message size limit. */
-const chunkBytes = limits.terminalMessageBytesMax >> 4;
+async function sendData(socket: WebSocket, bytes: Uint8Array): Promise<void> {
+  for (const message of messagesOf(bytes)) await send(socket, message);
+}
+
+async function sendInput(socket: WebSocket, stdin: NonNullable<ExecOptions['stdin']>) {
+  for await (const bytes of stdin) {
+    if (socket.readyState !== socket.OPEN) return;
+    await sendData(socket, bytes);
+  }
+  await send(socket, JSON.stringify({ type: 'eof' }));
+}
 
 function connectionLost(): MusterError {
   return new MusterError('UNAVAILABLE', 'the connection to the terminal was lost', {

@@ -25,6 +25,14 @@ export async function waitUntilOpen(transport: Transport, socket: WebSocket): Pr
   return await promise;
 }
 
+const pingMs = 10_000;
+
+/** Sends pings, because a socket that is paused for backpressure cannot respond to those of the server. */
+export function keepAlive(socket: WebSocket): void {
+  const timer = setInterval(() => socket.ping(), pingMs).unref();
+  socket.once('close', () => clearInterval(timer));
+}
+
 /**
  * Tunnels a connection to a port of a running task until both sides close. Rejects with UNAVAILABLE
  * if the port cannot be reached.

@@ -12,7 +12,7 @@ import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
-import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
+import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 import type { VolumeJob } from './volumes/model/jobs.ts';
 
 /** An attempt's identity on its node. */
@@ -326,8 +326,9 @@ export interface Driver {
    * same user, limits, sandbox and environment. It does not outlive the attempt. Rejects with
    * NOT_FOUND if the attempt is not running, or UNSATISFIABLE if this machine does not support it.
    * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
+   * @param mode Default: `terminal`.
    */
-  enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand>;
+  enter(key: AttemptKey, command: readonly string[], mode?: EntryMode): Promise<TerminalCommand>;
   /** Like `enter`, for the serial console of a microVM. Absent if the driver runs no microVMs. */
   enterConsole?(key: AttemptKey): Promise<TerminalCommand>;
   /**
@@ -367,6 +368,8 @@ export interface TerminalRequest {
   readonly command: readonly string[];
   /** Connect to the serial console of the attempt's microVM instead of running a command. */
   readonly isConsole?: boolean;
+  /** See `TerminalCommand.hasPipes`. */
+  readonly hasPipes?: boolean;
 }
 
 /**

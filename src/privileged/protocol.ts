@@ -129,6 +129,7 @@ const terminalRequest = {
   attempt: Type.Optional(key),
   command: Texts,
   isConsole: Type.Optional(Flag),
+  hasPipes: Type.Optional(Flag),
 };
 const size = fields({ columns: Count, rows: Count });
 const account = matching('^[^\\u0000-][^\\u0000]*$');

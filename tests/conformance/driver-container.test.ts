@@ -28,6 +28,7 @@ import { timeoutMs, until } from '../support/until.ts';
 import { defineContainerTests } from './container-settings.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
+import { assertPipesWork } from './piped-commands.ts';
 import { openScreen } from './screen.ts';
 
 const silent = () => undefined;
@@ -247,6 +248,16 @@ describe('a container image', { skip: missing ?? false }, () => {
     await screen.waitFor(/saved/);
     stdin.end(`${(await screen.ended).exitCode}\n`);
     assert.equal((await attempt.exited).exitCode, 7);
+  });
+
+  test('a command with pipes sends and receives bytes unchanged', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
+    if (!world) return;
+    const attempt = await world.launch(['sleep', '600'], base);
+    await attempt.started;
+    await assertPipesWork(world.driver, attempt.key);
+    await world.driver.signal(attempt.key, 'SIGKILL');
+    await attempt.exited;
   });
 
   test('reports its output and exit status like any other attempt', async (t) => {

@@ -17,6 +17,7 @@ import {
   uniqueSeconds,
   untilNoneWith,
 } from './driver-world.ts';
+import { assertPipesWork } from './piped-commands.ts';
 import { openScreen } from './screen.ts';
 
 /** Registers the `enter` tests at one isolation level. */
@@ -67,6 +68,16 @@ export function enterTests(subject: DriverSubject, level: IsolationLevel): void 
       await attempt.exited;
     },
   );
+
+  test(title('a command with pipes sends and receives bytes unchanged'), async (t) => {
+    const world = await sharedWorld(t, subject);
+    if (!needsLevel(t, world, level)) return;
+    const attempt = await world.launch(['sleep', '600'], launchAt(level));
+    await attempt.started;
+    await assertPipesWork(world.driver, attempt.key);
+    await world.driver.signal(attempt.key, 'SIGKILL');
+    await attempt.exited;
+  });
 
   test(title('file descriptors used to enter an attempt do not leak into it'), async (t) => {
     const world = await sharedWorld(t, subject);

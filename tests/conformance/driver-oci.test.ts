@@ -22,6 +22,7 @@ import {
   uniqueSeconds,
   untilNoneWith,
 } from './driver-world.ts';
+import { assertPipesWork } from './piped-commands.ts';
 import { openScreen } from './screen.ts';
 
 async function worldOf(t: TestContext, createWorld = sharedWorld) {
@@ -221,6 +222,17 @@ describe('an image in an OCI container', () => {
       screen.type('hello\r');
       await screen.waitFor(/got hello/);
       assert.equal((await screen.pty.ended).exitCode, 4);
+    }),
+  );
+
+  test(
+    'a command with pipes sends and receives bytes unchanged',
+    withImage(async (world, base) => {
+      const attempt = await world.launch(['sleep', '600'], base);
+      await attempt.started;
+      await assertPipesWork(world.driver, attempt.key);
+      await world.driver.signal(attempt.key, 'SIGKILL');
+      await attempt.exited;
     }),
   );
 

@@ -134,6 +134,18 @@ describe('microVMs', { skip }, () => {
     assert.match(output, /linked\s+it's secret/);
   });
 
+  test('exec passes bytes through a guest unchanged, also after an unread input', async () => {
+    const stdin = Array.from({ length: 300_000 }, (_, at) => String.fromCodePoint(at % 127)).join(
+      '',
+    );
+    assert.equal((await node.muster(['exec', replica, 'sh', '-c', ':'], { stdin })).exitCode, 0);
+    const script = 'cat; echo problem >/dev/stderr; exit 7';
+    const { stdout, stderr, exitCode } = await node.muster(['exec', replica, 'sh', '-c', script], {
+      stdin,
+    });
+    assert.deepEqual([stdout === stdin, stderr, exitCode], [true, 'problem\n', 7]);
+  });
+
   test('QEMU is unprivileged and sandboxed, and a guest cannot change what it shares', async () => {
     const read = (pid: string, name: string) => readFile(`/proc/${pid}/${name}`, 'utf8');
     const isQemuOfReplica = async (pid: string) =>

@@ -52,7 +52,7 @@ async function runningTask(command: string): Promise<string> {
   return id;
 }
 
-test('muster attach to a remote attempt forwards resizes, Ctrl-C and the exit code', async (t) => {
+test('muster exec to a remote attempt forwards resizes, Ctrl-C and the exit code', async (t) => {
   const id = await runningTask('echo mine >file; sleep 600');
   const screen = await runInTerminal(t, controller, 'attach', id);
   await screen.waitFor(/\$ $/);
@@ -107,7 +107,7 @@ test('Ctrl-C on a job array asks for confirmation, and declining leaves it runni
   await controller.muster('tasks', 'cancel', id);
 });
 
-test('muster attach works from a worker, which forwards the session', async (t) => {
+test('muster exec works from a worker, which forwards the session', async (t) => {
   const id = await runningTask('sleep 600');
   const screen = await runInTerminal(
     t,

@@ -12,7 +12,7 @@ export const driverLimits = {
   /** Memory of a task in a microVM that sets no memory limit. */
   microvmMemoryBytesDefault: 512 << 20,
   /** Memory that a microVM gets for its kernel, in addition to its task's memory and 1/32 of that. */
-  microvmKernelBytes: 128 << 20,
+  microvmKernelBytes: 152 << 20,
   /** Memory that is reserved for QEMU, in addition to the memory of its microVM. */
   microvmProcessBytes: 128 << 20,
   /** Without cgroups, memory that QEMU may allocate in addition. It is mostly for stacks that stay unused. */

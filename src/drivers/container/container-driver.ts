@@ -43,7 +43,7 @@ import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
 import { signalBelowWrapper } from '../process/signal-attempt.ts';
 import type { VolumeDirectories } from '../process/volumes.ts';
-import type { TerminalCommand } from '../pty/ports.ts';
+import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
 import { readClientStatus, startClient } from './container-client.ts';
 import {
@@ -630,17 +630,17 @@ export class ContainerDriver implements Driver {
   async check(...requested: Parameters<Driver['check']>): Promise<string | null> {
     const [key, command, timeoutMs] = requested;
     try {
-      const { argv, ...rest } = await this.enter(key, command);
-      // Health checks have no terminal, so drop `--tty`.
-      const [program, ...args] = argv;
-      const plain = args.filter((signalName, at) => at > 3 || signalName !== '--tty');
-      return await runCommand({ ...rest, argv: [program, ...plain] }, timeoutMs);
+      return await runCommand(await this.enter(key, command, 'check'), timeoutMs);
     } catch (error) {
       return toMusterError(error).message;
     }
   }
 
-  async enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand> {
+  async enter(
+    key: AttemptKey,
+    command: readonly string[],
+    mode: EntryMode = 'terminal',
+  ): Promise<TerminalCommand> {
     const attempt = this.#find(key);
     if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
     const { record, pid } = attempt;
@@ -651,8 +651,9 @@ export class ContainerDriver implements Driver {
       : requested;
     const args = record.secretsFolder === undefined ? plain : withSecretVariables(plain);
     const { program } = this.#host.engine ?? noEngine();
+    const tty = mode === 'terminal' ? ['--tty'] : [];
     return {
-      argv: ['/usr/bin/env', program, 'exec', '--interactive', '--tty', record.name, ...args],
+      argv: ['/usr/bin/env', program, 'exec', '--interactive', ...tty, record.name, ...args],
       env: Object.fromEntries(
         Object.entries(this.#options.env).flatMap(([name, value]) =>
           value === undefined ? [] : [[name, value]],

@@ -82,7 +82,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     renewLease: (key, remainingMs) => driverOf(key).renewLease(key, remainingMs),
     usage: (key) => driverOf(key).usage(key),
     load: (key) => driverOf(key).load(key),
-    enter: (key, command) => driverOf(key).enter(key, command),
+    enter: (key, command, mode) => driverOf(key).enter(key, command, mode),
     ...(exec.enterConsole && { enterConsole: exec.enterConsole.bind(exec) }),
     check: (key, command, timeoutMs) => driverOf(key).check(key, command, timeoutMs),
     imageCheck: (key) => driverOf(key).imageCheck(key),

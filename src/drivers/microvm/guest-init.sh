@@ -4,6 +4,7 @@
 #   /init                                  boots, and then serves the launcher's requests
 #   /init main                             runs the task's command and reports its exit status
 #   /init session SLOT ID MODE ROWS COLS   runs the command of a terminal or a health check
+#   /init pipes SLOT ID                    relays the standard streams of `/init piped SLOT ID`
 #
 # Descriptor 3 is the control port. /host/task has the task's settings; see guest-settings.ts. Each new
 # process takes tens of milliseconds under emulation, so prefer builtins.
@@ -71,7 +72,7 @@ execute() {
   echo 0 >$group/cgroup.procs
   ulimit -f "$file_blocks"
   set -- /bin/nsenter -F "-r$root" "-w$resolved" -S "$uid" -G "$gid" -- "$program" "$@"
-  [ "$mode" ] && [ "$mode" != check ] && set -- TERM=xterm-256color "$@"
+  case $mode in terminal | main) set -- TERM=xterm-256color "$@" ;; esac
   unset HOME TERM SHLVL OLDPWD
   [ -e /host/secret-variables ] && . /host/secret-variables
   with_environment "$@" 3>&-
@@ -200,6 +201,46 @@ run_session() {
   report "session $id $status"
 }
 
+# Relays the streams of a command without a terminal. See pipes.sh.
+run_pipes() {
+  slot=$1 id=$2 pipe=/run/pipe-$1
+  echo $$ >"/run/session-$slot"
+  . "/host/sessions/$id"
+  set -- /dev/vport*p1
+# The ports are busy until the processes of the previous session have ended.
+  until command exec 4<>"${1%1}$slot"; do sleep 0.1; done
+  until command exec 5>"${1%1}$((slot + 1))"; do sleep 0.1; done
+  until [ -e /run/main ]; do sleep 0.1; done
+  rm -f "$pipe".*
+  mkfifo -m 666 "$pipe.0" "$pipe.1" "$pipe.2"
+  report "session $id started"
+  while read -r line <&4; do case $line in *"begin $id") break ;; esac; done
+  receive_chunks <&4 >"$pipe.0" &
+  send_chunks "$pipe.out" <"$pipe.1" >&4 &
+  relays=$!
+  send_chunks "$pipe.err" <"$pipe.2" >&5 &
+  (exec setsid /init piped "$slot" "$id" <"$pipe.0" >"$pipe.1" 2>"$pipe.2" 4>&- 5>&-)
+  status=$?
+  wait $relays $!
+# The background processes of a command that has ended keep running.
+  echo $$ >"/run/session-$slot"
+  report "session $id $status"
+# Keep the ports open until the node has read the output and closes the session.
+  exec sleep 86400
+}
+
+run_piped() {
+  mode=pipes
+  echo $$ $PPID >"/run/session-$1"
+  . "/host/sessions/$2"
+  execute "$@"
+}
+
+close_session() {
+  read -r leaders <"/run/session-$1" && echo >"/run/session-$1" || return
+  for pid in $leaders; do kill -KILL "-$pid"; done
+}
+
 # Starts this script in a new session. With `&`, it would ignore SIGINT and SIGQUIT.
 spawn() { setsid setsid /init "$@"; }
 
@@ -277,8 +318,9 @@ serve() {
     case $initial$request in
     signal) send_signal "$slot" ;;
     open) spawn session "$slot" $arguments ;;
+    pipes) spawn pipes "$slot" $arguments ;;
     resize) device_of "$slot" && stty -F "$device" rows "${arguments% *}" cols "${arguments#* }" ;;
-    close) read -r pid <"/run/session-$slot" && echo >"/run/session-$slot" && kill -KILL "-$pid" ;;
+    close) close_session "$slot" ;;
     esac 2>/dev/null
     [ "$ports" ] && watch_ports
     kill_if_thrashing 2>/dev/null
@@ -330,5 +372,7 @@ boot() {
 case $1 in
 main) . /host/task && port_prefix=$2 && run_main 2>/dev/null ;;
 session) . /host/task && shift && run_session "$@" ;;
+pipes) run_pipes "$2" "$3" 2>/dev/null ;;
+piped) . /host/task && run_piped "$2" "$3" ;;
 *) boot ;;
 esac

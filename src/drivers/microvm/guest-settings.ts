@@ -82,6 +82,12 @@ export function renderLauncherSettings(guest: Guest): string {
   return [...variables, `set -- ${words(qemuArguments(guest))}`, ''].join('\n');
 }
 
+/**
+ * The serial ports of three sessions without a terminal; see pipes.sh. The guest allocates 4 MiB of buffers
+ * for each port, which `microvmKernelBytes` must cover.
+ */
+const pipePorts = [9, 10, 11, 12, 13, 14];
+
 /** Returns QEMU's arguments. None of them contains text from the task's spec. */
 function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string[] {
   const cpus = Math.min(driverLimits.microvmCpusMax, Math.max(1, Math.ceil(launch.cpus ?? 1)));
@@ -118,7 +124,7 @@ function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string
     ...[...fifos('terminal-console'), '-serial', 'chardev:terminal-console'],
     ...share('host', 'path=/vm/share,security_model=none'),
     ...share('image', 'path=/vm/image,security_model=mapped-file,readonly=on'),
-    ...['-device', `virtio-serial-device,max_ports=${5 + terminalCount}`],
+    ...['-device', `virtio-serial-device,max_ports=${5 + terminalCount + pipePorts.length}`],
     ...[...fifos('control'), ...output('stdout', 4), ...output('stderr', 5)],
     ...['-chardev', 'stdio,id=stdin,signal=off'],
     ...['control', 'stdout', 'stderr', 'stdin'].flatMap((id, index) => [
@@ -126,6 +132,11 @@ function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string
       `virtserialport,chardev=${id},nr=${index + 1}`,
     ]),
     ...terminals.flat(),
+    ...pipePorts.flatMap((port) => [
+      ...fifos(`port-${port}`),
+      '-device',
+      `virtserialport,chardev=port-${port},nr=${port}`,
+    ]),
     ...(hasInterface(launch)
       ? ['-netdev', network.join(), '-device', 'virtio-net-device,netdev=net']
       : []),

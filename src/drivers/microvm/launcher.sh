@@ -7,6 +7,7 @@ trap '' XFSZ
 rm -rf /tmp/vm
 mkdir /tmp/vm && cd /tmp/vm || exit
 for slot in 0 1 2 3; do fifos="$fifos terminal-$slot.in terminal-$slot.out"; done
+for port in 9 10 11 12 13 14; do fifos="$fifos port-$port.in port-$port.out"; done
 mkfifo $fifos terminal-console.in monitor.in control.out control.in || exit
 : >terminal-console.out
 : >qemu-status

@@ -19,10 +19,13 @@ import type { Place } from '../process/runtime.ts';
 import { secretFiles } from '../process/secret-files.ts';
 import { isCache } from '../process/volumes.ts';
 import { sandboxUid } from '../sandbox/system-view.ts';
+import chunksScript from './chunks.sh' with { type: 'text' };
 import { type Guest, renderLauncherSettings, renderTaskSettings } from './guest-settings.ts';
 import launcherScript from './launcher.sh' with { type: 'text' };
+import pipesScript from './pipes.sh' with { type: 'text' };
 import { resultFile } from './result.ts';
 import sessionScript from './session.sh' with { type: 'text' };
+import slotsScript from './slots.sh' with { type: 'text' };
 
 export interface PreparedMicrovm {
   /** What the sandbox runs. It has none of the task's variables, which could change QEMU's behaviour. */
@@ -152,6 +155,9 @@ async function writeFiles(guest: Guest, uid: number | undefined): Promise<void> 
   if (uid !== undefined) await attempt.chown('microvm/sessions', uid, uid);
   const files = {
     'launcher.sh': launcherScript,
+    'chunks.sh': chunksScript,
+    'pipes.sh': pipesScript,
+    'slots.sh': slotsScript,
     'session.sh': sessionScript,
     settings: renderLauncherSettings(guest),
     task: renderTaskSettings(guest),

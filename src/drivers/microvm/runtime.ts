@@ -17,6 +17,7 @@ import { shellQuote } from '../process/runner.ts';
 import type { Runtime, RuntimeContext } from '../process/runtime.ts';
 import { noSupport, type Support } from '../process/self-test.ts';
 import { signalAttempt } from '../process/signal-attempt.ts';
+import type { EntryMode } from '../pty/ports.ts';
 import { invokeSandbox, sandboxStartProblem } from '../sandbox/invocation.ts';
 import type { Microvms } from './microvms.ts';
 import { microvmTraits } from './model/traits.ts';
@@ -27,18 +28,27 @@ export function microvmRuntime(context: RuntimeContext): Runtime {
   /** Undefined if the machine lacks what microVMs need. */
   let microvms: Microvms | undefined;
 
-  /** Enters the sandbox around the guest, and runs a relay to the guest there. See session.sh. */
+  /** Enters the sandbox around the guest, and runs a relay to the guest there. See session.sh and pipes.sh. */
   function relay(
     attempt: Attempt,
-    mode: 'terminal' | 'main' | 'check' | 'console',
+    mode: EntryMode | 'main' | 'console',
     command: readonly string[] = [],
   ) {
     const { busybox = 'busybox' } = host.programs;
     const quoted = command.map(shellQuote).join(' ');
+    if (mode === 'pipes')
+      return enterAttempt(
+        host,
+        attempt,
+        [busybox, 'sh', '/vm/scripts/pipes.sh', quoted],
+        mode,
+        clock,
+      );
     return enterAttempt(
       host,
       attempt,
       [busybox, 'sh', '/vm/scripts/session.sh', mode, quoted],
+      'terminal',
       clock,
     );
   }
@@ -86,10 +96,10 @@ export function microvmRuntime(context: RuntimeContext): Runtime {
     processes: (attempt) => sandboxProcesses(host, attempt),
     // QEMU would exit at once, so only the launcher receives the signal, and forwards it to the guest.
     signal: (attempt, signal) => signalAttempt(host, clock, attempt, signal, oldestOf),
-    async enter(attempt, command, hasTerminal) {
+    async enter(attempt, command, mode) {
       const isMain = command.length === 0 && attempt.facts.record.terminal === true;
       if (isMain) return { ...(await relay(attempt, 'main')), isMainCommand: true };
-      return await relay(attempt, hasTerminal ? 'terminal' : 'check', command);
+      return await relay(attempt, mode, command);
     },
     enterConsole: (attempt) => relay(attempt, 'console'),
     settle: readMicrovmResult,

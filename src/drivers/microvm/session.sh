@@ -3,30 +3,17 @@
 #
 #   busybox sh session.sh MODE QUOTED_COMMAND     MODE is terminal, main, check or console
 mode=$1
-until [ -p /tmp/vm/control.in ]; do sleep 0.1; done
-cd /tmp/vm || exit
+. /vm/scripts/slots.sh
 
 # Health checks have their own terminal, so that users cannot block them.
 case $mode in
-check) slots=0 ;;
-console) slots=console ;;
-*) slots='1 2 3' ;;
+check) claim_slot 0 ;;
+console) claim_slot console ;;
+*) claim_slot 1 2 3 ;;
 esac
-claim_slot() {
-  for _ in 1 2 3 4; do
-    for slot in $slots; do (set -C && echo $$ >"lock-$slot") 2>/dev/null && return; done
-    sleep 1
-  done
-  return 1
-}
-if ! claim_slot; then
-  echo 'All terminals of this kind are in use in the microVM. Close one and try again.' >&2
-  exit 125
-fi
 
 printf 'set -- %s\n' "$2" >"/vm/sessions/$$"
-mkfifo "events-$$"
-exec 5<>"terminal-$slot.out" 6<&0 7<>control.in 8<>"events-$$"
+exec 5<>"terminal-$slot.out" 6<&0
 
 size() { stty size 2>/dev/null <&6 || echo 24 80; }
 if [ "$mode" != check ]; then
@@ -46,7 +33,7 @@ fi
 if [ "$mode" = console ]; then
   while cat <&5; do sleep 0.05; done &
 else
-  while read -r -t 0 <&5; do dd bs=65536 count=1 <&5 >/dev/null 2>&1; done
+  discard_pending <&5
   cat <&5 &
 fi
 relays=$!
@@ -68,6 +55,5 @@ done
 while [ "$mode" != console ] && read -r -t 0 <&5; do sleep 0.05; done
 sleep 0.2
 kill $relays 2>/dev/null
-echo "close $slot" >&7
-rm -f "events-$$" "/vm/sessions/$$" "lock-$slot"
+release_slot
 exit "$event"

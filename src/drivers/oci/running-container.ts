@@ -151,7 +151,8 @@ export async function enterContainer(
     });
   }
   const isMainCommand = command.length === 0 && record.terminal === true;
-  const requested = command.length > 0 ? command : defaultShell;
+  const shell = hasTerminal ? defaultShell : ['/bin/sh'];
+  const requested = command.length > 0 ? command : shell;
   const isPrivileged = record.container?.launcher !== undefined;
   const script = [
     joinGroupScript(group?.joinFiles ?? []),

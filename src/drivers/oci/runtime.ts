@@ -63,8 +63,8 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       const isSent = await signalContainer(host, clock, attempt, signal, () => processes(attempt));
       if (!isSent && signal === 'SIGKILL') await signalAttempt(host, clock, attempt, signal);
     },
-    enter: (attempt, command, hasTerminal) =>
-      enterContainer(host, clock, attempt, command, hasTerminal),
+    enter: (attempt, command, mode) =>
+      enterContainer(host, clock, attempt, command, mode === 'terminal'),
     async settle(files) {
       // Give all work files to root, whichever users of the container created them.
       await files.chownTree('work', 0);

@@ -12,7 +12,7 @@ import {
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
-import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
+import type { CommandDescriptor, EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { type Attempt, directoryName, supervisorPid } from './attempt.ts';
 import { enterFilterFile } from './host.ts';
 import type { ExecHost } from './host-types.ts';
@@ -52,6 +52,7 @@ export async function enterAttempt(
   host: ExecHost,
   attempt: Attempt,
   command: readonly string[],
+  mode: EntryMode,
   clock: Clock,
 ): Promise<TerminalCommand> {
   const pid = await runningCommand(host, attempt, clock);
@@ -83,6 +84,7 @@ export async function enterAttempt(
     directory: hasSandbox ? (new Map(env).get('PWD') ?? '/work') : work,
     command: isMainCommand ? await readTerminalCommand(pid) : command,
     hasSandbox,
+    mode,
   });
   const entry = hasSandbox
     ? await sandboxEntry(host, attempt, pid)
@@ -316,15 +318,18 @@ function renderInside(settings: {
   readonly directory: string;
   readonly command: readonly string[];
   readonly hasSandbox: boolean;
+  readonly mode: EntryMode;
 }): string {
-  const { env, directory, command, hasSandbox } = settings;
+  const { env, directory, hasSandbox, mode } = settings;
+  const command = settings.command.map(shellQuote).join(' ');
   return [
     'exec 3<&-',
     ...(hasSandbox ? ['cd /work'] : []),
     `cd ${shellQuote(directory)}`,
     ...env.map(([name, value]) => `export ${name}=${shellQuote(value)}`),
-    'export TERM=xterm-256color',
-    ...commandLines(command.map(shellQuote).join(' '), hasSandbox),
+    ...(mode === 'pipes'
+      ? [`exec ${command || '/bin/sh'}`]
+      : ['export TERM=xterm-256color', ...commandLines(command, hasSandbox)]),
     '',
   ].join('\n');
 }

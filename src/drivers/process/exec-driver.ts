@@ -25,7 +25,7 @@ import type {
   DriverLoad,
   Launch,
 } from '../ports.ts';
-import type { TerminalCommand } from '../pty/ports.ts';
+import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
 import { createRuntimes } from '../runtimes.ts';
 import {
@@ -893,10 +893,10 @@ export class ExecDriver implements Driver {
   async enter(
     key: AttemptKey,
     command: readonly string[],
-    hasTerminal = true,
+    mode: EntryMode = 'terminal',
   ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
-    if (attempt) return await this.#runtimeOf(attempt).enter(attempt, command, hasTerminal);
+    if (attempt) return await this.#runtimeOf(attempt).enter(attempt, command, mode);
     throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),
     });
@@ -920,7 +920,7 @@ export class ExecDriver implements Driver {
   async check(...args: Parameters<Driver['check']>): Promise<string | null> {
     const [key, command, timeoutMs] = args;
     try {
-      return await runCommand(await this.enter(key, command, false), timeoutMs);
+      return await runCommand(await this.enter(key, command, 'check'), timeoutMs);
     } catch (error) {
       return toMusterError(error).message;
     }

@@ -15,7 +15,7 @@ import type { ProcessStat } from '../../lib/system/process-table.ts';
 import type { ImageStore } from '../images/image-store.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import type { Launch } from '../ports.ts';
-import type { TerminalCommand } from '../pty/ports.ts';
+import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import type { Attempt } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord } from './launch-record.ts';
@@ -61,11 +61,7 @@ export interface Runtime {
   processes(attempt: Attempt): Promise<readonly ProcessStat[]>;
   signal(attempt: Attempt, signal: AttemptSignal): Promise<void>;
   /** See `Driver.enter`. */
-  enter(
-    attempt: Attempt,
-    command: readonly string[],
-    hasTerminal: boolean,
-  ): Promise<TerminalCommand>;
+  enter(attempt: Attempt, command: readonly string[], mode: EntryMode): Promise<TerminalCommand>;
   enterConsole?(attempt: Attempt): Promise<TerminalCommand>;
   /** Runs when all processes have exited, before the exit is reported. */
   settle?(files: Directory): Promise<GuestResult | undefined>;

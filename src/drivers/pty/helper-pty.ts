@@ -61,6 +61,7 @@ class HelperPty implements Pty {
   readonly #child: ChildProcess;
   readonly #gone: Promise<void>;
   readonly #channel: RpcChannel<TerminalProtocol>;
+  #hasPipes = false;
   readonly #exit = Promise.withResolvers<PtyExit>();
 
   constructor(clock: Clock) {
@@ -96,6 +97,7 @@ class HelperPty implements Pty {
   async open(command: TerminalCommand, size: TerminalSize, mark: string): Promise<string> {
     try {
       const name = await this.#channel.call('open', { command, size, mark });
+      this.#hasPipes = command.hasPipes === true;
       void this.#awaitExit();
       return name;
     } catch (error) {
@@ -121,7 +123,9 @@ class HelperPty implements Pty {
   }
 
   async close(): Promise<void> {
-    this.input.end();
+    // A command with pipes must not mistake the input so far for all of it, so it gets no EOF.
+    if (this.#hasPipes) this.#channel.call('abandon', undefined).catch(() => {});
+    else this.input.end();
     // Discard unread output, so that backpressure cannot block the helper's exit.
     this.output.resume();
     const cancel = this.#clock.after(closeMs, () => this.#child.kill('SIGKILL'));

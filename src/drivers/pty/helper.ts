@@ -2,10 +2,13 @@
  * The helper process that owns one pseudo-terminal. It opens the terminal, runs the command on it,
  * and relays bytes between the terminal and the daemon. When either side closes, it kills all
  * processes on the terminal and exits. Its stdin and stdout carry the terminal's input and output.
+ * With `hasPipes`, it relays three pipes instead.
  */
 
-import type { ChildProcess, StdioOptions } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
 import { closeSync } from 'node:fs';
+import { encodeFrame, type OutputChunk } from '../../lib/output-frames.ts';
 import { type ProtocolOf, serveParent } from '../../lib/rpc/subprocess.ts';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import {
@@ -23,7 +26,10 @@ const clock = createSystemClock();
 /** How long to wait for the remaining output after the command exits. */
 const lastOutputMs = 200;
 let master: TerminalMaster | null = null;
+let stopInput = (): unknown => undefined;
 let finished: Promise<PtyExit> | undefined;
+/** Resolves when the daemon abandons the command. */
+const abandoned = Promise.withResolvers<null>();
 
 /** The environment variable that identifies a terminal's processes, even after they detach. */
 const terminalVariable = 'MUSTER_TERMINAL';
@@ -42,10 +48,22 @@ const handlers = {
     try {
       // Import dynamically, so that a failure to load native code is reported to the daemon.
       const libc = await import('./libc.ts');
+      if (command.hasPipes) {
+        const [stdin, stdout, stderr] = [libc.createPipe(), libc.createPipe(), libc.createPipe()];
+        const { ended } = await start(command, mark, [
+          stdin.readFd,
+          stdout.writeFd,
+          stderr.writeFd,
+        ]);
+        copyInput(stdin.writeFd);
+        const copies = [copyOutput('stdout', stdout.readFd), copyOutput('stderr', stderr.readFd)];
+        finished = finishPipes(ended, copies, mark).finally(release);
+        return '';
+      }
       const { masterFd, slaveFd, name } = libc.openTerminal(size, command.within);
       master = new libc.TerminalMaster(masterFd, clock);
-      const child = await start(command, mark, slaveFd, openDescriptors(command));
-      finished = relay(master, child, mark).finally(release);
+      const { ended } = await start(command, mark, [slaveFd, slaveFd, slaveFd]);
+      finished = relay(master, ended, mark).finally(release);
       return name;
     } catch (error) {
       release();
@@ -53,6 +71,7 @@ const handlers = {
     }
   },
   resize: (size: TerminalSize) => master?.resize(size),
+  abandon: () => abandoned.resolve(null),
   /** Resolves when the command and all other processes on the terminal have ended. */
   wait: () => finished,
 };
@@ -61,11 +80,9 @@ export type TerminalProtocol = ProtocolOf<typeof handlers>;
 
 async function relay(
   terminal: TerminalMaster,
-  child: ChildProcess,
+  ended: Promise<PtyExit>,
   mark: string,
 ): Promise<PtyExit> {
-  // `endOf` never rejects, so its promise can be awaited later.
-  const ended = endOf(child);
   const { hungUp, emptied } = terminal.relay(process.stdin, process.stdout);
   await Promise.race([hungUp, ended]);
   // Wait for the remaining output, with a timeout in case another process holds the terminal open.
@@ -76,9 +93,56 @@ async function relay(
   return exit ?? { exitCode: null, signal: 'SIGHUP' };
 }
 
+/**
+ * Waits for the exit and for the end of both outputs, so that a status of 0 implies complete output.
+ * Background processes keep running, unless the session is abandoned.
+ */
+async function finishPipes(
+  ended: Promise<PtyExit>,
+  copies: readonly Promise<void>[],
+  mark: string,
+): Promise<PtyExit> {
+  process.stdout.on('error', () => abandoned.resolve(null));
+  const completed = Promise.all(copies).then(
+    () => ended,
+    () => null,
+  );
+  const exit = await Promise.race([completed, abandoned.promise]);
+  if (exit) return exit;
+  await endProcesses(mark);
+  return { exitCode: null, signal: 'SIGHUP' };
+}
+
+/**
+ * The runtime connects a child through sockets, which a program cannot reopen as `/dev/stdin`. `cat`
+ * therefore copies between each real pipe and a socket.
+ */
+function copyInput(fd: number): void {
+  const cat = startProgram('cat', [], { stdio: ['pipe', fd, 'ignore'] });
+  cat.once('error', () => abandoned.resolve(null));
+  // Keep the pipe open after a failure, so that partial input never ends with EOF.
+  cat.once('exit', (exitCode) => exitCode === 0 && closeSync(fd));
+  if (cat.stdin) process.stdin.pipe(cat.stdin.on('error', () => {}));
+  stopInput = () => cat.kill('SIGKILL');
+}
+
+/** Rejects if the output is incomplete. */
+async function copyOutput(stream: OutputChunk['stream'], fd: number): Promise<void> {
+  const cat = startProgram('cat', [], { stdio: [fd, 'pipe', 'ignore'] });
+  closeSync(fd);
+  const send = async () => {
+    // A pipe without an encoding yields buffers.
+    for await (const bytes of cat.stdout as AsyncIterable<Buffer>)
+      await new Promise((sent) => process.stdout.write(encodeFrame({ stream, bytes }), sent));
+  };
+  await Promise.all([send(), once(cat, 'exit')]);
+  if (cat.exitCode !== 0) throw new Error(`cannot read ${stream}`);
+}
+
 /** Releases everything that keeps this process alive, except the channel, which the daemon closes. */
 function release(): void {
   master?.close();
+  stopInput();
   process.stdin.destroy();
   process.stdout.end();
 }
@@ -86,24 +150,23 @@ function release(): void {
 async function start(
   command: TerminalCommand,
   mark: string,
-  slaveFd: number,
-  opened: readonly (number | 'pipe')[],
-): Promise<ChildProcess> {
+  standardFds: readonly number[],
+): Promise<{ readonly ended: Promise<PtyExit> }> {
   const { argv, env, directory } = command;
-  const stdio: StdioOptions = [slaveFd, slaveFd, slaveFd, ...opened];
+  const stdio = [...standardFds, ...openDescriptors(command)];
   // `setsid -c` creates a new session with this terminal as its controlling terminal.
-  const child = startProgram('setsid', ['-c', ...argv], {
+  const child = startProgram('setsid', command.hasPipes ? argv : ['-c', ...argv], {
     cwd: directory,
     env: { ...env, [terminalVariable]: mark },
     stdio,
   });
-  for (const fd of [slaveFd, ...opened]) if (typeof fd === 'number') closeSync(fd);
+  for (const fd of new Set(stdio)) if (typeof fd === 'number') closeSync(fd);
   await new Promise((resolve, reject) => {
     child.once('spawn', resolve);
     child.once('error', reject);
   });
   writeTextDescriptors(command, child);
-  return child;
+  return { ended: endOf(child) };
 }
 
 function endOf(child: ChildProcess): Promise<PtyExit> {
@@ -142,3 +205,4 @@ async function processesLeft(mark: string): Promise<number[]> {
 }
 
 await serveParent(handlers, 'descriptor');
+abandoned.resolve(null);

@@ -25,7 +25,11 @@ export class HostTerminals implements Terminals {
   }
 
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
-    const pty = await this.#deps.ptys.open(await this.#commandFor(request), size);
+    const { hasPipes = false } = request;
+    const pty = await this.#deps.ptys.open(
+      { ...(await this.#commandFor(request)), hasPipes },
+      size,
+    );
     try {
       // Check again that the attempt is running. If it ended meanwhile, another attempt may now
       // have the uid that the terminal runs under.
@@ -37,13 +41,19 @@ export class HostTerminals implements Terminals {
     }
   }
 
-  async #commandFor({ attempt, command, isConsole }: TerminalRequest): Promise<TerminalCommand> {
+  async #commandFor({
+    attempt,
+    command,
+    isConsole,
+    hasPipes,
+  }: TerminalRequest): Promise<TerminalCommand> {
     if (isConsole) {
       const found = attempt && (await this.#deps.driver.enterConsole?.(attempt));
       if (found) return found;
       throw new MusterError('INVALID_ARGUMENT', 'only a task in a microVM has a serial console');
     }
-    if (attempt !== undefined) return await this.#deps.driver.enter(attempt, command);
+    if (attempt !== undefined)
+      return await this.#deps.driver.enter(attempt, command, hasPipes ? 'pipes' : 'terminal');
     const allowed = this.#deps.nodeCommand(command);
     if (allowed !== null) return allowed;
     throw new MusterError('PERMISSION_DENIED', 'shell access is disabled on this node', {

@@ -1,6 +1,14 @@
-/** Pseudo-terminal and namespace operations that need ioctl(2). */
+/** Pseudo-terminal and namespace operations that need the C library. */
 import type { Pointer } from 'bun:ffi';
-import { closeSync, constants, fchownSync, openSync, statfsSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  fchmodSync,
+  fchownSync,
+  openSync,
+  statfsSync,
+  writeSync,
+} from 'node:fs';
 import { endianness } from 'node:os';
 import { Readable, type Writable } from 'node:stream';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -11,6 +19,7 @@ import type { TerminalCommand, TerminalSize } from './ports.ts';
 /** C library calls that the runtime does not expose. */
 const library = openCLibrary({
   ioctl: { args: ['int', 'u64', 'ptr'], returns: 'int' },
+  pipe2: { args: ['ptr', 'int'], returns: 'int' },
 });
 
 /** asm-generic/ioctls.h, which x86, ARM and RISC-V share. */
@@ -115,6 +124,15 @@ export function setTerminalSize(masterFd: number, { columns, rows }: TerminalSiz
   view(size).setUint16(0, rows, isLittle);
   view(size).setUint16(2, columns, isLittle);
   control(masterFd, requests.setSize, size, 'the terminal cannot be resized');
+}
+
+/** Creates a pipe that a process of any user can reopen through its own descriptor, as `/dev/stdout`. */
+export function createPipe(): { readonly readFd: number; readonly writeFd: number } {
+  const fds = new Int32Array(2);
+  if (library.pipe2(fds, closeOnExec) < 0) throw new Error('cannot create a pipe');
+  const [readFd = -1, writeFd = -1] = fds;
+  fchmodSync(readFd, 0o666);
+  return { readFd, writeFd };
 }
 
 /** Opens the parent of a user namespace and returns its descriptor (ioctl_ns(2)). */

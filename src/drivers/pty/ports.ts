@@ -15,13 +15,21 @@ export type CommandDescriptor =
   /** The parent of a process's user namespace. */
   | { readonly kind: 'parent-user-namespace'; readonly pid: number };
 
-/** A program to run on a terminal of its own. */
+/** What the standard streams of a command in an attempt are connected to. `check` is a health check. */
+export type EntryMode = 'terminal' | 'pipes' | 'check';
+
+/** A program to run on a terminal of its own, or with pipes. */
 export interface TerminalCommand {
   /** Program and arguments. */
   readonly argv: readonly [string, ...string[]];
   /** The complete environment. */
   readonly env: Readonly<Record<string, string>>;
   readonly directory: string;
+  /**
+   * Replaces the terminal with three pipes. The end of `Pty.input` is then the end of stdin, and
+   * `Pty.output` has the format of output-frames.ts.
+   */
+  readonly hasPipes?: boolean;
   /** Descriptors 3, 4 and so on. All others are closed. */
   readonly descriptors?: readonly CommandDescriptor[];
   /**
@@ -41,7 +49,7 @@ export interface PtyExit {
 
 /** A command on a terminal. */
 export interface Pty {
-  /** The terminal's name below /dev, such as `pts/5`. */
+  /** The terminal's name below /dev, such as `pts/5`. Empty for pipes. */
   readonly name: string;
   /** The terminal's output. If it is not read, the command blocks on its next write. */
   readonly output: Readable;

@@ -45,7 +45,7 @@ export function upgradeOf({ raw }: FastifyRequest, reply: FastifyReply): Upgrade
   const upgrade = upgrades.get(raw);
   if (upgrade === undefined) {
     throw new MusterError('INVALID_ARGUMENT', 'this endpoint requires a WebSocket connection', {
-      suggestion: 'from a terminal, use muster attach TASK or muster shell NODE',
+      suggestion: 'from a terminal, use muster exec TASK or muster shell NODE',
     });
   }
   upgrades.delete(raw);

@@ -16,8 +16,9 @@ import type {
   ProxyChoice,
 } from '../../lib/ports/network.ts';
 
-/** Ping interval. A peer that has not responded by the next ping is disconnected. */
-const pingMs = 20_000;
+const pingMs = 10_000;
+/** A peer that has sent nothing during this many pings is disconnected. */
+const silentPingsMax = 3;
 /** Timeout for the closing handshake. */
 const closeMs = 2000;
 
@@ -52,13 +53,15 @@ export class WebSocketChannel implements Channel {
   }
 
   receive(handler: (message: ChannelMessage) => Promise<void>): void {
+    let pendingCount = 0;
     this.#socket.on('message', (data: Buffer, isBinary: boolean) => {
+      pendingCount += 1;
       this.#socket.pause();
       const message = isBinary ? data : data.toString('utf8');
       const handled = this.#handled.then(() => handler(message));
       // If the handler fails, terminate the connection.
       this.#handled = handled.catch(() => this.#socket.terminate());
-      void this.#handled.then(() => this.#socket.resume());
+      void this.#handled.then(() => --pendingCount === 0 && this.#socket.resume());
     });
     this.#socket.resume();
   }
@@ -72,15 +75,17 @@ export class WebSocketChannel implements Channel {
 
   /** Sends pings to detect a peer that has disappeared without closing the connection. */
   #startPinging(): void {
-    let isAlive = true;
-    this.#socket.on('pong', () => {
-      isAlive = true;
-    });
+    let silentCount = 0;
+    // A peer that applies backpressure reads no pings, but it still sends its own.
+    for (const event of ['ping', 'pong', 'message'])
+      this.#socket.on(event, () => {
+        silentCount = 0;
+      });
     const ping = () => {
       // A paused socket cannot read the pong, so a missing pong counts only if the socket is not
       // paused.
-      if (!isAlive && !this.#socket.isPaused) return this.#socket.terminate();
-      isAlive = false;
+      silentCount = this.#socket.isPaused ? 0 : silentCount + 1;
+      if (silentCount > silentPingsMax) return this.#socket.terminate();
       this.#socket.ping();
       this.#stopTimer = this.#clock.after(pingMs, ping);
     };

@@ -65,8 +65,9 @@ class RemoteTerminals implements Terminals {
       size,
       body: input,
     });
-    const output = body.pipe(new PassThrough());
-    body.on('error', () => output.end());
+    const output = body.pipe(new PassThrough()).on('error', () => {});
+    // The output of a command with pipes must not appear complete if it was cut off.
+    body.on('error', (error) => (request.hasPipes ? output.destroy(error) : output.end()));
     const ended = channel
       .call('terminal.wait', { id })
       .catch(() => ({ exitCode: null, signal: 'SIGKILL' }));

@@ -20,7 +20,7 @@ export function terminalHandlers({ workloads, daemon }: SessionContext): Handler
       const id = ++lastId;
       open.set(id, pty);
       if (daemon.isClosed) await close(id);
-      keyboard.on('error', () => {}).pipe(pty.input, { end: false });
+      keyboard.on('error', () => {}).pipe(pty.input, { end: request.hasPipes === true });
       // Send the output through a separate stream. The RPC channel destroys a body that the daemon
       // abandons, but `close` must still be able to drain the terminal's output.
       const screen = pty.output.pipe(new PassThrough());

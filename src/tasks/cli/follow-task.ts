@@ -237,7 +237,7 @@ export class TaskFollower {
 
   async #detach(id: string): Promise<'left'> {
     const what = `detached; the task ${this.interrupted ? 'is being cancelled' : 'keeps running'}`;
-    const followCommand = this.#attach ? `attach ${id}` : `tasks logs ${id} --follow`;
+    const followCommand = this.#attach ? `exec ${id}` : `tasks logs ${id} --follow`;
     await this.#cli.note(`\nmuster: ${what}; follow it with: ${commandName()} ${followCommand}`);
     return 'left';
   }

@@ -70,7 +70,7 @@ export async function run(
     if (options.tty)
       printStatus(
         cli,
-        `muster: the task starts when you attach: ${commandName()} attach ${task.id}`,
+        `muster: the task starts when you attach: ${commandName()} exec ${task.id}`,
       );
     if (globs.length > 0)
       printStatus(

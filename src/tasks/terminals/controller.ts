@@ -21,6 +21,7 @@ import {
 import type { AuditLine } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
+import { pipesFeature } from '../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { errorControl, parseControl, type TerminalEnd } from './model/control.ts';
@@ -47,7 +48,7 @@ export class Terminals {
     this.#count += 1;
     try {
       const node = await this.#call(nodeId, params, client);
-      return await bridge(client, node, this.#clock);
+      return await bridge(client, node, this.#clock, params.pipes);
     } finally {
       this.#count -= 1;
     }
@@ -89,6 +90,8 @@ export interface OpenTerminalOptions {
     | { readonly kind: 'task'; readonly task: string; readonly isConsole?: boolean };
   /** The program and its arguments. Empty means a shell. */
   readonly command: readonly string[];
+  /** Whether the command gets pipes instead of a terminal. */
+  readonly pipes: boolean;
   readonly columns: number;
   readonly rows: number;
 }
@@ -153,6 +156,7 @@ export class TerminalOperations {
           ...(await this.#find(authenticated, options)),
         }),
       );
+      if (params.pipes) this.#requirePipes(nodeId);
       const connect = () => this.#deps.terminals.connect(nodeId, params, client);
       const { last, elapsedMs } = await this.#quota.withSlot(known, () =>
         this.#quotaPerNode.withSlot(known, connect, nodeId),
@@ -180,12 +184,21 @@ export class TerminalOperations {
     this.#deps.terminals.deliver(terminalId, requireNode(caller), channel);
   }
 
+  /** An older node would run the command on a terminal, which corrupts its data. */
+  #requirePipes(nodeId: string): void {
+    const node = this.#deps.nodeDirectory.live(nodeId);
+    if (!node?.online || node.features.has(pipesFeature)) return;
+    throw new MusterError('UNSATISFIABLE', 'the node can run a command only on a terminal', {
+      suggestion: 'upgrade the node with muster upgrade, or pass --tty if the data is text',
+    });
+  }
+
   async #find(
     caller: AuthenticatedCaller,
-    { target, command, columns, rows }: OpenTerminalOptions,
+    { target, command, pipes, columns, rows }: OpenTerminalOptions,
   ): Promise<{ readonly nodeId: string; readonly params: TerminalRequestData }> {
     const { principal, source } = caller;
-    const common = { command: [...command], columns, rows, actor: principal.actor, source };
+    const common = { command: [...command], pipes, columns, rows, actor: principal.actor, source };
     if (target.kind === 'node') {
       return { nodeId: this.#deps.nodeDirectory.find(target.node).id, params: common };
     }
@@ -199,7 +212,7 @@ export class TerminalOperations {
     }
     if (target.isConsole && spec.isolation !== 'microvm') {
       throw new MusterError('INVALID_ARGUMENT', 'only a task in a microVM has a serial console', {
-        suggestion: `to open a shell, run: muster attach ${id}`,
+        suggestion: `to open a shell, run: muster exec ${id}`,
       });
     }
     const device = target.isConsole && { console: true };
@@ -232,7 +245,14 @@ interface BridgeEnd {
  * Relays input to the node and output to the client, until either side closes or a timeout expires.
  * Control messages are parsed and re-encoded, so neither side can inject anything else.
  */
-export async function bridge(client: Channel, node: Channel, clock: Clock): Promise<BridgeEnd> {
+export async function bridge(
+  client: Channel,
+  node: Channel,
+  clock: Clock,
+  hasPipes = false,
+): Promise<BridgeEnd> {
+  // A command such as a database restore can be silent for hours.
+  const idleMs = hasPipes ? Infinity : taskLimits.terminalIdleMs;
   const startMs = clock.now();
   let last: BridgeEnd['last'] = null;
   let usedMs = startMs;
@@ -240,13 +260,13 @@ export async function bridge(client: Channel, node: Channel, clock: Clock): Prom
     usedMs = clock.now();
     if (typeof message !== 'string') return await node.send(message);
     const control = parseControl(message);
-    if (control?.type === 'resize') await node.send(JSON.stringify(control));
+    if (control?.type === (hasPipes ? 'eof' : 'resize')) await node.send(JSON.stringify(control));
   });
   node.receive(async (message) => {
     usedMs = clock.now();
     if (typeof message !== 'string') return await client.send(message);
     const control = parseControl(message);
-    if (control === null || control.type === 'resize') return;
+    if (control?.type !== 'exit' && control?.type !== 'error') return;
     last = control;
     await client.send(JSON.stringify(control));
   });
@@ -254,7 +274,7 @@ export async function bridge(client: Channel, node: Channel, clock: Clock): Prom
   let stopTimer = () => {};
   const checkTimeouts = () => {
     const remainingMs = Math.min(
-      usedMs + taskLimits.terminalIdleMs - clock.now(),
+      usedMs + idleMs - clock.now(),
       startMs + taskLimits.terminalLifetimeMs - clock.now(),
     );
     if (remainingMs <= 0) end();
@@ -268,7 +288,7 @@ export async function bridge(client: Channel, node: Channel, clock: Clock): Prom
   ]);
   stopTimer();
   if (isExpired) {
-    last = errorControl(terminalTimeout(clock.now() - usedMs));
+    last = errorControl(terminalTimeout(clock.now() - usedMs >= idleMs));
     await client.send(JSON.stringify(last));
   }
   client.close();
@@ -276,8 +296,7 @@ export async function bridge(client: Channel, node: Channel, clock: Clock): Prom
   return { last, elapsedMs: clock.now() - startMs };
 }
 
-function terminalTimeout(idleMs: number): MusterError {
-  const isIdle = idleMs >= taskLimits.terminalIdleMs;
+function terminalTimeout(isIdle: boolean): MusterError {
   return new MusterError(
     'TIMEOUT',
     isIdle ? 'the terminal was idle for too long' : 'the terminal reached its maximum lifetime',

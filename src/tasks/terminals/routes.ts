@@ -41,6 +41,7 @@ const AttachQuery = Type.Object(
         maxLength: taskLimits.terminalCommandLengthMax,
         description: 'The command and its arguments as a JSON array. Defaults to a shell',
       }),
+      pipes: Type.Boolean({ description: 'Run the command with pipes instead of a terminal' }),
       console: Type.Boolean({
         description:
           'Connect to the serial console of the task’s microVM instead of running a command',
@@ -82,12 +83,14 @@ function attachRoute(app: App, { operations, channels, stopping }: TerminalRoute
       schema: {
         ...routeMetadata(
           'terminals',
-          'Open a terminal in a running attempt, or on a node',
+          'Run a command or a shell in a running attempt, or on a node',
           'owner',
           'A WebSocket. Binary messages carry input and output. Text messages are JSON: the client ' +
             'sends `{"type":"resize","columns":N,"rows":N}`, and the server ends with ' +
             '`{"type":"exit","exit_code":N}` or `{"type":"error",…}`. A terminal on a node requires the ' +
-            '`admin` role, and the node must allow shell access.',
+            '`admin` role, and the node must allow shell access. With `pipes`, the output has the ' +
+            'multiplexed format of Docker’s attach API, `{"type":"eof"}` ends the input, and the client ' +
+            'closes the connection after `exit`.',
         ),
         querystring: AttachQuery,
         response: switchesProtocols,
@@ -125,12 +128,16 @@ function terminalOptionsOf({
   node,
   command,
   console: isConsole,
+  pipes = false,
   columns,
   rows,
 }: Static<typeof AttachQuery>): OpenTerminalOptions {
-  if (isConsole && (task === undefined || command !== undefined))
-    throw new MusterError('INVALID_ARGUMENT', 'console requires a task, and cannot have a command');
-  const common = { command: command === undefined ? [] : parseArgv(command), columns, rows };
+  if (isConsole && (task === undefined || command !== undefined || pipes))
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'console requires a task, and cannot have a command or pipes',
+    );
+  const common = { command: command === undefined ? [] : parseArgv(command), pipes, columns, rows };
   if (task !== undefined && node === undefined)
     return { ...common, target: { kind: 'task', task, ...(isConsole && { isConsole }) } };
   if (node !== undefined && task === undefined)

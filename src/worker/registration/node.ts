@@ -26,6 +26,7 @@ import { timingOf } from '../../platform/config/model/timing.ts';
 import {
   gatewayAuthFeature,
   pingFeature,
+  pipesFeature,
   signedStateFeature,
 } from '../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
@@ -107,6 +108,7 @@ export function registration(
       blobPeersFeature,
       gatewayAuthFeature,
       pingFeature,
+      pipesFeature,
       signedStateFeature,
     ],
     isolation_levels: runs.isolationLevels.map(levelNumber),

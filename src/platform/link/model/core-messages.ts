@@ -134,6 +134,8 @@ export const coreMessages = defineMessages({
 
 /** An entry of `features` in `register`: the node's gateway enforces the sign-in of services. */
 export const gatewayAuthFeature = 'gateway_auth';
+/** An entry of `features` in `register`: the node applies `pipes` in a `terminal_request`. */
+export const pipesFeature = 'pipes';
 /** An entry of `features` in `register`: the node responds to `ping_request`. */
 export const pingFeature = 'ping';
 /** An entry of `features` in `register`: the node responds to `state_request`. */

@@ -1,7 +1,12 @@
-/** Connects the user's terminal to a remote one, for `attach`, `shell` and `run -t`. */
+/** Connects the user's standard streams to a remote command, for `exec`, `shell` and `run -t`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
-import type { RemoteTerminal, TerminalTarget } from '../../../client/terminal-client.ts';
+import { OutputClosed } from '../../../cli/output.ts';
+import type {
+  ExecOptions,
+  RemoteTerminal,
+  TerminalTarget,
+} from '../../../client/terminal-client.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { disconnectReporter, signalExitCode } from '../../cli/notices.ts';
 import type { RunOptions } from '../../cli/spec.ts';
@@ -17,26 +22,81 @@ const endOfInput = Uint8Array.of(4);
  */
 const endOfInputRepeat = { intervalMs: 1000, countMax: 30 };
 
-/** Opens a terminal in a task's running attempt. Returns the exit code of its command. */
-export async function attach(
+interface StreamOptions {
+  readonly tty?: boolean;
+  readonly stdin?: boolean;
+}
+
+/** Runs a command in a task's running attempt, and returns its exit code. */
+export async function exec(
   cli: Cli,
   [task = '', ...words]: readonly string[],
-  options: { readonly console?: boolean } = {},
+  options: StreamOptions & { readonly console?: boolean } = {},
 ): Promise<number> {
   // commander passes everything after the task through, including options.
   const command = words[0] === '--console' ? words.slice(1) : words;
-  if (!options.console && command === words) return await runTerminal(cli, { task }, command);
+  if (!options.console && command === words) return await connect(cli, { task }, words, options);
   if (command.length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--console cannot be combined with a command');
   return await runTerminal(cli, { task, console: true }, []);
 }
 
-/** Opens a terminal on a node. */
+/** Runs a command on a node, and returns its exit code. */
 export async function openShell(
   cli: Cli,
-  [node = '', ...command]: readonly string[],
+  [node = '', ...words]: readonly string[],
+  options: StreamOptions = {},
 ): Promise<number> {
-  return await runTerminal(cli, { node }, command);
+  return await connect(cli, { node }, words, options);
+}
+
+/** A terminal alters the data that passes through it, so it is the default only for interactive use. */
+async function connect(
+  cli: Cli,
+  target: ExecOptions['target'],
+  words: readonly string[],
+  { tty, stdin = true }: StreamOptions,
+): Promise<number> {
+  const command = commandOf(words);
+  const isInteractive = stdin && process.stdin.isTTY && cli.out.isTty && cli.err.isTty;
+  if (!(tty ?? isInteractive)) return await runWithPipes(cli, target, command, stdin);
+  if (!cli.out.isTty || !process.stdin.isTTY)
+    await cli.note(
+      'muster: --tty changes line ends and corrupts binary data; omit it for a file or a pipe',
+    );
+  return await runTerminal(cli, target, command);
+}
+
+/** commander passes everything after the first argument through, including `--` and misplaced options. */
+function commandOf(words: readonly string[]): readonly string[] {
+  const [first = ''] = words;
+  if (first === '--') return words.slice(1);
+  if (!first.startsWith('-')) return words;
+  throw new MusterError('INVALID_ARGUMENT', `the option ${first} must come before the name`);
+}
+
+async function runWithPipes(
+  cli: Cli,
+  target: ExecOptions['target'],
+  command: readonly string[],
+  hasStdin: boolean,
+): Promise<number> {
+  const { terminals } = await cli.client();
+  try {
+    const { exit_code: exitCode, signal } = await terminals.exec({
+      target,
+      command,
+      ...(hasStdin && { stdin: process.stdin }),
+      output: ({ stream, bytes }) =>
+        (stream === 'stdout' ? cli.out : cli.err).writeTaskOutput(bytes),
+    });
+    return exitCode ?? signalExitCode(signal ?? '');
+  } catch (error) {
+    if (error instanceof OutputClosed && !error.failure) return signalExitCode('SIGPIPE');
+    throw error;
+  } finally {
+    if (hasStdin) process.stdin.destroy();
+  }
 }
 
 /** Validates `-t`: it needs a single task and, unless detached, a terminal on stdin. */
@@ -82,12 +142,10 @@ async function runTerminal(
   abortSignal?: AbortSignal,
 ): Promise<number> {
   const { stdout } = process;
-  // commander passes everything after the first argument through, including a leading `--`.
-  const words = command[0] === '--' ? command.slice(1) : command;
   const client = await cli.client();
   const terminal = await client.terminals.open({
     target,
-    command: words,
+    command,
     ...size(),
     shown: (bytes) => cli.out.write(bytes),
   });

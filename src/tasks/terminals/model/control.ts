@@ -2,6 +2,7 @@
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
+import { limits } from '../../../lib/limits.ts';
 
 /**
  * A control message, sent as JSON in a text frame. Binary frames carry the terminal's input and
@@ -10,6 +11,8 @@ import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.
 export type TerminalControl =
   /** To the terminal: the new window size, in characters. */
   | { readonly type: 'resize'; readonly columns: number; readonly rows: number }
+  /** To a command with pipes: the end of its stdin. */
+  | { readonly type: 'eof' }
   /** From the terminal: the command's exit status. This is the final message. */
   | { readonly type: 'exit'; readonly exit_code: number | null; readonly signal: string | null }
   /** From the terminal: it failed to open or was closed. This is the final message. */
@@ -55,6 +58,7 @@ export function parseControl(text: string): TerminalControl | null {
   const value = parseObject(text);
   if (value === null) return null;
   const { type } = value;
+  if (type === 'eof') return { type };
   if (type === 'resize') {
     const { columns, rows } = value;
     return isTerminalLength(columns) && isTerminalLength(rows) ? { type, columns, rows } : null;
@@ -91,6 +95,12 @@ function parseObject(text: string): Readonly<Record<string, unknown>> | null {
   } catch {
     return null;
   }
+}
+
+/** Splits data into binary messages that are within the size limit. */
+export function* messagesOf(bytes: Uint8Array): Generator<Uint8Array> {
+  const sizeBytes = limits.terminalMessageBytesMax >> 2;
+  for (let at = 0; at < bytes.length; at += sizeBytes) yield bytes.subarray(at, at + sizeBytes);
 }
 
 /** The text message that signals EOF in one direction of a forwarded connection. */

@@ -27,6 +27,8 @@ export const terminalMessages = defineMessages({
       }),
       /** Connect to the serial console of the attempt's microVM. */
       console: Type.Optional(Type.Boolean()),
+      /** Run the command with pipes instead of a terminal. Requires `pipesFeature`. */
+      pipes: Type.Optional(Type.Boolean()),
       columns: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
       rows: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
       /** The caller and its source address, for the node's log. */

@@ -7,7 +7,7 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Channel } from '../../../lib/ports/network.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
-import { errorControl, parseControl, type TerminalControl } from '../model/control.ts';
+import { errorControl, messagesOf, parseControl, type TerminalControl } from '../model/control.ts';
 
 /** A shell's exit status for a command that cannot be executed. */
 const cannotExecuteStatus = 126;
@@ -68,6 +68,8 @@ export class NodeTerminals {
       const exit = await this.#runSession(request, channel);
       if (exit)
         await sendControl(channel, { type: 'exit', exit_code: exit.exitCode, signal: exit.signal });
+      // Closing first could discard output that a slow client has not read yet.
+      if (request.pipes) await channel.closed;
     } catch (error) {
       await sendControl(channel, errorControl(toMusterError(error)));
     } finally {
@@ -87,8 +89,10 @@ export class NodeTerminals {
       command: request.command,
       ...(key && { attempt: key }),
       ...(request.console && { isConsole: true }),
+      ...(request.pipes && { hasPipes: true }),
     };
-    if (key && (await this.#deps.terminals.isMainCommand(target))) {
+    if (key && target.command.length === 0 && (await this.#deps.terminals.isMainCommand(target))) {
+      if (request.pipes) throw needsTerminal(key);
       const terminal = await this.#taskTerminal(key, () => this.#openPty(request, target));
       return await terminal.serve(channel, request);
     }
@@ -169,7 +173,8 @@ async function relay(pty: Pty, channel: Channel): Promise<void> {
 
 async function sendOutput(pty: Pty, channel: Channel): Promise<void> {
   // A pipe without an encoding yields buffers.
-  for await (const bytes of pty.output as AsyncIterable<Buffer>) await channel.send(bytes);
+  for await (const bytes of pty.output as AsyncIterable<Buffer>)
+    for (const message of messagesOf(bytes)) await channel.send(message);
 }
 
 async function sendControl(channel: Channel, control: TerminalControl): Promise<void> {
@@ -180,6 +185,12 @@ async function sendControl(channel: Channel, control: TerminalControl): Promise<
 function signalStatus(signal: string | null): number {
   const numbers: Readonly<Record<string, number>> = constants.signals;
   return 128 + (numbers[signal ?? ''] ?? 0);
+}
+
+function needsTerminal({ taskId }: AttemptKey): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the program of this task runs on a terminal', {
+    suggestion: `name a command to run, or attach to that terminal: muster exec --tty ${taskId}`,
+  });
 }
 
 function tooManyTerminals(): MusterError {
@@ -249,10 +260,18 @@ function forwardInput(pty: Pty, channel: Channel): void {
     if (typeof message !== 'string') return await write(pty, message);
     const control = parseControl(message);
     if (control?.type === 'resize') pty.resize(control);
+    if (control?.type === 'eof') pty.input.end();
   });
 }
 
 /** Resolves when the terminal can take more input. Input to a closed terminal is discarded. */
 function write(pty: Pty, bytes: Uint8Array): Promise<void> {
-  return new Promise((resolve) => pty.input.write(bytes, () => resolve()));
+  const { input } = pty;
+  if (!input.writable) return Promise.resolve();
+  return new Promise((resolve) => {
+    input.once('close', resolve).write(bytes, () => {
+      input.off('close', resolve);
+      resolve();
+    });
+  });
 }

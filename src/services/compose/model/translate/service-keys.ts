@@ -264,7 +264,7 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
   labels: noLabels,
   label_file: noLabels,
   annotations: mapped('annotations are not stored'),
-  stdin_open: mapped('standard input is empty; for an interactive shell, use muster attach'),
+  stdin_open: mapped('standard input is empty; for an interactive shell, use muster exec'),
   attach: mapped('muster deploy prints no output of services; read it with muster projects logs'),
   develop: mapped('files are not watched; deploy again after a change'),
   domainname: mapped('not applied: write the full name in hostname'),
