@@ -244,6 +244,7 @@ export const privilegedOperations = {
           'preempted',
         ]),
         reason: Type.String({ maxLength: 4096 }),
+        setupMs: Type.Optional(Amount),
       }),
     }),
   ).returns<void>(),

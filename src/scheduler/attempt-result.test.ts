@@ -30,8 +30,9 @@ function status(ending: string, outcome: AttemptOutcome, interrupted = false): s
   return attemptResult(assignment, endings[ending] ?? null, outcome, interrupted).status;
 }
 
-test('a process that exits by itself completes or fails, even if it was being stopped', () => {
-  for (const ending of Object.keys(endings)) assert.equal(status(ending, ended(0)), 'completed');
+test('a process that exits by itself before it is stopped completes or fails', () => {
+  for (const ending of ['none', 'timeout', 'lease'])
+    assert.equal(status(ending, ended(0)), 'completed');
   assert.equal(status('none', ended(3)), 'failed');
   assert.equal(status('none', ended(null)), 'failed');
   assert.equal(status('lease', ended(3)), 'failed');

@@ -16,6 +16,8 @@ export type ResultStatus = AttemptResult['status'];
 export interface Ending {
   readonly status: ResultStatus;
   readonly reason: string;
+  /** For a timeout: the part of it that a setup command used before the task's own command began. */
+  readonly setupMs?: number;
 }
 
 /**
@@ -68,16 +70,19 @@ function bounded(outcome: AttemptOutcome): AttemptOutcome {
   };
 }
 
+/** The run time of a process comes from a coarser clock than the one that measures its timeout. */
+const runTimeErrorMs = 100;
+
 /**
- * Whether a stopped attempt counts as unfinished even if its process exits with 0. A program that
- * expects to be resumed often saves its state on SIGTERM and then exits normally.
+ * Whether a stopped attempt counts as unfinished even if its process exits with 0. Many programs save
+ * partial results on SIGTERM and then exit normally.
  */
 export function isUnfinished(spec: TaskSpec, ending: Ending | null, ranMs: number): boolean {
-  if (ending?.status === 'preempted') return true;
-  if (ending === null || !(spec.preemptible || spec.checkpoint)) return false;
+  // A lost attempt gets SIGKILL, so an exit status proves that its process had already ended.
+  if (ending === null || ending.status === 'lost') return false;
+  if (ending.status !== 'timeout') return true;
   // The process may have finished in time while the daemon was stalled.
-  if (ending.status === 'timeout') return ranMs >= (spec.timeout_ms ?? 0);
-  return ending.status === 'returned' || ending.status === 'cancelled';
+  return (ending.setupMs ?? 0) + ranMs + runTimeErrorMs >= (spec.timeout_ms ?? 0);
 }
 
 /**
@@ -95,9 +100,10 @@ function verdictOn(
   // then exits with 0.
   if (ending?.status === 'failed') return ending;
   const isKnown = !interrupted && exitCode !== null;
-  if (ending && isUnfinished(spec, ending, executionMs)) {
-    // The outcome's reason reports a checkpoint that could not be saved.
-    const reasons = reason === undefined ? ending.reason : `${ending.reason}; ${reason}`;
+  if (ending && !interrupted && isUnfinished(spec, ending, executionMs)) {
+    // The outcome's reason reports a checkpoint or outputs that could not be saved.
+    const hasOwnReason = reason !== undefined && (spec.checkpoint !== undefined || exitCode === 0);
+    const reasons = hasOwnReason ? `${ending.reason}; ${reason}` : ending.reason;
     return { status: ending.status, reason: reasons.slice(0, 4096) };
   }
   if (isKnown && exitCode === 0 && reason === undefined) return { status: 'completed', reason };

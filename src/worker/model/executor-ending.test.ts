@@ -57,12 +57,24 @@ test('a second cancel does not postpone SIGKILL', () => {
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
 });
 
-test('a process that exits with 0 despite a cancel is reported as completed', () => {
+test('a process that exits with 0 after a cancel is reported as cancelled', () => {
   const worker = running();
   worker.cancel('t');
   worker.done();
+  assert.deepEqual(worker.savedEndings, ['cancelled']);
   worker.end('t', 1, success);
-  assert.deepEqual(worker.done(), ['completed t/1']);
+  assert.deepEqual(worker.done(), ['cancelled t/1: cancelled']);
+});
+
+test('a process that exits with 0 after its timeout is reported as timed out', () => {
+  for (const setupMs of [0, 3000]) {
+    const worker = running({ timeout_ms: 4000 });
+    worker.advance(setupMs);
+    if (setupMs > 0) worker.start('t');
+    worker.advance(4000 - setupMs);
+    worker.end('t', 1, { exit_code: 0, execution_ms: 3998 - setupMs });
+    assert.equal(worker.done().at(-1), 'timeout t/1: timed out after 4s');
+  }
 });
 
 test('a cancel after the process has exited has no effect', () => {

@@ -61,12 +61,12 @@ test('in return mode, running attempts are stopped gracefully when lending close
   assert.deepEqual(worker.done(), ['returned t/1: in use']);
 });
 
-test('a task that exits with 0 while it is being returned is reported as completed', () => {
+test('a task that exits with 0 while it is being returned is reported as returned', () => {
   const worker = running();
   worker.lend('in use', 'return');
   worker.done();
   worker.end('t', 1, success);
-  assert.deepEqual(worker.done(), ['completed t/1']);
+  assert.deepEqual(worker.done(), ['returned t/1: in use']);
 });
 
 test('time spent paused does not count towards the timeout', () => {

@@ -75,6 +75,10 @@ interface TrackedAttempt {
   isConcealed: boolean;
   /** Why the attempt is being stopped, or null if it is not. See `attemptResult`. */
   ending: Ending | null;
+  /** When its first process started. */
+  firstStartMs?: number;
+  /** See `Ending.setupMs`. */
+  setupMs?: number;
   /**
    * When to send `task_accepted`. Infinity once it, or a message that implies it, has been sent.
    */
@@ -561,7 +565,11 @@ export class Executor {
 
   #started(nowMs: number, input: Extract<ExecutorInput, { type: 'started' }>): void {
     const tracked = this.#current(input);
-    if (tracked === undefined || reportedPhase(tracked) !== 'starting') return;
+    if (tracked === undefined) return;
+    // An attempt with a setup command starts two processes.
+    tracked.firstStartMs ??= nowMs - input.runningForMs;
+    if (tracked.phase === 'running') tracked.setupMs = nowMs - tracked.firstStartMs;
+    if (reportedPhase(tracked) !== 'starting') return;
     if (tracked.phase === 'starting') this.#beginRunning(nowMs, tracked, input);
     tracked.isConcealed = input.isConcealed ?? false;
     if (tracked.isConcealed) return;
@@ -710,7 +718,8 @@ export class Executor {
     signal: Signal,
   ): void {
     const isFirst = tracked.ending === null;
-    const ending = (tracked.ending ??= { status, reason });
+    const { setupMs = 0 } = tracked;
+    const ending = (tracked.ending ??= { status, reason, ...(setupMs > 0 && { setupMs }) });
     const { taskId, attempt, spec } = tracked.assignment;
     this.#commands.push({ type: 'signal', taskId, attempt, signal });
     if (isFirst && isUnfinished(spec, ending, Number.POSITIVE_INFINITY))

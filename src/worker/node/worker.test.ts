@@ -74,6 +74,7 @@ async function startWorker(
     directories: {
       start: ignore,
       stop: ignore,
+      saveEnding: async () => {},
       isWritable: true,
       unfinished: async () => unfinished,
       create: async () => record('create', '/t'),

@@ -18,6 +18,8 @@ import {
 export class TestWorker {
   executor: Executor;
   nowMs = 1000;
+  /** The statuses that were saved for a later daemon. */
+  readonly savedEndings: string[] = [];
   #done: string[] = [];
 
   constructor(cpus = 4, graceMsMax = Number.POSITIVE_INFINITY, policy = defaultPolicy) {
@@ -34,7 +36,10 @@ export class TestWorker {
 
   handle(input: ExecutorInput): void {
     this.executor.handle(this.nowMs, input);
-    for (const command of this.executor.drain()) this.#done.push(formatCommand(command));
+    for (const command of this.executor.drain()) {
+      if (command.type === 'save_ending') this.savedEndings.push(command.ending.status);
+      else this.#done.push(formatCommand(command));
+    }
   }
 
   /** Returns the commands issued since the last call, as strings. */
