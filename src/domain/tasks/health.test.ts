@@ -67,3 +67,11 @@ test('the fields of the spec override the health check of the image', () => {
   assert.equal(healthSettings({ health: { from_image: 'or_port' } }, null).disable, false);
   assert.match(healthSettings({ health }, { problem: 'x' }).problem ?? '', /HEALTHCHECK.*invalid/);
 });
+
+test('an implicit check ends a service, but never a batch task', () => {
+  const stopReason = (spec: Parameters<typeof healthSettings>[0]) =>
+    applyProbe(unknownHealth, 'refused', 3_600_000, healthSettings(spec)).stopReason;
+  assert.equal(stopReason({}), null);
+  assert.match(stopReason({ lifetime: 'service' }) ?? '', /did not pass/);
+  assert.match(stopReason({ health: { start_ms: 1000 } }) ?? '', /did not pass/);
+});

@@ -61,9 +61,12 @@ export type Settings = Requested &
 
 /** @param image The health check of the image, which applies only with `health.from_image`. */
 export function healthSettings(
-  { health = {} }: Pick<TaskSpec, 'health'>,
+  { health: requested, lifetime }: Pick<TaskSpec, 'health' | 'lifetime'>,
   image: ImageCheck | null = null,
 ): Settings {
+  // A batch task may open its port late or never, so only a check that it requested can end it.
+  const health: Requested =
+    requested ?? (lifetime === 'service' ? {} : { on_unhealthy: 'unready' });
   const own = { ...defaults, ...health };
   if (health.from_image === undefined || health.disable) return own;
   if (image === null) return { ...own, disable: health.from_image === 'or_none' };
