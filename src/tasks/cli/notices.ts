@@ -79,13 +79,13 @@ export function requeueNotice(
 /** Explains the exit code 127 of a setup command. Returns undefined for any other result. */
 export function setupHint(task: Pick<TaskView, 'reason_code'>): string | undefined {
   if (task.reason_code !== 'setup_failed') return undefined;
-  return 'muster: the setup command cannot use programs in home directories; install the program in /usr/local/bin on the nodes, or upload it with --input';
+  return 'muster: hint: the setup command cannot use programs in home directories; install the program in /usr/local/bin on the nodes, or upload it with --input';
 }
 
 /** Suggests `sh -c` for a command such as `'ls | wc -l'`. Returns undefined for other commands. */
 export function shellHint([program = '', ...more]: readonly string[]): string | undefined {
   if (more.length > 0 || !/[\s|&;<>]/.test(program.trim())) return undefined;
-  return `muster: this command needs a shell: ${commandName()} run -- sh -c ${shellWords([program])}`;
+  return `muster: hint: this command needs a shell: ${commandName()} run -- sh -c ${shellWords([program])}`;
 }
 
 const timeoutExitCode = 8;

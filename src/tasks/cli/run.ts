@@ -109,7 +109,7 @@ export async function run(
     const [file] = forgottenFiles(command, known, isFile);
     if (file)
       await cli.note(
-        `muster: ${file} was not uploaded; add --input ${file}, or --sync for the whole directory`,
+        `muster: hint: ${file} was not uploaded; add --input ${file}, or --sync for the whole directory`,
       );
   }
   return following.interrupted && !end.exit_code && !end.signal

@@ -1,5 +1,6 @@
 /** The report of an exited attempt, which begins with its exit status and logs, and to which hooks add. */
 import { isSandboxed, levelNumber } from '../../domain/runtimes/isolation.ts';
+import { networkHint } from '../model/network-hint.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { AttemptOutcome, AttemptReasonCode, OutputTail } from '../../domain/tasks/outcome.ts';
 import { notStarted } from '../../domain/tasks/states.ts';
@@ -97,10 +98,6 @@ function isComplete({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): b
   return Buffer.byteLength(tail, 'base64') === sizeBytes;
 }
 
-/** Common error messages of programs that have no network access. */
-const offline =
-  /could ?n[o']t resolve|name resolution|name or service not known|network is unreachable|temporary failure resolving|EAI_AGAIN|ENOTFOUND|no such host|failed to lookup address|dns error/i;
-
 /** Diagnoses a failed command, for causes that the submitter could not see in its output. */
 async function diagnoseFailure(
   workFiles: WorkFiles,
@@ -121,6 +118,5 @@ async function diagnoseFailure(
       .catch(() => undefined));
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
   if (reason !== undefined || network || !isSandboxed(isolationLevel)) return undefined;
-  const isOffline = offline.test(Buffer.from(stderr.tail_base64, 'base64').toString());
-  return isOffline ? 'the task had no network access; enable it with --network' : undefined;
+  return networkHint(Buffer.from(stderr.tail_base64, 'base64').toString());
 }

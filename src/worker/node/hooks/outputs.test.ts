@@ -88,7 +88,7 @@ test('a failure caused by missing network access suggests --network', async () =
     return (await collect({ directories }, signal, spec, exit)).outcome.reason;
   };
   const curl = 'curl: (6) Could not resolve host: example.org';
-  assert.match((await reasonFor(curl)) ?? '', /enable it with --network/);
+  assert.match((await reasonFor(curl)) ?? '', /^hint: .* add --network/);
   assert.match((await reasonFor('Temporary failure in name resolution')) ?? '', /--network/);
   assert.equal(await reasonFor(curl, { network: true }), undefined);
   assert.equal(await reasonFor(curl, { ports: {} }), undefined);
