@@ -47,6 +47,8 @@ export async function forwardToTaskPort(
   const path = apiPath('tasks', taskId, 'connect');
   const socket = await transport.webSocket(path, port === undefined ? {} : { port });
   const { promise, resolve, reject } = Promise.withResolvers<void>();
+  // The rejection may come while this function is still reading from the connection.
+  promise.catch(() => connection.destroy());
   socket.on('message', (data: Buffer, isBinary: boolean) => {
     if (isBinary) {
       socket.pause();
@@ -59,7 +61,7 @@ export async function forwardToTaskPort(
   socket.on('close', () => resolve());
   connection.on('error', () => socket.close());
   connection.on('close', () => socket.close());
-  await waitUntilOpen(transport, socket);
+  keepAlive(await waitUntilOpen(transport, socket));
   const send = (message: Buffer | string) =>
     new Promise<void>((sent) => {
       socket.send(message, { binary: typeof message !== 'string' }, () => sent());
@@ -68,7 +70,7 @@ export async function forwardToTaskPort(
   const redactor = new CookieRedactor();
   try {
     // A socket without an encoding yields buffers.
-    for await (const bytes of connection as AsyncIterable<Buffer>) {
+    for await (const bytes of connection.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
       redactor.redact(bytes);
       await send(bytes);
     }

@@ -115,24 +115,38 @@ test('only the session cookie is redacted, wherever the input is split', () => {
     '_',
     '__',
     'a=b; ',
-    '\r\n',
+    'c='.padEnd(200, 'd'),
     cookiePrefix.slice(0, 14),
     cookiePrefix.slice(0, -1),
   );
   const around = fc.array(noise, { maxLength: 6 }).map((texts) => texts.join(''));
-  const cuts = fc.array(fc.nat(120), { maxLength: 8 });
+  const body = `\r\nCookie: ${cookiePrefix}data\r\n`;
+  const requests = (cookies: string) =>
+    `POST /${'p'.repeat(150)} HTTP/1.1\r\nContent-Length: ${body.length}\r\nCookie: ${cookies}\r\n\r\n${body}`.repeat(
+      2,
+    );
+  const cuts = fc.array(fc.nat(600), { maxLength: 60 });
   fc.assert(
     fc.property(around, around, cuts, (before, after, offsets) => {
-      const bytes = Buffer.from(`${before}${cookiePrefix}aZ09-_;${after}`);
+      const bytes = Buffer.from(requests(`${before}${cookiePrefix}aZ09-_;${after}`));
       const redactor = new CookieRedactor();
       let from = 0;
       for (const to of [...offsets.toSorted((a, b) => a - b), bytes.length]) {
         redactor.redact(bytes.subarray(from, to));
         from = to;
       }
-      assert.equal(bytes.toString(), `${before}${cookiePrefix}xxxxxx;${after}`);
+      assert.equal(bytes.toString(), requests(`${before}${cookiePrefix}xxxxxx;${after}`));
     }),
   );
+});
+
+test('a stream that is not HTTP is never changed', () => {
+  const payload = 'GET / HTTP/1.1\r\nCookie: __Host-muster_session=abc\r\n\r\n';
+  for (const start of ['*3\r\n$3\r\nSET\r\n', 'GET key\r\n', '\0\0\0\b', 'SET key "']) {
+    const bytes = Buffer.from(start + payload);
+    new CookieRedactor().redact(bytes);
+    assert.equal(bytes.toString(), start + payload);
+  }
 });
 
 test('the first label of a host name selects the service, and an IP address selects none', () => {
