@@ -37,6 +37,8 @@ const NodeTime = Type.Integer({ minimum: 0, maximum: 8.64e15 });
 
 /** A node's signature on a receipt, and the signed facts that are not elsewhere in the task record. */
 const StoredReceipt = Type.Object({
+  /** Absent in the first format, which lists the standard output as a subject. */
+  version: Type.Optional(Type.Literal(2)),
   started_at: NodeTime,
   ended_at: NodeTime,
   stdout_sha256: Sha256,
@@ -172,5 +174,5 @@ export const Readiness = Type.Object({
 });
 export type Readiness = Static<typeof Readiness>;
 
-/** The name of the subject that stands for the task's standard output. No output file can have it. */
+/** The name of the task's standard output in a receipt. No output file can have it. */
 export const stdoutName = '/dev/stdout';

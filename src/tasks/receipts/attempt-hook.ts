@@ -46,6 +46,7 @@ export async function withReceipt(
   const imageId = isFromRegistry ? await deps.imageIds.find(directory) : undefined;
   const [imageSha256] = /[0-9a-f]{64}/.exec(imageId ?? '') ?? [];
   const facts: ReceiptFacts = {
+    version: 2,
     started_at: Math.max(0, Math.round(exit.startedAt)),
     ended_at: Math.max(0, Math.round(exit.endedAt)),
     stdout_sha256: await stdoutSha256(deps, directory, outcome),

@@ -16,6 +16,7 @@ import { exportedNames, sha256OfFile } from './files.ts';
 interface Claims {
   readonly builderId: string;
   readonly invocationId: string;
+  /** The output files and the standard output. */
   readonly subjects: readonly { readonly name: string; readonly sha256: string }[];
 }
 
@@ -73,12 +74,9 @@ export async function verifyReceipt(
 /** Without paths, checks every output under its own name. A given file may have been renamed. */
 async function checkFiles({ subjects }: Claims, paths: readonly string[]): Promise<FileCheck[]> {
   const names = subjects.map(({ name }) => name).filter((name) => name !== stdoutName);
-  // Ignore an empty standard output. Many tasks print nothing, so any file that was truncated to zero
-  // bytes would match.
+  // Any file that was truncated to zero bytes would match an empty output, so that needs the same name.
   const emptySha256 = createHash('sha256').digest('hex');
-  const contents = subjects.filter(
-    ({ name, sha256 }) => name !== stdoutName || sha256 !== emptySha256,
-  );
+  const contents = subjects.filter(({ sha256 }) => sha256 !== emptySha256);
   const checks: FileCheck[] = [];
   for (const path of paths.length > 0 ? paths : names) {
     if (paths.length === 0 && !isFile(path)) {
@@ -99,7 +97,11 @@ interface Statement {
   readonly predicateType: string;
   readonly subject: readonly { name: unknown; digest: { sha256: unknown } }[];
   readonly predicate: {
-    runDetails: { builder: { id: unknown }; metadata: { invocationId: unknown } };
+    runDetails: {
+      byproducts?: Statement['subject'];
+      builder: { id: unknown };
+      metadata: { invocationId: unknown };
+    };
   };
 }
 
@@ -114,11 +116,11 @@ async function readEnvelope(path: string) {
     const statement = JSON.parse(String(payload)) as Statement;
     const types = [envelope.payloadType, statement['_type'], statement.predicateType];
     if (types.join() !== [payloadType, statementType, predicateType].join()) throw new TypeError();
-    const { builder, metadata } = statement.predicate.runDetails;
+    const { builder, metadata, byproducts = [] } = statement.predicate.runDetails;
     const claims: Claims = {
       builderId: String(builder.id),
       invocationId: String(metadata.invocationId),
-      subjects: statement.subject.map(({ name, digest }) => ({
+      subjects: [...statement.subject, ...byproducts].map(({ name, digest }) => ({
         name: String(name),
         sha256: String(digest.sha256),
       })),

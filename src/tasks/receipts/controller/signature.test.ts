@@ -41,13 +41,14 @@ test('the signature covers the task, its spec, inputs, image, outputs and usage'
 });
 
 test('the signed bytes stay the same, because stored signatures depend on them', () => {
+  const { version: _version, ...firstFormat } = receipt;
   const attempt = {
     taskId: 'task',
     attempt: 1,
     nodeId: signingNode.id,
     spec,
     outcome,
-    facts: receipt,
+    facts: firstFormat,
   };
   const text = statementText(attempt, (_key, specText) => specText);
   assert.equal(

@@ -2,7 +2,7 @@
  * The content of a receipt: an in-toto statement with SLSA provenance v1.
  *
  * A node sends only its signature, and the controller rebuilds the signed bytes from the task record.
- * Any change to the output of `statementText` therefore invalidates all stored receipts.
+ * Any change to the output of `statementText` therefore needs a new `facts.version`.
  */
 
 import { nodeUri } from '../../../domain/nodes/node-id.ts';
@@ -44,9 +44,12 @@ export function statementText(
   hmacSha256: (key: string, text: string) => string,
 ): string {
   const { outputs = [], exit_code, signal, execution_ms, usage, isolation_level } = outcome;
+  const stdout = descriptor(stdoutName, facts.stdout_sha256);
+  // A verifier accepts a file that matches any subject, and an empty stdout matches any emptied file.
+  const isStdoutSubject = facts.version === undefined;
   return canonicalJson({
     _type: statementType,
-    subject: [...outputs.map(fileDescriptor), descriptor(stdoutName, facts.stdout_sha256)],
+    subject: [...outputs.map(fileDescriptor), ...(isStdoutSubject ? [stdout] : [])],
     predicateType,
     predicate: {
       buildDefinition: {
@@ -65,6 +68,7 @@ export function statementText(
         ],
       },
       runDetails: {
+        byproducts: isStdoutSubject ? undefined : [stdout],
         builder: { id: nodeUri(nodeId) },
         metadata: {
           invocationId: `${taskId}/${attempt}`,
