@@ -8,8 +8,10 @@ export const poolLimits = {
   poolWorkersMax: 1000,
   /** Workers of one pool that have been requested but have not run a task. Further requests wait. */
   pendingWorkersMax: 10,
-  /** Consecutive failed workers after which a pool is paused. */
+  /** Consecutive failed workers after which a pool raises an alert, and other pools take over its tasks. */
   poolFailuresMax: 3,
+  /** The delay after a failed worker doubles up to this value. */
+  poolRetryMsMax: 900_000,
   /** Time for one call of a provider. The provider's processes are then killed. */
   providerCallMsMax: 10 * 60_000,
   /** Time for a provider's `list` operation, including the wait for earlier calls. The call then fails. */

@@ -141,25 +141,26 @@ test('an admin cannot use a provider that the owner of the node has not defined'
     await assert.rejects(muster('pools', 'add', name, '--node', 'main'), /has not defined this/);
 });
 
-test('repeated failures pause a pool, which shows the output without the join code', async () => {
+test('a failing pool keeps trying, and shows the output without the join code', async () => {
   const program = join(directory, 'broken');
   await writeFile(program, '#!/bin/sh\necho "no route for $MUSTER_JOIN"\n', { mode: 0o755 });
   await addLocalPool('bad', '--max', '5', '--untrusted', '--program', program);
   await assert.rejects(submit('--on', 'pool=bad', '--', 'true'), /the pool is untrusted/);
   const id = await submit('--on', 'pool=bad', '--allow-untrusted', '--', 'true');
-  await until('the pool is paused', async () => (await pool('bad')).state === 'paused');
-  await empty('bad');
-  assert.match(
-    await muster('pools', 'show', 'bad'),
-    /before it joined.*no route for \[join code\]/s,
+  const prints =
+    (pattern: RegExp, ...args: string[]) =>
+    async () =>
+      pattern.test(await muster(...args));
+  await until('the pool backs off', prints(/pool bad retries .* failed workers/, 'why', id));
+  await until(
+    'the failure is shown',
+    prints(/before it joined.*no route for \[join code\]/s, 'pools', 'show', 'bad'),
   );
-  assert.match(await muster('why', id), /pool bad is paused after 3 failed workers/);
   const isAlertIn = (state: string) => async () =>
     new RegExp(`${state} +pool_paused .*the pool bad`).test(await muster('alerts', 'list'));
   await until('the alert fires', isAlertIn('firing'));
 
   await addLocalPool('bad', '--max', '5', '--untrusted', ...withMuster);
-  await muster('pools', 'resume', 'bad');
   await muster('tasks', 'wait', id);
   await until('the alert is resolved', isAlertIn('resolved'));
   await muster('pools', 'remove', 'bad');

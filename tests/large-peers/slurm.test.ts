@@ -63,10 +63,10 @@ const add = (...args: readonly string[]) =>
   );
 const onPool = ['--on', 'pool=hpc'];
 
-test('a rejected submission pauses the pool, which shows the error of sbatch', async () => {
+test('a rejected submission delays the pool, which shows the error of sbatch', async () => {
   await add('--partition', 'missing');
   const id = await submit(...onPool, '--', 'true');
-  await until('the pool is paused', async () => (await pool('hpc')).state === 'paused');
+  await until('a worker has failed', async () => (await pool('hpc')).failures > 0);
   assert.match(await muster('pools', 'show', 'hpc'), /invalid partition/i);
   await muster('tasks', 'cancel', id);
   await empty('hpc');

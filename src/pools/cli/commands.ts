@@ -88,7 +88,7 @@ export function define(program: MusterCommand, run: Run): void {
   ]).remoteAction(run(async () => (await actions()).pausePool));
 
   leaf(pools, 'resume <name>', 'resume a paused pool', [
-    ['muster pools resume hpc', 'also resumes a pool that failures have paused'],
+    ['muster pools resume hpc', 'also ends the delay after failed workers'],
   ]).remoteAction(run(async () => (await actions()).resumePool));
 
   leaf(pools, 'remove <name>', 'stop the workers of a pool, and remove it', [

@@ -136,12 +136,9 @@ export class Pools implements ElasticCapacity {
     return workers.toSorted((a, b) => a.createdAt - b.createdAt);
   }
 
-  /** Reports for each pool whether failures have paused it. */
+  /** Reports for each pool whether its workers fail repeatedly. */
   failureStates(): readonly { readonly name: string; readonly hasFailed: boolean }[] {
-    return this.all.map(({ name, state, failures }) => ({
-      name,
-      hasFailed: state === 'paused' && failures >= poolLimits.poolFailuresMax,
-    }));
+    return this.all.map((pool) => ({ name: pool.name, hasFailed: isFailing(pool) }));
   }
 
   tasksOn(worker: string): number {
@@ -202,14 +199,11 @@ export class Pools implements ElasticCapacity {
   /** Returns why the pool can start no worker now, as the predicate of a sentence, or null. */
   obstacleOf(pool: PoolRecord): string | null {
     const { name, state, failures, offer } = pool;
-    if (state === 'paused') {
-      return failures >= poolLimits.poolFailuresMax
-        ? `is paused after ${failures} failed workers`
-        : 'is paused';
-    }
+    if (state === 'paused') return 'is paused';
     if (!this.#isConnected(pool)) return 'is unavailable, because its provider’s node is offline';
     if (state === 'removing') return 'is stopping its workers';
     if (this.#loops.get(name)?.problem) return 'is unavailable, because its provider fails';
+    if (isFailing(pool)) return `retries with a growing delay after ${failures} failed workers`;
     return this.workersOf(name).length >= offer.max ? `is at its maximum of ${offer.max}` : null;
   }
 
@@ -340,7 +334,8 @@ export class Pools implements ElasticCapacity {
     const usable = this.all.filter(
       (pool) =>
         pool.state === 'active' &&
-        (pool.name === name || (this.#isConnected(pool) && this.problemOf(pool.name) === null)),
+        (pool.name === name ||
+          (this.#isConnected(pool) && !isFailing(pool) && this.problemOf(pool.name) === null)),
     );
     const rooms = usable.map((pool) => {
       const workers = this.workersOf(pool.name).map((one) => this.#factsOf(one, undefined));
@@ -477,11 +472,9 @@ export class Pools implements ElasticCapacity {
     if (failure !== null) {
       const reason = [failure, ...this.#mismatchOf(id, pool)].join(': ');
       const failures = pool.failures + 1;
-      const isPausing = pool.state === 'active' && failures >= poolLimits.poolFailuresMax;
       const lastFailure = { worker: id, reason, output, at: clock.wallNow() };
-      const state = isPausing ? 'paused' : pool.state;
-      steps.push(this.#pools.put(pool.name, { ...pool, state, failures, lastFailure }));
-      log.warn('a pool worker failed', { worker: id, reason, isPoolPaused: state === 'paused' });
+      steps.push(this.#pools.put(pool.name, { ...pool, failures, lastFailure }));
+      log.warn('a pool worker failed', { worker: id, reason, failures });
     }
     await this.#commit(steps);
     if (worker.joinCodeId !== null) await enrolment.discardJoinCode(worker.joinCodeId);
@@ -544,6 +537,10 @@ export class Pools implements ElasticCapacity {
 
 /** A failed provider call. The message is the provider's output. */
 class ProviderError extends Error {}
+
+function isFailing({ failures }: PoolRecord): boolean {
+  return failures >= poolLimits.poolFailuresMax;
+}
 
 function shapeOfPool({ name, offer, isUntrusted }: PoolRecord): Candidate {
   return shapeOf(name, offer, isUntrusted);

@@ -63,6 +63,8 @@ test('workers that have not run a task cover the demand, and all count towards t
 
 test('after a failure, a pool waits and then tries one worker', () => {
   assert.equal(decide({ wanted: 3, failures: 1 }).start, 0);
+  assert.equal(decide({ wanted: 3, failures: 5000, sinceFailureMs: 899_000 }).start, 0);
+  assert.equal(decide({ wanted: 3, failures: 5000, sinceFailureMs: 900_000 }).start, 1);
   assert.equal(decide({ wanted: 3, failures: 1, sinceFailureMs: 2000 }).start, 1);
   assert.equal(decide({ wanted: 3, state: 'paused' }).start, 0);
 });

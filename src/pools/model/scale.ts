@@ -7,6 +7,7 @@
  * Invariant: workers in all three states count towards the maximum, because each may hold a machine.
  */
 
+import { backoffMs } from '../../lib/backoff.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import type { Candidate } from '../../scheduler/placement/candidate.ts';
 import type { Demand } from '../../scheduler/placement/demand.ts';
@@ -109,6 +110,8 @@ export function isUnused({
   return state !== 'stopping' && !hasHadTask;
 }
 
+const startBackoff = { firstMs: 2000, maxMs: poolLimits.poolRetryMsMax };
+
 export function scale(pool: PoolFacts): Scaling {
   const { offer, state, failures, wanted, workers } = pool;
   const unused = workers.filter(isUnused);
@@ -116,7 +119,7 @@ export function scale(pool: PoolFacts): Scaling {
     const failure = reasonToStop(pool, worker, unused.indexOf(worker) >= wanted);
     return failure === undefined ? [] : [{ id: worker.id, failure }];
   });
-  const isBackingOff = failures > 0 && pool.sinceFailureMs < 2000 * 4 ** (failures - 1);
+  const isBackingOff = failures > 0 && pool.sinceFailureMs < backoffMs(startBackoff, failures - 1);
   if (state !== 'active' || isBackingOff || stop.length > 0) return { start: 0, stop };
   // After a failure, one worker must succeed before more are requested.
   const pendingMax = failures > 0 ? 1 : poolLimits.pendingWorkersMax;

@@ -163,8 +163,8 @@ function poolReading({ name, hasFailed }: NonNullable<ReadingInputs['pools']>[nu
     nodeId: null,
     value: Number(hasFailed),
     text: hasFailed
-      ? `the pool ${name} is paused after repeated failures; see: muster pools show ${name}`
-      : `the pool ${name} is no longer paused by failures`,
+      ? `the pool ${name} delays new workers after repeated failures; see: muster pools show ${name}`
+      : `the pool ${name} no longer delays new workers`,
   };
 }
 

@@ -197,7 +197,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: 0,
   },
   pool_paused: {
-    about: 'a pool is paused because its workers failed repeatedly',
+    about: 'a pool delays new workers because they failed repeatedly',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
