@@ -484,7 +484,7 @@ test('detached tasks can be waited for, read, retried and cancelled by ID', asyn
     (await muster('tasks list --state running -q')).stdout.includes(sleeping),
   );
   assert.equal((await muster(`tasks cancel ${sleeping}`)).code, 0);
-  assert.equal((await muster(`tasks wait ${sleeping} --exit-code --timeout 30s`)).code, 143);
+  assert.equal((await muster(`tasks wait ${sleeping} --timeout 30s`)).code, 143);
   const { stderr } = await muster(`tasks cancel ${sleeping} nothing`);
   assert.match(
     stderr,

@@ -35,7 +35,7 @@ describe('job arrays', () => {
     const { state, count, done, failed } = await array(id);
     assert.deepEqual([state, count, done, failed], ['failed', 20, 19, 1]);
     await controller.expect('tasks', 'retry', id);
-    await controller.expect('tasks', 'wait', id);
+    assert.equal((await controller.muster(['tasks', 'wait', id])).exitCode, 1);
     assert.equal((await controller.json<unknown[]>('tasks', 'list', '--array', id)).length, 21);
   });
 

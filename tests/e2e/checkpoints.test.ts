@@ -71,7 +71,7 @@ describe('checkpoints', () => {
     const script = 'cat ckpt/n built 2>/dev/null && exit; echo $MUSTER_INDEX >ckpt/n; exit 1';
     const setup = ['--setup', '[ ! -e ckpt ] && touch built'];
     const id = await submit(['--array', '7,2%1', '--checkpoint', 'ckpt', ...setup], script);
-    await controller.expect('wait', id);
+    assert.equal((await controller.muster(['wait', id])).exitCode, 1);
     await controller.expect('tasks', 'retry', id);
     await controller.expect('wait', id, '--exit-code');
     assert.equal(await controller.expect('tasks', 'logs', id), '2\n7\n');
@@ -94,7 +94,7 @@ describe('checkpoints', () => {
       ['--nodes', '2', '--checkpoint', 'ckpt'],
       'sleep 0.1; touch ckpt/shard',
     );
-    await controller.expect('wait', sharded);
+    await controller.muster(['wait', sharded]);
     assert.match((await controller.task(`${sharded}.1`)).reason ?? '', /only rank 0 can save/);
   });
 

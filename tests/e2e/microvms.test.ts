@@ -63,7 +63,7 @@ describe('microVMs', { skip }, () => {
     const id = await node.submit(flags, 'sh', '-c', script);
     await node.untilTask(id, 'has saved', ({ checkpoint }) => checkpoint?.files === 1);
     await node.expect('cancel', id);
-    await node.expect('wait', id);
+    await node.muster(['wait', id]);
     const resumed = await run(['--checkpoint', 'ckpt', '--resume', id], script);
     assert.equal(resumed.stdout, '7\n', resumed.stderr);
   });

@@ -379,7 +379,6 @@ const callMsMax = 30_000;
 const waitsMax = 32;
 
 interface WaitOptions {
-  readonly exitCode?: boolean;
   readonly timeout?: number;
 }
 
@@ -409,7 +408,6 @@ export async function waitTasks(
     await bar?.end();
   }
   await cli.showList(taskEndView, ended, '');
-  if (!options.exitCode) return 0;
   return ended.map(taskExitCode).find((code) => code !== 0) ?? 0;
 }
 

@@ -232,14 +232,13 @@ function defineShow(parent: MusterCommand, run: Run, shortcut?: string): void {
 function defineWait(parent: MusterCommand, run: Run, shortcut?: string): void {
   const name = shortcut ?? 'tasks wait';
   const examples: readonly Example[] = [
-    [`muster ${name} 01hf3k`, 'print its final state'],
-    [`muster ${name} 01hf3k --exit-code`, 'exit with the task’s exit code'],
+    [`muster ${name} 01hf3k`, 'print its final state, and exit with its exit code'],
     [`muster ${name} $(cat ids) --timeout 1h`, 'wait for several, for up to an hour'],
   ];
   leaf(parent, 'wait <task...>', 'wait for tasks to end', examples, shortcutOptions(shortcut))
     .option(
       '--exit-code',
-      'exit with the task’s exit code (for several tasks, the first non-zero one)',
+      'exit with the first non-zero exit code of the tasks (default)',
     )
     .duration('--timeout <duration>', 'maximum time to wait; exit with 8 if it expires')
     .remoteAction(run(async () => (await import('./actions.ts')).waitTasks));
