@@ -1,10 +1,11 @@
 /** WebSocket helpers for the client: the opening handshake, and tunnels to task ports. */
 import type { ClientRequest, IncomingMessage } from 'node:http';
+import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { CookieRedactor } from '../gateway/model/cookie-redactor.ts';
 import { MusterError } from '../lib/errors.ts';
-import { endOfBytes } from '../tasks/terminals/model/control.ts';
+import { endOfBytes, messagesOf } from '../tasks/terminals/model/control.ts';
 import { readBodyText } from './http-connections.ts';
 import { apiPath, type Transport } from './transport.ts';
 
@@ -47,22 +48,28 @@ export async function forwardToTaskPort(
   const path = apiPath('tasks', taskId, 'connect');
   const socket = await transport.webSocket(path, port === undefined ? {} : { port });
   const { promise, resolve, reject } = Promise.withResolvers<void>();
-  // The rejection may come while this function is still reading from the connection.
-  promise.catch(() => connection.destroy());
+  // A reset keeps the local peer from taking a truncated stream for a complete one.
+  promise.catch(() =>
+    connection instanceof Socket ? connection.resetAndDestroy() : connection.destroy(),
+  );
   socket.on('message', (data: Buffer, isBinary: boolean) => {
     if (isBinary) {
-      socket.pause();
-      return void connection.write(data, () => socket.resume());
+      if (!connection.write(data)) socket.pause();
+      return;
     }
     const text = data.toString('utf8');
-    if (text === endOfBytes) return void connection.end();
+    if (text === endOfBytes) return void connection.end(() => socket.resume());
     reject(new MusterError('UNAVAILABLE', 'cannot connect to the task port', { details: text }));
   });
-  socket.on('close', () => resolve());
-  connection.on('error', () => socket.close());
-  connection.on('close', () => socket.close());
+  socket.on('close', () => {
+    if (connection.writableEnded) connection.end(() => connection.destroy());
+    else reject(new MusterError('UNAVAILABLE', 'the connection to the task port was lost'));
+  });
+  connection.on('error', () => {}).on('close', () => resolve());
+  connection.on('drain', () => socket.resume());
+  if (connection.destroyed) resolve();
   keepAlive(await waitUntilOpen(transport, socket));
-  const send = (message: Buffer | string) =>
+  const send = (message: Uint8Array | string) =>
     new Promise<void>((sent) => {
       socket.send(message, { binary: typeof message !== 'string' }, () => sent());
     });
@@ -70,13 +77,18 @@ export async function forwardToTaskPort(
   const redactor = new CookieRedactor();
   try {
     // A socket without an encoding yields buffers.
-    for await (const bytes of connection.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
+    for await (const bytes of connection.iterator({
+      destroyOnReturn: false,
+    }) as AsyncIterable<Buffer>) {
       redactor.redact(bytes);
-      await send(bytes);
+      for (const message of messagesOf(bytes)) await send(message);
     }
     await send(endOfBytes);
   } catch {
     // The local peer has disconnected.
   }
-  await promise;
+  await promise.finally(() => {
+    socket.resume();
+    socket.close();
+  });
 }

@@ -196,7 +196,8 @@ function connectionRoutes(app: App, deps: ConnectionRoutesDeps): void {
           'tasks',
           'Open a connection to a port of a running task',
           'owner',
-          'A WebSocket. Binary messages carry the data. The text message `end` signals end of input. ' +
+          'A WebSocket. Binary messages carry the data. The text message `end` signals end of input, and the ' +
+            'client closes the WebSocket when both directions have ended. ' +
             'With `direct`, a trusted node that accepts inbound connections first sends the text message ' +
             '`{"host":…,"port":N,"certificate_sha256":…,"ticket":…}`. A TLS client that sends the ticket to ' +
             'that address within 10 seconds gets a second connection to the port, which ends when the ' +

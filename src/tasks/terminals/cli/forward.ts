@@ -28,6 +28,7 @@ export async function forward(
   await targetsOf(client, name);
   let turn = 0;
   const forwardConnection = async (connection: Socket) => {
+    connection.on('error', () => {});
     try {
       const targets = await targetsOf(client, name);
       const target = targets[turn++ % targets.length] ?? name;

@@ -3,12 +3,12 @@ import type { Duplex } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Channel } from '../../../lib/ports/network.ts';
-import { endOfBytes } from '../model/control.ts';
+import { endOfBytes, messagesOf } from '../model/control.ts';
 import type { TicketListener } from '../ports.ts';
 
 /**
- * Relays a socket over a channel, with half-close, until both directions end or the channel closes.
- * Never rejects.
+ * Relays a socket over a channel, with half-close, until the socket fails or the channel closes. The client
+ * closes the channel, because only it knows when the last data has arrived. Never rejects.
  */
 async function relayConnection(socket: Duplex, channel: Channel): Promise<void> {
   channel.receive(async (message) => {
@@ -16,13 +16,16 @@ async function relayConnection(socket: Duplex, channel: Channel): Promise<void> 
     if (typeof message === 'string') return void socket.end();
     await new Promise<void>((resolve) => socket.write(message, () => resolve()));
   });
-  const sent = (async () => {
+  const sendAll = async () => {
     // A socket without an encoding yields buffers.
-    for await (const bytes of socket as AsyncIterable<Buffer>) await channel.send(bytes);
+    for await (const bytes of socket.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>)
+      for (const message of messagesOf(bytes)) await channel.send(message);
     await channel.send(endOfBytes);
-  })().catch(() => undefined);
-  const done = Promise.all([sent, finished(socket).catch(() => undefined)]);
-  await Promise.race([done, channel.closed]);
+    await finished(socket);
+    await channel.closed;
+  };
+  socket.on('error', () => {});
+  await Promise.race([sendAll().catch(() => undefined), channel.closed]);
   socket.destroy();
 }
 
