@@ -118,6 +118,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addRetireClusterRoutes(context, {
     ...modules.tasks.operations,
     metrics,
+    pings: modules.observer.pings,
     events: modules.eventLog.operations,
     commands: modules.web.operations,
   });

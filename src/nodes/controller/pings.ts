@@ -15,7 +15,7 @@ export class Pings {
   readonly #links: Links;
   readonly #clock: Clock;
   /** A node has at most one ping in flight. */
-  readonly #pending = new Map<string, Promise<void>>();
+  readonly #pending = new Map<string, Promise<number | null>>();
   #cancelTimer: (() => void) | null = null;
   #intervalMs = intervalMs;
   readonly #onPinged: (nodeId: string) => void;
@@ -52,12 +52,12 @@ export class Pings {
 
   /** Pings a node that has just registered, so that it need not wait for the next round. */
   onRegister(nodeId: string): void {
-    if (this.#cancelTimer !== null) queueMicrotask(() => void this.#ping(nodeId));
+    if (this.#cancelTimer !== null) queueMicrotask(() => void this.ping(nodeId));
   }
 
   /** Resolves when every connected node has responded or timed out. Never rejects. */
   async pingAll(): Promise<void> {
-    await Promise.all(this.#links.nodeIds.map((nodeId) => this.#ping(nodeId)));
+    await Promise.all(this.#links.nodeIds.map((nodeId) => this.ping(nodeId)));
   }
 
   #repeat(): void {
@@ -65,7 +65,8 @@ export class Pings {
     void this.pingAll();
   }
 
-  #ping(nodeId: string): Promise<void> {
+  /** Resolves with the round-trip time in milliseconds, or null if the node did not respond. */
+  ping(nodeId: string): Promise<number | null> {
     const pending =
       this.#pending.get(nodeId) ??
       this.#measure(nodeId).finally(() => this.#pending.delete(nodeId));
@@ -73,18 +74,19 @@ export class Pings {
     return pending;
   }
 
-  async #measure(nodeId: string): Promise<void> {
+  async #measure(nodeId: string): Promise<number | null> {
     const links = this.#links;
     const session = links.get(nodeId);
-    if (!session || !this.#nodeDirectory.live(nodeId)?.features.has(pingFeature)) return;
+    if (!session || !this.#nodeDirectory.live(nodeId)?.features.has(pingFeature)) return null;
     const sentMs = this.#clock.now();
     const roundTripMs = await links.request(nodeId, 'ping_request', {}).then(
       () => this.#clock.now() - sentMs,
       () => null,
     );
     // Do not count the ping as lost if its link has closed, for example because the daemon restarted.
-    if (links.get(nodeId) !== session) return;
+    if (links.get(nodeId) !== session) return null;
     this.#nodeDirectory.recordPing(nodeId, roundTripMs);
     if (roundTripMs !== null) this.#onPinged(nodeId);
+    return roundTripMs;
   }
 }

@@ -6,10 +6,17 @@ import type { RouteContext } from '../../../platform/http/route-context.ts';
 import type { CommandOperations } from '../../../web/controller/commands.ts';
 import { addDeviceRoutes, addLogStream } from './cluster.ts';
 import { commandHandler } from './command.ts';
-import { addTaskRoutes, submitTask, type TaskRoutesDeps } from './tasks.ts';
+import { addDeviceDetailRoutes, type DeviceRoutesDeps } from './devices.ts';
+import {
+  addTaskRoutes,
+  isTaskListRequest,
+  listTasks,
+  submitTask,
+  type TaskRoutesDeps,
+} from './tasks.ts';
 import { addTextRoutes } from './text.ts';
 
-interface RetireClusterDeps extends TaskRoutesDeps {
+interface RetireClusterDeps extends TaskRoutesDeps, DeviceRoutesDeps {
   readonly metrics: MetricsRoutesDeps;
   readonly events: EventOperations;
   readonly commands: CommandOperations;
@@ -18,15 +25,17 @@ interface RetireClusterDeps extends TaskRoutesDeps {
 export function addRetireClusterRoutes(context: RouteContext, deps: RetireClusterDeps): void {
   addTextRoutes(context, deps.metrics);
   addDeviceRoutes(context);
+  addDeviceDetailRoutes(context, deps);
   addLogStream(context, deps.events);
   addTaskRoutes(context, deps);
   const runCommand = commandHandler(context, deps.commands);
-  // Both systems use these two paths. A field that only Retire-Cluster sends selects its format.
+  // Both systems use these paths. A field that only Retire-Cluster sends selects its format.
   context.app.addHook('preValidation', (request, reply, done) => {
     if (isPosted(request, '/api/v1/tasks', 'task_type'))
       respond(reply, submitTask(deps, request, reply));
     else if (isPosted(request, '/api/v1/command', 'command'))
       respond(reply, runCommand(request, reply));
+    else if (isTaskListRequest(request)) respond(reply, listTasks(context, request, reply));
     else done();
   });
 }

@@ -14,7 +14,14 @@ import { lastIdOf, liveFields } from '../../../platform/http/live-stream.ts';
 import type { RouteContext } from '../../../platform/http/route-context.ts';
 import { disableIdleTimeout, SseStream } from '../../../platform/http/streams.ts';
 import { type CompatContext, compatContext } from '../../routes/compat-context.ts';
-import { DeviceQuery, deviceOf, listNodes, logEntryOf, readStatusFigures } from './views.ts';
+import {
+  DeviceQuery,
+  deviceOf,
+  deviceSummaryOf,
+  listNodes,
+  logEntryOf,
+  readStatusFigures,
+} from './views.ts';
 
 /** Retire-Cluster sends the device list at this interval. */
 const deviceIntervalMs = 5000;
@@ -30,9 +37,11 @@ export function addDeviceRoutes(context: RouteContext): void {
   };
   api((scope) => {
     scope.get('/cluster/status', { schema: schemaFor('cluster') }, async (request, reply) => {
-      const figures = await readStatusFigures(compatContext(context, reply));
+      const compat = compatContext(context, reply);
+      const figures = await readStatusFigures(compat);
       return success(request, {
         cluster_status: figures.status,
+        cluster_stats: deviceSummaryOf(await listNodes(compat, {})),
         nodes_online: figures.online,
         nodes_total: figures.total,
         cpu_cores: figures.cpus,

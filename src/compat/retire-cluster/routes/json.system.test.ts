@@ -111,3 +111,30 @@ test('a submission by task type needs a key, and the submitter role', async () =
   const viewer = await cluster.key('viewer');
   assert.equal((await client.call('POST', '/api/v1/tasks', { key: viewer, json })).status, 403);
 });
+
+test('a device can be shown, counted and pinged', async () => {
+  await cluster.join('pi');
+  const get = async (path: string) =>
+    (await client.call('GET', `/api/v1/${path}`, { key })).json.data;
+  for (const path of ['devices/pi', 'devices/pi/status'])
+    assert.partialDeepStrictEqual(await get(path), { device_id: 'pi' });
+  assert.partialDeepStrictEqual(await get('devices/summary'), { total_devices: 2 });
+  assert.partialDeepStrictEqual(await get('cluster/metrics'), { devices: { total: 2 } });
+  assert.partialDeepStrictEqual((await post('devices/pi/ping', {})).json.data, {
+    ping_successful: false,
+  });
+  assert.equal((await post('devices/none/ping', {})).status, 404);
+});
+
+test('the task list can be filtered by status and type', async () => {
+  await post('tasks', { task_type: 'sleep', payload: { duration: 1 } });
+  const list = (query: string) => client.call('GET', `/api/v1/tasks?${query}`, { key });
+  assert.partialDeepStrictEqual(
+    (await list('status=queued&task_type=sleep&page_size=5')).json.data,
+    [{ task_type: 'sleep', status: 'queued' }],
+  );
+  assert.deepEqual((await list('status=success')).json.data, []);
+  for (const query of ['status=done', 'status=queued&page=x'])
+    assert.equal((await list(query)).status, 400);
+  assert.equal((await client.call('GET', '/api/v1/tasks?status=queued')).status, 401);
+});

@@ -4,8 +4,10 @@ import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { optional, Type } from '../../../lib/schema.ts';
 import { authenticatedCaller } from '../../../platform/http/api/caller.ts';
-import { success } from '../../../platform/http/envelope.ts';
+import { closed, pageFields } from '../../../platform/http/api/endpoint.ts';
+import { success, successPage } from '../../../platform/http/envelope.ts';
 import type { RouteContext } from '../../../platform/http/route-context.ts';
 import { IdParams } from '../../../platform/http/route-schema.ts';
 import type { OutputStreamName } from '../../../tasks/api/logs.ts';
@@ -53,6 +55,40 @@ export async function submitTask(
     task_id: task.id,
     task: statusOf(task),
     submitted_at: task.created_at,
+  });
+}
+
+const Text = Type.String({ maxLength: 128 });
+const listFilters = optional({ status: Text, task_type: Text, device_id: Text });
+const ListQuery = Type.Object({ ...listFilters, ...pageFields }, closed);
+
+/** Whether the request lists tasks with a filter that only Retire-Cluster has. */
+export function isTaskListRequest({ method, query, routeOptions }: FastifyRequest): boolean {
+  if (method !== 'GET' || routeOptions.url !== '/api/v1/tasks') return false;
+  return Object.keys(query ?? {}).some((name) => Object.hasOwn(listFilters, name));
+}
+
+export async function listTasks(
+  context: RouteContext,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<object> {
+  const given = Object.fromEntries<unknown>(Object.entries(request.query ?? {}));
+  // Retire-Cluster's pages have 20 tasks by default.
+  const page = { page: Number(given['page'] ?? 1), page_size: Number(given['page_size'] ?? 20) };
+  const query: unknown = { ...given, ...page };
+  assertBody(ListQuery, query);
+  const { status, task_type: name, device_id: node } = query;
+  const state = status === 'success' ? 'completed' : status;
+  const { items, total } = await compatContext(context, reply).call('GET /tasks', {
+    ...page,
+    ...(state && { state }),
+    ...(name && { name }),
+    ...(node && { node }),
+  });
+  return successPage(request, page, {
+    items: items.map((task) => ({ ...task, ...statusOf(task) })),
+    total,
   });
 }
 

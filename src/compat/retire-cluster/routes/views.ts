@@ -37,6 +37,28 @@ export function deviceOf(node: NodeView) {
     platform: node.platform,
     tags: node.tags,
     ip_address: node.address,
+    device_id: node.name,
+    last_heartbeat: node.last_seen_at,
+    capabilities: { cpu_count: node.cpus, memory_total_gb: rounded(memoryBytes / 2 ** 30) },
+  };
+}
+
+/** Counts the devices, and adds up the resources of those that are online. */
+export function deviceSummaryOf(nodes: readonly NodeView[]) {
+  const online = nodes.filter(({ state }) => state === 'online');
+  const sum = (field: 'cpus' | 'memory_bytes') =>
+    online.reduce((total, node) => total + node[field], 0);
+  const countBy = (keyOf: (node: NodeView) => string) =>
+    Object.fromEntries([...Map.groupBy(nodes, keyOf)].map(([key, { length }]) => [key, length]));
+  return {
+    total_devices: nodes.length,
+    online_devices: online.length,
+    offline_devices: nodes.length - online.length,
+    health_percentage: rounded((100 * online.length) / Math.max(1, nodes.length)),
+    by_role: countBy(({ tags }) => deviceRoleOf(tags)),
+    by_platform: countBy(({ platform }) => platform ?? 'unknown'),
+    by_status: countBy(({ state }) => state),
+    total_resources: { cpu_cores: sum('cpus'), memory_gb: rounded(sum('memory_bytes') / 2 ** 30) },
   };
 }
 

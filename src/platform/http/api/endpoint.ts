@@ -89,7 +89,7 @@ export function defineEndpoints<All extends Readonly<Record<string, EndpointDecl
   };
 }
 
-const pageFields = {
+export const pageFields = {
   page: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000, default: 1 })),
   page_size: Type.Optional(
     Type.Integer({ minimum: 1, maximum: taskLimits.pageSizeMax, default: taskLimits.pageSizeMax }),
