@@ -244,6 +244,14 @@ with muster.connect() as c:
     assert.equal(exitCode, 0, stderr);
   });
 
+  test('Python: the executor and joblib give the results of local process pools', async () => {
+    const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'pool', '-q');
+    const env = { PYTHONPATH: python, MUSTER_SERVER: server, MUSTER_API_KEY: key.trim() };
+    const args = ['-B', join(import.meta.dirname, 'clients/process_pools.py')];
+    const { exitCode, stderr } = await nas.machine.execute('python3', args, { env });
+    assert.equal(exitCode, 0, stderr);
+  });
+
   /**
    * Waits for the latest worker task to end. A worker that is no longer needed must complete, not
    * be cancelled.

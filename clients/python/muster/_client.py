@@ -27,6 +27,7 @@ from ._executor import Executor
 from ._functions import Calls, Functions
 from ._memory import Memory, MemoryNode, Region
 from ._options import LocalPath, NamedTaskOptions, Unpack, spec_of
+from ._pickles import Scope
 from ._services import Services
 from ._tasks import Task, Tasks
 
@@ -207,10 +208,23 @@ class Client:
         call = partial(function, *arguments, **named)
         return Calls(self._functions, call, [()], {}, workers=1).result()
 
-    def executor(self, max_workers: Optional[int] = None, **options: Unpack[NamedTaskOptions]) -> Executor:
-        """Returns a ``concurrent.futures.Executor``. It starts workers as it needs them, each with the options."""
+    def executor(
+        self,
+        max_workers: Optional[int] = None,
+        *,
+        initializer: Optional[Callable[..., Any]] = None,
+        initargs: Iterable[Any] = (),
+        **options: Unpack[NamedTaskOptions],
+    ) -> Executor:
+        """Returns a ``concurrent.futures.Executor``. It starts workers as it needs them, each with the options.
+
+        Each worker runs ``initializer(*initargs)`` before its first call. If that fails, so do its calls.
+        """
         count = self._default_workers() if max_workers is None else max_workers
-        return Executor(self._functions, spec_of(self._api, options), count)
+        spec = spec_of(self._api, options)
+        initialize = None if initializer is None else partial(initializer, *initargs)
+        scope = Scope(bool(spec.get("allow_untrusted")), inherits=True, initializer=initialize)
+        return Executor(self._functions, spec, scope, count)
 
     def joblib_backend(self, **options: Unpack[NamedTaskOptions]) -> ContextManager[Any]:
         """Returns a context manager in which joblib, and therefore scikit-learn's ``n_jobs``, uses the cluster.
@@ -219,9 +233,10 @@ class Client:
         """
         import joblib
 
-        from ._joblib import Backend
+        from ._joblib import Backend, with_thread_limits
 
-        create = partial(Executor, self._functions, spec_of(self._api, options))
+        spec = with_thread_limits(spec_of(self._api, options))
+        create = partial(Executor, self._functions, spec, Scope(bool(spec.get("allow_untrusted")), inherits=False))
         return joblib.parallel_backend(Backend(create, self._default_workers()))
 
     def _default_workers(self) -> int:

@@ -9,7 +9,7 @@ from typing import Any, Callable, Iterable, Iterator, Optional, TypeVar
 
 from ._api import MusterError
 from ._functions import Batch, Dispatcher, Functions, Response, Worker, decode
-from ._pickles import Function
+from ._pickles import Function, Scope
 from ._worker import call_each
 
 _Result = TypeVar("_Result")
@@ -18,8 +18,9 @@ _Result = TypeVar("_Result")
 class _Submissions(Dispatcher):
     """Sends each submitted call as a batch of its own, and starts a worker for it if all others are busy."""
 
-    def __init__(self, pool: Functions, spec: dict[str, Any], workers_max: int) -> None:
+    def __init__(self, pool: Functions, spec: dict[str, Any], scope: Scope, workers_max: int) -> None:
         super().__init__(pool, spec)
+        self._scope = scope
         self._workers_max = workers_max
         self._count = 0
         self._is_shut_down = False
@@ -30,6 +31,7 @@ class _Submissions(Dispatcher):
 
     def submit(self, call: Callable[[], Any]) -> Future[Any]:
         future: Future[Any] = Future()
+        self._scope.start()
         with self._changed:
             if self._is_shut_down or self._stopped.is_set():
                 raise RuntimeError("cannot schedule new futures after shutdown")
@@ -63,7 +65,7 @@ class _Submissions(Dispatcher):
                 return self._finish(batch.start)
             try:
                 # Pickling this late keeps a long queue small.
-                self._functions[batch.start] = Function(call, bool(self._spec.get("allow_untrusted")))
+                self._functions[batch.start] = Function(call, self._scope.allows_untrusted, scope=self._scope)
             except Exception as error:
                 return self._finish(batch.start, error=error)
         self._send(worker, self._functions[batch.start], batch)
@@ -102,12 +104,12 @@ class _Submissions(Dispatcher):
 class Executor(concurrent.futures.Executor):
     """Runs calls on the cluster. Create one with ``Client.executor``."""
 
-    def __init__(self, pool: Functions, spec: dict[str, Any], max_workers: int) -> None:
+    def __init__(self, pool: Functions, spec: dict[str, Any], scope: Scope, max_workers: int) -> None:
         if max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
         # Libraries such as Dask read this attribute of the standard executors.
         self._max_workers = max_workers
-        self._submissions = _Submissions(pool, spec, max_workers)
+        self._submissions = _Submissions(pool, spec, scope, max_workers)
 
     def submit(self, fn: Callable[..., _Result], /, *args: Any, **kwargs: Any) -> Future[_Result]:
         """Schedules ``fn(*args, **kwargs)``. As with a process pool, it is pickled when the call starts."""

@@ -76,6 +76,7 @@ class Worker:
         self._attempt = 0
         self._stream: Optional[_AnyStream] = None
         self._function: Any = None
+        self._scope_message = b""
         self._version = (0, 0)
         self._allows_untrusted = bool(spec.get("allow_untrusted"))
         self._is_trusted = False
@@ -165,8 +166,7 @@ class Worker:
                 if self._function is None:
                     _send(stream, b"p", _modules.pickled_packages())
                 if self._function is not function:
-                    _send(stream, b"f", *function.pickles, buffers=function.buffers)
-                    self._function = function
+                    self._send_function(stream, function)
                 was_trusted = self._is_trusted
                 _send(stream, b"c" if was_trusted else b"d", calls.content, buffers=calls.buffers)
                 response = self._receive_response(stream, was_trusted, stopped)
@@ -179,6 +179,22 @@ class Worker:
             except OSError:
                 self.disconnect()
             self.connect(stopped, attempt)
+
+    def _send_function(self, stream: _AnyStream, function: Function) -> None:
+        previous, self._function, scope = self._function, function, function.scope
+        if scope is None:
+            return _send(stream, b"f", *function.pickles, buffers=function.buffers)
+        continues = previous is not None and previous.scope is scope
+        if not continues or self._scope_message is not scope.message:
+            self._scope_message = scope.message
+            _send(stream, b"s", self._scope_message)
+        for buffer in function.buffers:
+            held = (at for at, each in enumerate(previous.buffers if continues else ()) if each == buffer)
+            if (index := next(held, None)) is None:
+                _send(stream, b"b", buffer)
+            else:
+                _send(stream, b"r", _LENGTH.pack(index))
+        _send(stream, b"g", *function.pickles)
 
     def _receive_response(self, stream: _AnyStream, is_trusted: bool, stopped: threading.Event) -> Response:
         message, head = self._receive(stream, stopped), _worker.RESPONSE_HEAD

@@ -10,6 +10,14 @@ from joblib.parallel import AutoBatchingMixin, ParallelBackendBase
 from ._executor import Executor
 from ._worker import call_each
 
+_THREAD_VARIABLES = [f"{library}_NUM_THREADS" for library in ("OMP", "OPENBLAS", "MKL", "BLIS", "NUMBA", "NUMEXPR")]
+
+
+def with_thread_limits(spec: dict[str, Any]) -> dict[str, Any]:
+    """Limits the threads of numerical libraries to a worker's CPUs, as loky does."""
+    threads = str(max(1, int(spec.get("resources", {}).get("cpus", 1))))
+    return {**spec, "env": {**dict.fromkeys(_THREAD_VARIABLES, threads), **spec.get("env", {})}}
+
 
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
     supports_timeout = True

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import abc
+import contextlib
 import dis
 import functools
 import importlib.util
-import io
 import os
 import pickle
 import site
@@ -15,11 +16,16 @@ import time
 import tokenize
 import types
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from typing import Any, Iterable, Iterator, Optional
+from typing import Any, Callable, Iterable, Iterator, Optional
+
+#: Each variable's name followed by any attribute names, its ``id`` in this process, and its pickle.
+Variables = list[tuple[tuple[str, ...], int, bytes]]
+#: ``(path, is_package, source, variables)`` by module name.
+Modules = dict[str, tuple[str, bool, str, Variables]]
 
 #: Packages that are sent although they are installed, because both ends must use the same version.
 _SENT_PACKAGES = ("cloudpickle", __name__.split(".")[0])
-_VARIABLE_BYTES_MAX = 1 << 20
+_ATTRIBUTE_DEPTH_MAX = 3
 _INSTALL_PATHS = ("stdlib", "platstdlib", "purelib", "platlib")
 _INSTALLED = tuple(
     path.rstrip("/") + "/"
@@ -31,14 +37,15 @@ _sources: dict[str, tuple[ModuleSpec, str]] = {}
 _installed_modules: dict[str, Any] = {}
 
 
-def collect(names: Iterable[str], includes_loaded: bool) -> dict[str, tuple[str, bool, str, dict[str, bytes]]]:
-    """Returns ``(path, is_package, source, pickled variables)`` by module name.
+def collect(
+    names: Iterable[str], dump: Optional[Callable[[Any], Optional[bytes]]], known: Iterable[str] = ()
+) -> Modules:
+    """Returns the program's modules among ``names``, and those that they import at any level, except ``known`` ones.
 
-    The result has the program's modules among ``names``, and those that they import at any level.
-    ``includes_loaded`` adds the program's other loaded modules.
+    Without ``dump``, they have no variables.
     """
-    pending = [*names, *(_loaded_program_modules() if includes_loaded else ())]
-    seen, found = {"", "__main__", "__mp_main__", "muster_worker"}, {}
+    pending = list(names)
+    seen, found = {"", "__main__", "__mp_main__", "muster_worker", *known}, {}
     while pending:
         name = pending.pop()
         if name in seen:
@@ -52,7 +59,7 @@ def collect(names: Iterable[str], includes_loaded: bool) -> dict[str, tuple[str,
         try:
             source = _source_of(name, spec)
             is_package = spec.submodule_search_locations is not None
-            variables = _variables_of(name)
+            variables = [] if dump is None else variables_of(name, dump)
             pending += _imports_in_source(source, name if is_package else parent)
         except (OSError, ValueError, SyntaxError):
             # If a function needs this module, the worker reports the import error.
@@ -67,14 +74,14 @@ def pickled_packages() -> bytes:
     specs = {name: _find_spec(name) for name in list(sys.modules) if _is_sent(name)}
     return pickle.dumps(
         {
-            name: (spec.origin or "", spec.submodule_search_locations is not None, _source_of(name, spec), {})
+            name: (spec.origin or "", spec.submodule_search_locations is not None, _source_of(name, spec), [])
             for name, spec in specs.items()
             if spec is not None and spec.name == name
         }
     )
 
 
-def _loaded_program_modules() -> Iterator[str]:
+def loaded_program_modules() -> Iterator[str]:
     for name, module in list(sys.modules.items()):
         if _installed_modules.get(name) is module:
             continue
@@ -190,30 +197,29 @@ def _process_start_time() -> float:
         return 0.0
 
 
-class _SmallFile(io.BytesIO):
-    def write(self, data: Any) -> int:
-        if self.tell() + len(data) > _VARIABLE_BYTES_MAX:
-            raise pickle.PicklingError
-        return super().write(data)
+def variables_of(name: str, dump: Callable[[Any], Optional[bytes]]) -> Variables:
+    """Returns a module's variables and class attributes, because the program may have changed them since the import.
 
-
-class _PlainPickler(pickle.Pickler):
-    """Accepts only None, booleans, numbers, strings, bytes and the built-in containers."""
-
-    def reducer_override(self, value: Any) -> Any:
-        raise pickle.PicklingError
-
-
-def _variables_of(name: str) -> dict[str, bytes]:
-    """Returns a module's plain variables, because the program may have changed them since the import."""
-    found = {}
-    for key, value in list(_namespace_of(name).items()):
-        if key.startswith("__"):
-            continue
-        file = _SmallFile()
-        try:
-            _PlainPickler(file, 4).dump(value)
-        except (pickle.PicklingError, RuntimeError):
-            continue
-        found[key] = file.getvalue()
+    ``dump`` returns None for a value that cannot be sent. If that is an object of the program, its attributes are tried.
+    """
+    found: Variables = []
+    pending: list[tuple[tuple[str, ...], Any]] = [((), _namespace_of(name))]
+    for parents, namespace in pending:
+        for key, value in list(namespace.items()):
+            path, kind = (*parents, key), type(value)
+            if type(key) is not str or key.startswith("__") or issubclass(kind, types.ModuleType):
+                continue
+            if issubclass(kind, (type, types.FunctionType)) and (value.__module__, value.__name__) == (name, key):
+                # The source defines it. Other metaclasses manage the attributes of their classes themselves.
+                has_attributes = kind in (type, abc.ABCMeta)
+            elif parents and hasattr(kind, "__get__") and kind is not types.FunctionType:
+                continue
+            elif (pickled := dump(value)) is not None:
+                found.append((path, id(value), pickled))
+                continue
+            else:
+                has_attributes = kind is types.SimpleNamespace or is_program_module(kind.__module__)
+            if has_attributes and len(path) < _ATTRIBUTE_DEPTH_MAX:
+                with contextlib.suppress(Exception):
+                    pending.append((path, vars(value)))
     return found

@@ -6,8 +6,11 @@ import dataclasses
 import enum
 import functools
 import io
+import os
 import pickle
+import secrets
 import sys
+import threading
 import types
 from typing import Any, Iterable, NamedTuple, Optional
 
@@ -18,6 +21,10 @@ from ._api import MusterError
 # Pickles refer to the worker's module by this name. Inside a worker, it is already registered.
 _worker: Any = sys.modules.setdefault(_imported.__name__, _imported)
 _CACHED = type(functools.lru_cache(len))
+#: Copies of these packages' generators would make all workers draw the same random numbers.
+_RANDOM_PACKAGES = ("random", "numpy.random")
+#: A larger variable is sent only if a function refers to its module.
+_UNRELATED_VARIABLE_BYTES_MAX = 1 << 20
 
 
 @functools.lru_cache
@@ -32,9 +39,13 @@ def _pickler_class() -> Any:
     class Pickler(cloudpickle.CloudPickler):
         """Records what a pickle refers to, and covers standard types that cloudpickle copies incorrectly."""
 
-        def __init__(self, file: io.BytesIO, sent: Optional[dict[int, Any]]) -> None:
+        def __init__(
+            self, file: io.BytesIO, sent: Optional[dict[int, Any]], shares_main: bool, is_variable: bool = False
+        ) -> None:
             buffers: list[memoryview] = []
-            super().__init__(file, _worker.PROTOCOL, _worker.collect_large(buffers))
+            super().__init__(file, _worker.PROTOCOL, None if is_variable else _worker.collect_large(buffers))
+            self._shares_main = shares_main
+            self._is_variable = is_variable
             self.buffers = buffers
             #: The definitions that were sent with the function, or None while the function is pickled.
             self._sent = sent
@@ -51,6 +62,8 @@ def _pickler_class() -> Any:
                 return _worker.definition, (id(value),)
             if issubclass(kind, (type, types.FunctionType)):
                 return self._reduce_definition(value)
+            if self._is_variable and _belongs_to_process(kind):
+                raise pickle.PicklingError
             if kind is types.CodeType:
                 self.code.append(value)
             elif kind is types.ModuleType:
@@ -59,6 +72,9 @@ def _pickler_class() -> Any:
                 return kind, (value.func,), {"attrname": value.attrname}
             elif kind is _CACHED:
                 self.modules.add(value.__module__ or "")
+                is_global = value.__module__ == "__main__" and value.__qualname__.isidentifier()
+                if self._shares_main and is_global and getattr(sys.modules["__main__"], value.__name__, None) is value:
+                    return _worker.shared_cached, (value.__wrapped__, value.cache_parameters(), value.__name__)
                 if value.__module__ == "__main__" or "<" in value.__qualname__:
                     return _worker.make_cached, (value.__wrapped__, value.cache_parameters())
             elif value is dataclasses.MISSING:
@@ -73,6 +89,9 @@ def _pickler_class() -> Any:
         def _reduce_definition(self, value: Any) -> Any:
             self.modules.add(value.__module__ or "")
             reduced = super().reducer_override(value)
+            if reduced is not NotImplemented and self._is_variable and _is_local_to_module(value):
+                # A copy would be detached from the variables of its module.
+                raise pickle.PicklingError
             if reduced is not NotImplemented and NamedTuple in vars(value).get("__orig_bases__", ()):
                 # cloudpickle 2.2.0 rebuilds the class from a body that typing.NamedTuple rejects.
                 body = reduced[1][3]
@@ -85,9 +104,139 @@ def _pickler_class() -> Any:
                 for member in members:
                     own = {name: each for name, each in vars(member).items() if not name.endswith("_")}
                     self.members.append((member, own))
-            return reduced
+            return _in_shared_main(value, reduced) if self._shares_main and reduced is not NotImplemented else reduced
 
     return Pickler
+
+
+def _belongs_to_process(kind: type) -> bool:
+    """Returns whether each process needs its own instance: a random number generator, a file or the environment."""
+    modules = [f"{base.__module__}." for base in kind.__mro__]
+    is_random = any(module.startswith(f"{package}.") for module in modules for package in _RANDOM_PACKAGES)
+    return is_random or kind.__name__ == "Generator" or issubclass(kind, (io.IOBase, type(os.environ)))
+
+
+def _is_local_to_module(definition: Any) -> bool:
+    return definition.__module__ != "__main__" and _modules.is_program_module(definition.__module__)
+
+
+class _MainNamespace:
+    def __reduce__(self) -> Any:
+        return _worker.main_namespace, ()
+
+
+def _in_shared_main(definition: Any, reduced: Any) -> Any:
+    """Changes a reduction so that the globals and class attributes that a worker already has keep their values."""
+    if len(reduced) < 6:
+        return reduced
+    create, arguments, state, _, _, set_state = reduced
+    if isinstance(definition, type):
+        return create, arguments, (set_state, state), None, None, _worker.set_class_state
+    if definition.__globals__ is not vars(sys.modules["__main__"]):
+        return reduced
+    # These are the arguments of `types.FunctionType`.
+    arguments = (arguments[0], _MainNamespace(), *arguments[2:])
+    return create, arguments, (set_state, state), None, None, _worker.set_function_state
+
+
+class _BoundedFile(io.BytesIO):
+    bytes_max = float("inf")
+
+    def write(self, data: Any) -> int:
+        if self.tell() + memoryview(data).nbytes > self.bytes_max:
+            raise pickle.PicklingError
+        return super().write(data)
+
+
+class _VariableDumper:
+    """Pickles the variables of modules, and records the definitions that they contain."""
+
+    def __init__(self, definitions: dict[int, Any], shares_main: bool) -> None:
+        self._definitions = definitions
+        self._shares_main = shares_main
+        #: Workers identify these values by their ids, so no other object may reuse one.
+        self._values: list[Any] = []
+        self.has_code = False
+
+    def __call__(self, value: Any, bytes_max: float = float("inf")) -> Optional[bytes]:
+        file = _BoundedFile()
+        file.bytes_max = bytes_max
+        pickler = _pickler_class()(file, {}, self._shares_main, is_variable=True)
+        try:
+            pickler.dump((value, pickler.members, pickler.definitions))
+        except Exception:
+            return None
+        if pickler.code and "__main__" not in pickler.modules:
+            # An object of a library must not make the function depend on the Python version.
+            return None
+        self._definitions.update(pickler.definitions)
+        self._values.append(value)
+        self.has_code |= bool(pickler.code)
+        return file.getvalue()
+
+
+def _changed_environment() -> dict[str, str]:
+    """Returns the environment variables that the program has set itself."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if _INITIAL_ENVIRONMENT.get(name) != value and not name.startswith("MUSTER_")
+    }
+
+
+def _initial_environment() -> dict[str, str]:
+    try:
+        with open("/proc/self/environ", "rb") as file:
+            return dict(os.fsdecode(entry).partition("=")[::2] for entry in file.read().split(b"\0"))
+    except OSError:
+        return dict(os.environ)
+
+
+_INITIAL_ENVIRONMENT = _initial_environment()
+
+
+class Scope:
+    """The state that the calls of one executor share on each worker: its modules stay loaded from call to call.
+
+    With ``inherits``, a worker resembles a process of ``ProcessPoolExecutor``: it starts with the program's variables,
+    and keeps the globals of the main program. Otherwise it resembles one of loky: modules start as they were imported,
+    and each call gets its own copy of those globals.
+    """
+
+    def __init__(self, allows_untrusted: bool, inherits: bool, initializer: Any = None) -> None:
+        self.allows_untrusted = allows_untrusted
+        self.inherits = inherits
+        #: The classes that any call has sent by value, because a later result can refer to them.
+        self.classes: dict[int, Any] = {}
+        self.variables = _VariableDumper(self.classes, inherits)
+        #: The request that prepares a worker. It is replaced when a call needs more modules.
+        self.message = b""
+        self._key = secrets.token_hex(8)
+        self._lock = threading.RLock()
+        self._modules: _modules.Modules = {}
+        self._initializer = initializer
+        self._pickled_initializer: Any = None
+        self._environment: Optional[dict[str, str]] = None
+
+    def start(self) -> None:
+        """Records the program's current state, unless that has been done. Raises MusterError."""
+        with self._lock:
+            if self._environment is not None:
+                return
+            if self._initializer is not None:
+                function = Function(self._initializer, self.allows_untrusted, scope=self)
+                self.variables.has_code |= function.has_code
+                self._pickled_initializer = (function.pickles[0], function.buffers)
+            self._environment, self.message = {} if self.allows_untrusted else _changed_environment(), b""
+            self.include(() if self.allows_untrusted else _modules.loaded_program_modules())
+
+    def include(self, names: Iterable[str]) -> None:
+        with self._lock:
+            added = _modules.collect(names, self.variables if self.inherits else None, self._modules)
+            if added or not self.message:
+                self._modules.update(added)
+                state = (self._key, sys.version_info[:2], self._modules, self._environment, self._pickled_initializer)
+                self.message = pickle.dumps(state, _worker.PROTOCOL)
 
 
 class PickledCalls(NamedTuple):
@@ -107,9 +256,12 @@ class Function:
     A call is a tuple of arguments or, with ``is_unary``, the only argument.
     """
 
-    def __init__(self, function: Any, allows_untrusted: bool, is_unary: bool = False) -> None:
+    def __init__(
+        self, function: Any, allows_untrusted: bool, is_unary: bool = False, scope: Optional[Scope] = None
+    ) -> None:
         if not callable(function):
             raise TypeError(f"{type(function).__name__} object is not callable")
+        self.scope = scope
         self._definitions: dict[int, Any] = {}
         self._sent: Optional[dict[int, Any]] = None
         content, pickler = self._dump(function, "the function or a value that it uses")
@@ -119,7 +271,19 @@ class Function:
         self.buffers = [bytes(buffer) for buffer in pickler.buffers]
         self.has_code = bool(pickler.code)
         names = pickler.modules.union(*map(_modules.imports_in, pickler.code))
-        modules = _modules.collect(names, includes_loaded=not allows_untrusted)
+        if scope is not None:
+            scope.include(names)
+            scope.classes.update({key: each for key, each in self._sent.items() if isinstance(each, type)})
+            self._definitions.update(scope.classes)
+            self.has_code |= scope.variables.has_code
+            self.pickles: tuple[bytes, ...] = (content,)
+            return
+        dump = _VariableDumper(self._definitions, shares_main=False)
+        modules = _modules.collect(names, dump)
+        if not allows_untrusted:
+            dump_small = functools.partial(dump, bytes_max=_UNRELATED_VARIABLE_BYTES_MAX)
+            modules.update(_modules.collect(_modules.loaded_program_modules(), dump_small, modules))
+        self.has_code |= dump.has_code
         self.pickles = (pickle.dumps((sys.version_info[:2], modules), _worker.PROTOCOL), content)
 
     def dump_calls(self, calls: list[Any]) -> PickledCalls:
@@ -129,7 +293,7 @@ class Function:
 
     def _dump(self, value: Any, subject: str) -> tuple[bytes, Any]:
         file = io.BytesIO()
-        pickler = _pickler_class()(file, self._sent)
+        pickler = _pickler_class()(file, self._sent, self.scope is not None and self.scope.inherits)
         try:
             # The two lists are filled while the value is pickled.
             pickler.dump((value, pickler.members, pickler.definitions))

@@ -5,6 +5,9 @@ Each message is a length (u64) followed by its content. The first byte of a requ
 packages that all functions need, ``f`` sets the function, ``c`` and ``d`` are batches of calls with pickled and
 data-only results, ``b`` is an out-of-band buffer (PEP 574) of the next pickle, and ``e`` ends the worker. A response
 starts with ``RESPONSE_HEAD``, and each of its out-of-band buffers follows as a message of its own.
+
+An executor sends ``s``, its scope, and then ``g`` instead of ``f``, which keeps the state of earlier functions. ``r``
+replaces ``b`` with the index of an equal buffer of the previous function.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ import threading
 import time
 import traceback
 import types
+import weakref
 from typing import Any, Callable, Iterable, Iterator, Optional, Sequence
 
 # Pickles refer to this module by name, so the client and the worker must use the same one.
@@ -84,6 +88,30 @@ def make_cached(function: Any, parameters: dict[str, Any]) -> Any:
     return functools.lru_cache(**parameters)(function)
 
 
+def main_namespace() -> dict[str, Any]:
+    return vars(sys.modules["__main__"])
+
+
+def shared_cached(function: Any, parameters: dict[str, Any], name: str) -> Any:
+    return main_namespace().setdefault(name, make_cached(function, parameters))
+
+
+def set_function_state(function: Any, state: tuple[Any, Any]) -> None:
+    """Completes a function of the main program, without overwriting the globals that earlier calls have left."""
+    earlier = dict(function.__globals__)
+    state[0](function, state[1])
+    function.__globals__.update(earlier)
+
+
+_completed_classes: weakref.WeakSet[type] = weakref.WeakSet()
+
+
+def set_class_state(kind: type, state: tuple[Any, Any]) -> None:
+    if kind not in _completed_classes:
+        state[0](kind, state[1])
+        _completed_classes.add(kind)
+
+
 def reduce_exception(error: BaseException) -> Any:
     """Reduces an exception so that unpickling does not call its constructor, whose parameters may not be ``args``."""
     kind = type(error)
@@ -140,15 +168,19 @@ class _Sources(importlib.abc.MetaPathFinder, importlib.abc.Loader):
     """Imports the modules that the client sent. They take precedence over the node's installed packages."""
 
     def __init__(self) -> None:
-        self._modules: dict[str, tuple[str, bool, str, dict[str, bytes]]] = {}
+        self._modules: dict[str, tuple[str, bool, str, list[Any]]] = {}
         self._depth = 0
-        self._unrestored: list[tuple[types.ModuleType, dict[str, bytes]]] = []
+        self._unrestored: list[tuple[types.ModuleType, list[Any]]] = []
+        self._variables = _Variables(pickle.loads)
 
-    def replace(self, modules: dict[str, Any]) -> None:
+    def replace(self, modules: dict[str, Any], variables: _Variables) -> None:
         """Unloads the previous function's modules, whose source or variables may be out of date."""
         for name in self._modules:
             sys.modules.pop(name, None)
-        self._modules = modules
+        self._modules, self._variables, self._unrestored = modules, variables, []
+
+    def add(self, modules: dict[str, Any]) -> None:
+        self._modules.update(modules)
 
     def find_spec(self, name: str, path: Any, target: Any = None) -> Any:
         if name not in self._modules:
@@ -181,39 +213,89 @@ class _Sources(importlib.abc.MetaPathFinder, importlib.abc.Loader):
             self._depth -= 1
             while self._depth == 0 and self._unrestored:
                 module, variables = self._unrestored.pop()
-                for name, pickled in variables.items():
-                    _restore(vars(module), name, pickle.loads(pickled))
+                for variable in variables:
+                    self._variables.restore(module, *variable)
 
 
-def _restore(namespace: dict[str, Any], name: str, value: Any) -> None:
-    """Sets a variable. A container is updated in place, because other modules may have imported it by name."""
-    current: Any = namespace.get(name)
-    with contextlib.suppress(Exception):
-        # The module search path is specific to the node, even if a module has imported it by name.
-        if current is sys.path or (name in namespace and type(current) is type(value) and current == value):
-            return
-    if type(current) is type(value) is list:
+class _Variables:
+    """Gives the variables of modules the values that they have in the client."""
+
+    def __init__(self, load: Callable[[bytes], Any]) -> None:
+        self._load = load
+        #: The objects that stand for those of the client, by their ``id`` there, and their own ids.
+        self._objects: dict[int, Any] = {}
+        self._taken: set[int] = set()
+
+    def restore(self, module: types.ModuleType, path: tuple[str, ...], key: int, pickled: bytes) -> None:
+        owner: Any = module
+        for name in path[:-1]:
+            owner = vars(owner).get(name)
+            if not hasattr(owner, "__dict__"):
+                # The client created this object after the import, as with a connection that is opened on demand.
+                return
+        current = vars(owner).get(path[-1], self)
+        if key not in self._objects:
+            value = self._load(pickled)
+            # The module search path is specific to the node, even if a module has imported it by name.
+            is_kept = current is sys.path or (id(current) not in self._taken and _update(current, value))
+            self._taken.add(id(self._objects.setdefault(key, current if is_kept else value)))
+        if self._objects[key] is not current:
+            assign: Any = setattr if isinstance(owner, type) else lambda _, name, new: vars(owner).update({name: new})
+            assign(owner, path[-1], self._objects[key])
+
+
+def _is_same(current: Any, value: Any) -> bool:
+    try:
+        return current is value or (type(current) is type(value) and pickle.dumps(current) == pickle.dumps(value))
+    except Exception:
+        return False
+
+
+def _update(current: Any, value: Any) -> bool:
+    """Makes ``current`` equal to ``value`` in place, because other objects may refer to it. Returns False if it cannot."""
+    kind = type(value)
+    if _is_same(current, value):
+        return True
+    if type(current) is not kind:
+        return False
+    if kind is list:
         current[:] = value
-    elif type(current) is type(value) and type(value) in (dict, set):
+    elif kind in (dict, set):
+        if kind is dict:
+            # Unchanged values keep their identity, which matters for sentinels.
+            value.update({key: current[key] for key in value if key in current and _is_same(current[key], value[key])})
         current.clear()
         current.update(value)
+    elif kind is types.SimpleNamespace or _is_plain_class(kind):
+        return _update(vars(current), vars(value))
     else:
-        namespace[name] = value
+        return False
+    return True
+
+
+def _is_plain_class(kind: type) -> bool:
+    """Returns whether an instance consists only of its ``__dict__``."""
+    special = {"__slots__", "__new__", "__reduce__", "__reduce_ex__", "__getstate__"}
+    return kind.__dictoffset__ != 0 and not any(special & vars(base).keys() for base in kind.__mro__[:-1])
 
 
 class _Session:
-    """One function of the client, with the classes and functions that were sent by value."""
+    """The modules of one function or scope, with the classes and functions that were sent by value."""
 
-    def __init__(self, message: bytes, buffers: list[bytearray], packages: dict[str, Any], sources: _Sources) -> None:
-        content = io.BytesIO(message)
-        version, modules = pickle.load(content)
-        # This also unloads cloudpickle, and with it the classes that it has tracked for the previous function.
-        sources.replace({**packages, **modules})
+    def __init__(self, version: tuple[int, int], modules: dict[str, Any], sources: _Sources) -> None:
+        # This also unloads cloudpickle, and with it the classes that it has tracked for the previous session.
+        sources.replace(modules, _Variables(lambda pickled: self.load(pickled, [])))
         self._sources = sources
         self._definitions: dict[int, Any] = {}
         self._keys: dict[int, int] = {}
         self._pickler = _result_pickler(self._keys, version)
-        self.function = self.load(content, buffers)
+        self.function: Any = None
+
+    def forget_functions(self) -> None:
+        """Drops the functions of the previous call, which the client no longer has."""
+        self.function = None
+        for key in [key for key, each in self._definitions.items() if not isinstance(each, type)]:
+            self._keys.pop(id(self._definitions.pop(key)), None)
 
     def load(self, content: bytes | io.BytesIO, buffers: list[bytearray]) -> Any:
         with self._sources.importing():
@@ -308,6 +390,8 @@ class _Worker:
         self._packages: dict[str, Any] = {}
         self._function: tuple[bytes, list[bytearray]] = (b"", [])
         self._session: Optional[_Session] = None
+        #: The content of the last ``s`` request, or None for a function without a scope.
+        self._scope: Any = None
         self._initial = (os.getcwd(), dict(os.environ), list(sys.path))
 
     def serve(self, listener: socket.socket) -> None:
@@ -368,19 +452,26 @@ class _Worker:
         if kind == b"b":
             client.buffers.append(content)
             return
+        if kind == b"r":
+            client.buffers.append(self._function[1][_LENGTH.unpack(content)[0]])
+            return
         buffers, client.buffers = client.buffers, []
         if kind == b"p":
             self._packages = pickle.loads(content)
             return
         if kind == b"f":
-            self._function, self._session = (content, buffers), None
+            self._function, self._session, self._scope = (content, buffers), None, None
+            return
+        if kind == b"s":
+            return self._enter_scope(pickle.loads(content))
+        if kind == b"g":
+            self._function = (content, buffers)
+            if self._session is not None:
+                self._session.forget_functions()
             return
         is_data_only = kind == b"d"
         try:
-            if self._session is None:
-                self._reset()
-                self._session = _Session(*self._function, self._packages, self._sources)
-            session = self._session
+            session = self._load_function()
             calls, is_unary = session.load(content, buffers)
         except BaseException as error:
             dump: Callable[[Any], bytes] = functools.partial(_dump_data, keys={}) if is_data_only else pickle.dumps
@@ -396,6 +487,41 @@ class _Worker:
         client.respond(len(results), *response)
         if self._memory_bytes > 0 and _memory_used() > _MEMORY_FRACTION_MAX * self._memory_bytes:
             os._exit(0)
+
+    def _enter_scope(self, scope: tuple[Any, ...]) -> None:
+        key, _, modules, _, _ = scope
+        if self._scope is not None and self._scope[0] == key:
+            self._sources.add(modules)
+        else:
+            self._session = None
+        self._scope = scope
+
+    def _load_function(self) -> _Session:
+        message, buffers = self._function
+        if self._scope is not None:
+            self._session = self._session or self._start_scope(*self._scope[1:])
+            if self._session.function is None:
+                # The function may modify its arrays, so it gets copies of the buffers that the next one can reuse.
+                self._session.function = self._session.load(message, list(map(bytearray, buffers)))
+        elif self._session is None:
+            content = io.BytesIO(message)
+            session = self._start_session(*pickle.load(content))
+            session.function = session.load(content, buffers)
+            self._session = session
+        return self._session
+
+    def _start_scope(self, version: Any, modules: Any, environment: dict[str, str], initializer: Any) -> _Session:
+        session = self._start_session(version, modules)
+        # The task's own variables, such as PATH and CUDA_VISIBLE_DEVICES, describe this node.
+        os.environ.update({**environment, **os.environ})
+        if initializer is not None:
+            session.load(initializer[0], list(map(bytearray, initializer[1])))()
+            session.forget_functions()
+        return session
+
+    def _start_session(self, version: tuple[int, int], modules: dict[str, Any]) -> _Session:
+        self._reset()
+        return _Session(version, {**self._packages, **modules}, self._sources)
 
     def _reset(self) -> None:
         """Undoes the previous function's changes to the process."""

@@ -1,0 +1,118 @@
+"""Runs the same scenarios on local process pools and on the cluster, and compares the results. Run by clients.test.ts."""
+
+import dataclasses
+import functools
+import multiprocessing
+import os
+import unittest
+import uuid
+from concurrent.futures import ProcessPoolExecutor
+from unittest import mock
+
+import joblib
+import numpy
+import pool_model
+
+import muster
+
+pool_model.settings.rate = pool_model.Config.size = pool_model.config.level = 5
+pool_model.options = pool_model.Options(depth=7)
+pool_model.table = list(range(500_000))
+os.environ["SET_BY_PROGRAM"] = "yes"
+count, resource = 0, None
+
+
+@dataclasses.dataclass
+class Point:
+    x: int
+    seen = []
+
+
+def initialize(value):
+    global resource
+    resource = value
+
+
+def increment(_=None):
+    global count
+    count += 1
+    Point.seen.append(count)
+    return count, resource, len(Point.seen)
+
+
+@functools.lru_cache
+def cached(_):
+    return uuid.uuid4()
+
+
+def through_cache(_):
+    return cached(0)
+
+
+def add_in_place(array):
+    array += 1
+    return array.sum()
+
+
+def outcomes(create):
+    with create(1, initializer=initialize, initargs=(Point(3),)) as pool:
+        found = {
+            "module variables": pool.submit(pool_model.describe).result(),
+            "loads of a module's cache": len(set(pool.map(pool_model.predict, range(4)))),
+            "loads of the program's cache": len({*pool.map(cached, [0, 0]), *pool.map(through_cache, range(2))}),
+            "globals": list(pool.map(increment, range(5), chunksize=2)),
+            "environment": pool.submit(os.getenv, "SET_BY_PROGRAM").result(),
+            "a modified argument": list(pool.map(add_in_place, [numpy.ones(100_000)] * 3)),
+            "an exception": repr(pool.submit(int, "x").exception()),
+            "globals after an exception": pool.submit(increment).result(),
+        }
+        first_draw = pool.submit(pool_model.draw).result()
+    with create(1) as pool:
+        found["globals of a new pool"] = pool.submit(increment).result()
+        found["equal random numbers"] = pool.submit(pool_model.draw).result() == first_draw
+    with create(1, initializer=int, initargs=("x",)) as pool:
+        found["a failed initializer"] = pool.submit(abs, 1).exception() is not None
+    return found
+
+
+def joblib_outcomes():
+    def run(function, *arguments):
+        return joblib.Parallel(2, batch_size=1)(joblib.delayed(function)(*arguments) for _ in range(12))
+
+    return {
+        "module variables": run(pool_model.describe),
+        "calls share a cache": len(set(run(pool_model.predict, 0))) < 12,
+        "globals": run(increment),
+        "environment": run(os.getenv, "SET_BY_PROGRAM"),
+        "limits threads": all(run(os.getenv, "OMP_NUM_THREADS")),
+    }
+
+
+class SameResults(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        self.cluster = muster.connect()
+        self.addCleanup(self.cluster.close)
+
+    def test_executor_and_process_pool(self):
+        local = functools.partial(ProcessPoolExecutor, mp_context=multiprocessing.get_context("spawn"))
+        self.assertEqual(outcomes(self.cluster.executor), outcomes(local))
+
+    def test_backend_and_loky(self):
+        with self.cluster.joblib_backend():
+            remote = joblib_outcomes()
+        self.assertEqual(remote, joblib_outcomes())
+
+    def test_run_and_local_call(self):
+        self.assertEqual(self.cluster.run(pool_model.describe), pool_model.describe())
+
+    def test_a_repeated_array_is_sent_once(self):
+        with mock.patch("muster._functions._send", wraps=muster._functions._send) as send:
+            with self.cluster.executor(1) as pool:
+                list(pool.map(len, [numpy.ones(100_000)] * 5))
+        self.assertEqual([call.args[1] for call in send.call_args_list].count(b"b"), 1)
+
+
+if __name__ == "__main__":
+    unittest.main()
