@@ -243,7 +243,8 @@ class Functions(unittest.TestCase):
         return sum(counts)
 
     def test_call_data_does_not_pass_through_the_controller(self):
-        self.assertLess(self.relayed_bytes(), 1000)
+        # Each attempt to connect to a worker that is starting adds a few hundred bytes. The array has 2 MiB.
+        self.assertLess(self.relayed_bytes(), 64 << 10)
 
     def test_calls_to_an_unreachable_node_use_the_relay(self):
         self.addCleanup(muster._stream._retry_at.clear)
