@@ -26,7 +26,10 @@ export function TaskFiles({ task }: { readonly task: TaskView }) {
         </>
       )}
       {checkpoint ? <CheckpointFiles taskId={id} savedAt={checkpoint.saved_at} /> : null}
-      {areOutputsMissing || isRunning || (checkpoint?.problem && task.ended_at !== null) ? (
+      {areOutputsMissing ||
+      task.undeclared_files ||
+      isRunning ||
+      (checkpoint?.problem && task.ended_at !== null) ? (
         <RetainedFiles taskId={id} isRunning={isRunning} />
       ) : null}
     </section>
@@ -53,7 +56,7 @@ function CheckpointFiles({
   );
 }
 
-/** Files that are only on the task's node, because it is running or its files could not be stored. */
+/** Files that are only on the task's node, because it is running or they were not stored. */
 function RetainedFiles({
   taskId,
   isRunning,
@@ -72,7 +75,7 @@ function RetainedFiles({
       <p>
         {isRunning
           ? `The task has ${plural(total, 'file')} on ${sanitise(node)}, which may be incomplete:`
-          : `${sanitise(node)} retains ${plural(total, 'file')} from this task for one day:`}{' '}
+          : `${sanitise(node)} retains ${plural(total, 'file')} from this task for up to one day:`}{' '}
         <a download="" href={`${base}*?archive=true`}>
           <Download aria-hidden="true" /> Download all
         </a>

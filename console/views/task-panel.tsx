@@ -103,9 +103,11 @@ function tabsOf({
   state,
   checkpoint,
   outputs,
-  outputs_missing: hasRetainedFiles,
+  outputs_missing: areOutputsMissing,
+  undeclared_files: undeclared,
   has_receipt: hasReceipt = false,
 }: TaskView): readonly (typeof tabs)[number][] {
+  const hasRetainedFiles = areOutputsMissing || undeclared !== undefined;
   const hasFiles =
     outputs.length > 0 || hasRetainedFiles || checkpoint !== undefined || state === 'running';
   return tabs.filter(([key]) => (key !== 'files' || hasFiles) && (key !== 'receipt' || hasReceipt));

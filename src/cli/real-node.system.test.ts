@@ -8,7 +8,8 @@ import {
   chown,
   mkdir,
   mkdtemp,
-  open, readdir,
+  open,
+  readdir,
   readFile,
   realpath,
   rm,
@@ -234,6 +235,29 @@ test('outputs of a detached task can be listed and fetched later', async () => {
   assert.match(missing.stderr, /no such output file\n[^]*Details: none\n/);
 });
 
+test('undeclared files are kept and can be fetched, also after a crash', async () => {
+  const cwd = join(directory, 'undeclared');
+  await mkdir(cwd);
+  for (const name of ['read', 'edited']) await writeFile(join(cwd, name), 'old\n');
+  const run = async (flags: string, script: string) =>
+    (await runCli(command(flags, script), { home, cwd })).stderr;
+  const idIn = (note: string) => /fetch (\w+) --all/.exec(note)?.[1] ?? assert.fail(note);
+  const filesIn = async (name: string) =>
+    (await readdir(join(cwd, name), { recursive: true })).toSorted();
+  const work = 'sleep 0.1; mkdir d; touch -d 2001-01-01 d/model; echo new >edited; kill -SEGV $$';
+  for (const flags of ['--sync', '--input read --input edited']) {
+    assert.equal(await run(`${flags} -o out --output-dir ../declared`, 'cp read out'), '');
+    const notice = await run(flags, work);
+    assert.match(notice, /\(d\/model, edited\)/);
+    const id = idIn(notice);
+    assert.equal((await muster(`fetch ${id} --follow --into ../${id}`, { cwd })).code, 139);
+    assert.deepEqual(await filesIn(`../${id}`), ['d', 'd/model', 'edited']);
+  }
+  const array = idIn(await run('--array 1-2 -o a', 'touch a b'));
+  assert.equal((await muster(`fetch ${array} --all --into items`, { cwd })).code, 0);
+  assert.deepEqual(await filesIn('items'), ['1', '1/a', '1/b', '2', '2/a', '2/b']);
+});
+
 test('fetching another user’s files requires an explicit --into directory', async () => {
   const cwd = join(directory, 'careful');
   await mkdir(cwd);
@@ -301,8 +325,8 @@ test('undeclared output files can be fetched from the node and are deleted with 
   await mkdir(join(cwd, 'all'));
   await writeFile(join(cwd, 'all/latest'), 'mine');
   const all = await muster(`fetch ${id} --into all`, { cwd });
-  assert.equal(all.code, 0);
-  assert.match(all.stderr, /^muster: skipped files that already exist .*: latest\n$/);
+  assert.equal(all.code, 1);
+  assert.match(all.stderr, /skipped files that already exist\n[^]*Details: latest\n/);
   assert.equal(await readFile(join(cwd, 'all/latest'), 'utf8'), 'mine');
   const found = await readdir(join(cwd, 'all'), { recursive: true });
   assert.deepEqual(found.toSorted(), [...names, 'in', 'out'].toSorted());
@@ -378,7 +402,8 @@ test('exec passes bytes, the end of input and the exit status unchanged', async 
   assert.match(typed.stdout, /HI/);
 
   const interrupted = startCli(['exec', id, 'sh', '-c', 'echo $$ >pid; cat; : >complete'], {
-    home, stdin: { open: true },
+    home,
+    stdin: { open: true },
   });
   const succeeds = async (script: string) =>
     (await runCli(['exec', '-n', id, 'sh', '-c', script], { home })).code === 0;

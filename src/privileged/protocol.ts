@@ -271,7 +271,10 @@ export const privilegedOperations = {
   >(),
   'files.clearWork': operation(fields({ directory })).returns<void>(),
   'files.retire': operation(
-    fields({ keys: Type.Array(key), keep: fields({ output: Flag, work: Flag }) }),
+    fields({
+      keys: Type.Array(key),
+      keep: fields({ output: Flag, work: Flag, undeclaredBytes: Type.Optional(Amount) }),
+    }),
   ).returns<void>(),
   'files.findRetained': operation(fields({ key })).returns<RetainedAttempt>(),
   'files.delete': operation(fields({ key })).returns<void>(),

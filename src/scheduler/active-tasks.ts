@@ -189,7 +189,7 @@ export class ActiveTasks {
     if (!task.awaitsLookup) return;
     task.awaitsLookup = false;
     if (!earlier?.outcome) return this.#ready.push(task);
-    const { receipt, usage: _usage, ...result } = earlier.outcome;
+    const { receipt, usage: _usage, undeclared_files: _undeclared, ...result } = earlier.outcome;
     const origin = {
       task_id: earlier.id,
       attempt: earlier.attempt,

@@ -125,6 +125,11 @@ export class AccountDirectories {
     return this.#loans.get(directory);
   }
 
+  /** Keeps a working directory from being lent or recalled until the result is disposed. */
+  hold(directory: string): Promise<Disposable> {
+    return this.#locks.take(directory);
+  }
+
   /** Lends a working directory to the account's file process. No process of the attempt may be running. */
   async lend(directory: string, account: string): Promise<void> {
     using _ = await this.#locks.take(directory);

@@ -99,6 +99,26 @@ test('the newest retired attempts are retained and can be located', async () => 
   assert.equal(await directories.locate({ taskId: 'c', attempt: 1 }), join(root, 'ended', 'c.1'));
 });
 
+test('undeclared files have their own quota, which holds across restarts', async () => {
+  const retire = async (id: string, charged: { undeclaredBytes?: number }) => {
+    const directories = await started();
+    await directories.create(assignment(id));
+    await directories.retire(assignment(id), { output: false, work: true, ...charged });
+    return (await readdir(join(root, 'ended'), { recursive: true }))
+      .filter((path) => path.endsWith('/work'))
+      .sort();
+  };
+  await retire('declared', {});
+  assert.deepEqual(await retire('huge', { undeclaredBytes: 2 ** 50 }), [
+    'declared.1/work',
+    'huge.1/work',
+  ]);
+  assert.deepEqual(await retire('small', { undeclaredBytes: 1 }), [
+    'declared.1/work',
+    'small.1/work',
+  ]);
+});
+
 test('a crash-looping task does not evict the logs of other tasks', async () => {
   const directories = await started({ endedMax: 3 });
   const retire = async (id: string, attempt: number) => {
@@ -457,7 +477,7 @@ test('retained files can be listed until they are deleted, and globs skip inputs
   const directories = await started();
   const workFiles = filesOf(directories);
   const key = { taskId: 'a', attempt: 1 };
-  const inputs = ['in/data', '[x]*'].map((path) => ({ path, sha256: '', size_bytes: 1 }));
+  const inputs = ['in/data', '[x]*'].map((path) => ({ path, sha256: '', size_bytes: path.length }));
   const directory = await directories.create({
     ...assignment('a'),
     spec: { command: ['x'], inputs },

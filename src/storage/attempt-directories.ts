@@ -42,8 +42,10 @@ import type {
   SnapshotQuery,
   TreeEviction,
   UnfinishedAttempt,
+  WrittenFiles,
 } from './ports/attempt-directories.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
+import { findWrittenFiles } from './written-files.ts';
 
 /** Delay before the trash is emptied, so that one process deletes many directories. */
 const trashMs = 1000;
@@ -86,6 +88,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly accounts: AccountDirectories;
   /** The accounts of the attempts whose outputs are read after the exit, by directory. */
   readonly #withOutputs = new Map<string, string>();
+  /** When each attempt of this process was launched, by directory. */
+  readonly #launchedAt = new Map<string, number>();
   readonly #snapshotSlots = new Slots(taskLimits.snapshotsMax);
   #isWritable = true;
   #moveCount = 0;
@@ -147,6 +151,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async reclaimSpace(): Promise<boolean> {
     if (!this.#isWritable) await this.#probeWritable();
+    await this.#retainedWork.applyQuota();
     if (!this.#ended.isDiskLow()) return true;
     // Serialise cleanups, so that each one sees the space that the previous one freed.
     const before = this.#cleanup.catch(() => {});
@@ -310,7 +315,13 @@ export class FileAttemptDirectories implements AttemptDirectories {
     if (this.accounts.isLent(directory)) await this.accounts.recall(directory);
   }
 
+  recordLaunch(directory: string): void {
+    // Round up, because file times have fractions of a millisecond.
+    this.#launchedAt.set(this.#checked(directory), this.#clock.wallNow() + 1);
+  }
+
   async #releaseWork(directory: string): Promise<void> {
+    this.#launchedAt.delete(directory);
     this.#withOutputs.delete(directory);
     await this.accounts.recall(directory);
   }
@@ -342,11 +353,28 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async summarize(directory: string): Promise<ExitSummary> {
-    const [stdout, stderr] = await Promise.all([
+    const [written, stdout, stderr] = await Promise.all([
+      this.#writtenIn(directory),
       this.tail(directory, 'stdout'),
       this.tail(directory, 'stderr'),
     ]);
-    return { stdout, stderr, hasRoom: await this.reclaimSpace() };
+    return { stdout, stderr, written, hasRoom: await this.reclaimSpace() };
+  }
+
+  async #writtenIn(directory: string): Promise<WrittenFiles> {
+    const name = this.#nameOf(directory);
+    using _ = await this.accounts.hold(directory);
+    using root = this.#storage.open(this.#root);
+    const loan = this.accounts.loanOf(directory);
+    const work = loan === undefined || root.stat(`${name}/work`) ? `${name}/work` : loan;
+    const createdAt = root.stat(`${name}/assignment.json`)?.mtimeMs ?? 0;
+    // After an adoption, the launch is assumed to be early, so that no written file is missed.
+    return await findWrittenFiles(
+      root,
+      work,
+      createdAt,
+      this.#launchedAt.get(directory) ?? createdAt,
+    );
   }
 
   /** The size and the last bytes of an output stream. */
@@ -389,7 +417,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const ended = this.#endedDirectory(key);
     using root = this.#storage.open(this.#root);
     await root.rename(this.#nameOf(directory), this.#nameOf(ended));
-    if (keep.work) await this.#retainedWork.add(ended);
+    if (keep.work) await this.#retainedWork.add(ended, keep.undeclaredBytes);
     await this.#ended.add(ended);
   }
 
@@ -466,6 +494,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async #discardAttempt(directory: string): Promise<void> {
+    this.#retainedWork.forget(directory);
     await this.#releaseWork(directory);
     await this.#discard(directory);
   }
@@ -509,8 +538,7 @@ function nameOf({ taskId, attempt }: AttemptKey): string {
 
 function notRetained(): MusterError {
   return new MusterError('NOT_FOUND', 'the node has no retained files for this task', {
-    details:
-      'files are retained for one day if outputs could not be stored, unless the disk is nearly full',
+    details: 'files are retained for one day, unless the node needs their space earlier',
   });
 }
 

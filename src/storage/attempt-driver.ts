@@ -11,7 +11,7 @@ import type { FileAttemptDirectories } from './attempt-directories.ts';
  */
 export function withWorkDirectories<Base extends Driver>(
   driver: Base,
-  directories: Pick<FileAttemptDirectories, 'recallWork' | 'lendOutputs'>,
+  directories: Pick<FileAttemptDirectories, 'recallWork' | 'recordLaunch' | 'lendOutputs'>,
 ): Base {
   const overrides: Pick<Driver, 'start' | 'launch' | 'adopt'> = {
     start: (events) =>
@@ -27,6 +27,7 @@ export function withWorkDirectories<Base extends Driver>(
       if (launch.trees && !runtimeFor(launch.isolationLevel).mountsTrees)
         throw new MusterError('INVALID_ARGUMENT', 'this runtime cannot mount cached files');
       await directories.recallWork(launch.directory);
+      directories.recordLaunch(launch.directory);
       await driver.launch(launch);
     },
     async adopt(key, directory) {

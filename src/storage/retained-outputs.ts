@@ -4,12 +4,15 @@ import { taskLimits } from '../domain/tasks/limits.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { AttemptStorage } from './attempt-storage.ts';
 
-/** Maximum fraction of the disk that the logs of finished attempts may use. */
+/** Maximum fraction of the disk for the logs of finished attempts, and again for their undeclared files. */
 const diskShareMax = 1 / 10;
 /** The low-disk threshold is this fraction of the disk, clamped to the two bounds below. */
 const lowDiskShare = 1 / 20;
 const lowDiskBytesMin = 2 * taskLimits.diskFreeBytesMin;
 const lowDiskBytesMax = 128 << 20;
+
+/** The file in an attempt's directory that records `RetainedParts.undeclaredBytes`. */
+const sizeFile = 'undeclared-bytes';
 
 export interface RetainedLogsDeps {
   readonly storage: AttemptStorage;
@@ -83,7 +86,7 @@ export class RetainedLogs {
   #isFull(): boolean {
     if (this.#retained.size > this.#deps.countMax) return true;
     if (this.#retained.size <= 1) return false;
-    return this.#bytes > Math.min(this.#deps.bytesMax, diskShareMax * this.#disk().sizeBytes);
+    return this.#bytes > Math.min(this.#deps.bytesMax, diskShareMax * diskOf(this.#deps).sizeBytes);
   }
 
   /**
@@ -108,25 +111,22 @@ export class RetainedLogs {
   }
 
   #missingBytes(): number {
-    const { sizeBytes, freeBytes } = this.#disk();
+    const { sizeBytes, freeBytes } = diskOf(this.#deps);
     const thresholdBytes = Math.min(
       Math.max(lowDiskShare * sizeBytes, lowDiskBytesMin),
       lowDiskBytesMax,
     );
     return thresholdBytes - freeBytes;
   }
+}
 
-  /**
-   * Returns the disk's size and free space. The synchronous call is cheap, because it needs no disk
-   * I/O.
-   */
-  #disk(): { readonly sizeBytes: number; readonly freeBytes: number } {
-    using directory = this.#deps.storage.open(this.#deps.directory);
-    const { blocks, bavail, frsize } = directory.statfs();
-    // Some file systems report a size of 0.
-    if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
-    return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
-  }
+/** Returns the disk's size and free space. The synchronous call is cheap, because it needs no disk I/O. */
+function diskOf(deps: Pick<RetainedLogsDeps, 'storage' | 'directory'>) {
+  using directory = deps.storage.open(deps.directory);
+  const { blocks, bavail, frsize } = directory.statfs();
+  // Some file systems report a size of 0.
+  if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
+  return { sizeBytes: blocks * frsize, freeBytes: bavail * frsize };
 }
 
 async function byAge({ storage, directory: place }: RetainedLogsDeps): Promise<string[]> {
@@ -150,14 +150,18 @@ export interface RetainedWorkDeps {
 }
 
 /**
- * Working directories of finished attempts whose declared outputs could not be stored. They are
- * retained for a limited time so that users can fetch the files. The oldest are evicted at the
- * count limit, and all of them when the disk is nearly full.
+ * Working directories of finished attempts, retained for a limited time so that users can fetch the files.
+ * Those whose declared outputs could not be stored have a count limit. Those with undeclared files have a
+ * separate quota, so they never displace the others. All are evicted when the disk is nearly full.
  */
 export class RetainedWork {
   readonly #deps: RetainedWorkDeps;
   /** The function that cancels each directory's expiry timer, oldest first. */
   readonly #retained = new Map<string, () => void>();
+
+  /** The sizes of those that have only undeclared files, oldest first. */
+  readonly #undeclared = new Map<string, number>();
+  #undeclaredBytes = 0;
 
   constructor(deps: RetainedWorkDeps) {
     this.#deps = deps;
@@ -167,10 +171,14 @@ export class RetainedWork {
   async start(): Promise<void> {
     const { storage, directory: place } = this.#deps;
     using parent = storage.open(place);
-    for (const name of await parent.list()) {
-      // The ctime is the time of the rename into `ended`, which was the last change.
-      const found = parent.stat(`${name}/work`) && parent.stat(name);
-      if (found) this.#keepSince(join(place, name), found.ctimeMs);
+    // The ctime is the time of the retirement, which was the last change.
+    const found = (await parent.list())
+      .filter((name) => parent.stat(`${name}/work`))
+      .map((name) => ({ name, sinceMs: parent.stat(name)?.ctimeMs ?? 0 }));
+    for (const { name, sinceMs } of found.toSorted((a, b) => a.sinceMs - b.sinceMs)) {
+      this.#keepSince(join(place, name), sinceMs);
+      const size = await parent.read(`${name}/${sizeFile}`, 32);
+      if (size) this.#charge(join(place, name), Number(size.bytes) || 0);
     }
   }
 
@@ -194,10 +202,37 @@ export class RetainedWork {
     this.#retained.clear();
   }
 
-  async add(directory: string): Promise<void> {
+  async add(directory: string, undeclaredBytes?: number): Promise<void> {
+    this.forget(directory);
     this.#keep(directory, taskLimits.workDirectoryRetentionMs);
-    const [oldest = directory] = this.#retained.keys();
-    if (this.#retained.size > taskLimits.retainedWorkDirectoriesMax) await this.#discard(oldest);
+    if (undeclaredBytes !== undefined) {
+      this.#charge(directory, undeclaredBytes);
+      using attempt = this.#deps.storage.open(directory);
+      // If the disk is too full for this, the directory is about to be evicted.
+      await attempt.writeFile(sizeFile, String(undeclaredBytes), 0o600).catch(() => {});
+    } else if (this.#retained.size - this.#undeclared.size > taskLimits.retainedWorkDirectoriesMax)
+      await this.#discard(
+        this.#retained.keys().find((one) => !this.#undeclared.has(one)) ?? directory,
+      );
+  }
+
+  #charge(directory: string, sizeBytes: number): void {
+    this.#undeclared.set(directory, sizeBytes);
+    this.#undeclaredBytes += sizeBytes;
+  }
+
+  /** Evicts the oldest undeclared files, but not the newest. The quota shrinks as the disk fills. */
+  async applyQuota(): Promise<void> {
+    if (this.#undeclared.size <= 1) return;
+    const { sizeBytes, freeBytes } = diskOf(this.#deps);
+    const bytesMax = Math.min(diskShareMax * sizeBytes, freeBytes);
+    for (const oldest of this.#undeclared.keys()) {
+      const { size: count } = this.#undeclared;
+      const fits =
+        count <= taskLimits.undeclaredWorkDirectoriesMax && this.#undeclaredBytes <= bytesMax;
+      if (fits || count === 1) return;
+      await this.#discard(oldest);
+    }
   }
 
   /** Deletes all retained working directories, and resolves with whether there were any. */
@@ -219,6 +254,8 @@ export class RetainedWork {
   forget(directory: string): void {
     this.#retained.get(directory)?.();
     this.#retained.delete(directory);
+    this.#undeclaredBytes -= this.#undeclared.get(directory) ?? 0;
+    this.#undeclared.delete(directory);
   }
 
   #keep(directory: string, forMs: number): void {

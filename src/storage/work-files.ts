@@ -337,9 +337,16 @@ export class ProcessWorkFiles implements WorkFiles {
           ),
         }),
     });
-    const inputPaths = new Set(work.spec.inputs?.map((input) => input.path));
+    const inputs = new Map(work.spec.inputs?.map((input) => [input.path, input]));
+    const isProvided = ({ path: name, sizeBytes, modifiedAt = Infinity }: ProducedFile) => {
+      const input = inputs.get(name);
+      // The files of an environment are older than the attempt.
+      if (!input)
+        return work.spec.setup !== undefined && path === '*' && modifiedAt < createdAt * 1000;
+      return input.size_bytes === sizeBytes && (input.modified_at_ms ?? modifiedAt) === modifiedAt;
+    };
     const isSelected = (file: ProducedFile) =>
-      file.path === path || (isPattern && !inputPaths.has(file.path));
+      file.path === path || (isPattern && !isProvided(file));
     const files = found.filter((file) => file.problem === undefined && isSelected(file));
     if (files.length > 0) return { work, files };
     const problem = found.find((file) => file.path === path)?.problem;

@@ -19,6 +19,7 @@ import { progressHook } from '../../worker/node/hooks/progress.ts';
 import { setupHook } from '../../worker/node/hooks/setup.ts';
 import { stdinHook } from '../../worker/node/hooks/stdin.ts';
 import { syncHook } from '../../worker/node/hooks/sync.ts';
+import { undeclaredFilesHook } from '../../worker/node/hooks/undeclared-files.ts';
 import type { NodeWorkerDeps } from './worker-adapters.ts';
 
 /** Everything that the hooks need. Each hook declares the part that it uses. */
@@ -63,6 +64,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     // After setup, so that a checkpoint never becomes part of a cached environment. After the outputs,
     // because saving it deletes replaced files, which an output may equal.
     checkpointHook(deps),
+    undeclaredFilesHook(),
     // Last, because it signs the outcome.
     receiptHook(deps),
   ];

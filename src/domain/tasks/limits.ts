@@ -218,7 +218,12 @@ export const taskLimits = {
    * not stored. The oldest are deleted first. All are deleted when the disk is nearly full.
    */
   retainedWorkDirectoriesMax: 100,
-  /** Retention period for the work directories described under `retainedWorkDirectoriesMax`. */
+  /**
+   * Work directories that a node retains for their undeclared files. They may use 10% of the disk, and no
+   * more than its free space. The oldest are deleted first, and the newest only when the disk is nearly full.
+   */
+  undeclaredWorkDirectoriesMax: 1000,
+  /** Retention period for the work directories of finished attempts. */
   workDirectoryRetentionMs: 24 * 3600 * 1000,
   /**
    * Time after startup or a clock change during which no file is deleted because of its age, since

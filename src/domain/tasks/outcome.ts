@@ -81,6 +81,14 @@ export function refusalForVolumes(paths: readonly string[]) {
   return { reason_code: 'image_volumes' satisfies AttemptReasonCode, volume_paths: reported };
 }
 
+/** Files that a task wrote but did not declare as outputs. Its node retains them. */
+export const UndeclaredFiles = Type.Object({
+  count: Count,
+  /** The first paths. Empty if all files are hidden or are caches. */
+  examples: Type.Array(Type.String({ maxLength: 200 }), { maxItems: 3 }),
+});
+export type UndeclaredFiles = Static<typeof UndeclaredFiles>;
+
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
   /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
@@ -106,6 +114,7 @@ export const AttemptOutcome = Type.Object({
   output_metadata: Type.Optional(TreeMetadata),
   /** The command succeeded but its output files were not stored. Such a task is not retried. */
   lacks_outputs: Type.Optional(Type.Boolean()),
+  undeclared_files: Type.Optional(UndeclaredFiles),
   usage: Type.Optional(Usage),
   receipt: Type.Optional(StoredReceipt),
   /** Reported only for an attempt that is part of a sampled trace. */

@@ -5,14 +5,14 @@ import { type Descriptors } from '../../lib/rpc/descriptor-channel.ts';
 import { type Dispatch, dispatchTo } from '../../lib/rpc/operations.ts';
 import { tooManyFiles } from '../../lib/system/descriptor-passing.ts';
 import { explainStartFailure, headBytes } from '../failed-start.ts';
-import { isTreeOfKind } from '../model/trees.ts';
+import { isTreeOfKind, syncTimeOf } from '../model/trees.ts';
 import { notLentMessage, workProtocol } from '../work-protocol.ts';
 import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
 import { findEnvironment, SetupWatch } from './environments.ts';
 import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
 import { placeEntries, placeLayout } from './place-layout.ts';
-import { copyTree, isTaken, isUnchangedSyncedFile, syncTimeOf, TreeCache } from './trees.ts';
+import { copyTree, isTaken, isUnchangedSyncedFile, TreeCache } from './trees.ts';
 
 /** @param root The account's directory, with a final slash. */
 export function workOperations(root: string, descriptors: Descriptors): Dispatch {

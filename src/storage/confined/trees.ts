@@ -9,15 +9,8 @@ import { localPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
 import { renameWhenFree } from '../../lib/system/rename-when-free.ts';
+import { hasSyncTime } from '../model/trees.ts';
 import { copyContent, isInside, takeTurns } from './file-content.ts';
-
-/** The fraction of a second in the modification time of synced files. File systems store it exactly. */
-const syncedFraction = 2 ** -7;
-
-/** A new modification time for synced files, in seconds. Its fraction identifies them until they change. */
-export function syncTimeOf(nowMs: number): number {
-  return Math.floor(nowMs / 1000 - syncedFraction) + syncedFraction;
-}
 
 /**
  * @param syncRoot The tree that the synced files came from.
@@ -32,7 +25,7 @@ export function isUnchangedSyncedFile(
 ): boolean {
   const { mtimeMs = 0, size } =
     fs.lstatSync(localPath(work, path), { throwIfNoEntry: false }) ?? {};
-  if (mtimeMs % 1000 === syncedFraction * 1000) return true;
+  if (hasSyncTime(mtimeMs)) return true;
   if (!fs.existsSync(syncRoot)) return mtimeMs <= createdAt * 1000;
   const source = localPath(syncRoot, path);
   if (!fs.existsSync(source)) return false;

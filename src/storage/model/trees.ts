@@ -44,3 +44,15 @@ export function evictableTrees(
   });
   return newestFirst.filter((tree) => !kept.includes(tree));
 }
+
+/** The fraction of a second in the modification time of synced files. File systems store it exactly. */
+const syncedFraction = 2 ** -7;
+
+/** A new modification time for synced files, in seconds. Its fraction identifies them until they change. */
+export function syncTimeOf(nowMs: number): number {
+  return Math.floor(nowMs / 1000 - syncedFraction) + syncedFraction;
+}
+
+export function hasSyncTime(mtimeMs: number): boolean {
+  return mtimeMs % 1000 === syncedFraction * 1000;
+}

@@ -25,10 +25,20 @@ export interface UnfinishedAttempt {
   readonly isInSetup: boolean;
 }
 
+/** The files that an attempt created or changed in its working directory. */
+export interface WrittenFiles {
+  /** The first ones. `mayBeInput` means that the node may have placed the file just before the launch. */
+  readonly files: readonly { readonly path: string; readonly mayBeInput: boolean }[];
+  readonly count: number;
+  /** The space that deleting the directory would free. */
+  readonly diskBytes: number;
+}
+
 /** What the result of an exited attempt needs from the disk. */
 export interface ExitSummary {
   readonly stdout: OutputTail;
   readonly stderr: OutputTail;
+  readonly written: WrittenFiles;
   /** See `reclaimSpace`. */
   readonly hasRoom: boolean;
 }
@@ -37,10 +47,10 @@ export interface ExitSummary {
 export interface RetainedParts {
   /** Whether to keep its logs, because the controller has only their tails. */
   readonly output: boolean;
-  /**
-   * Whether to keep its working directory for one day, because declared outputs were not stored.
-   */
+  /** Whether to keep its working directory for one day. */
   readonly work: boolean;
+  /** Its size, if it is kept only for undeclared files and therefore counts towards their quota. */
+  readonly undeclaredBytes?: number;
 }
 
 /** A finished attempt whose working directory is retained. */

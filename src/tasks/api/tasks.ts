@@ -2,7 +2,7 @@
 
 import { TreeMetadata } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { attemptReasonCodes, Usage } from '../../domain/tasks/outcome.ts';
+import { attemptReasonCodes, UndeclaredFiles, Usage } from '../../domain/tasks/outcome.ts';
 import { OutputFile, TaskSpec } from '../../domain/tasks/spec.ts';
 import { type AttemptState, attemptTransitions, taskStates } from '../../domain/tasks/states.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
@@ -121,6 +121,12 @@ export const Task = namedObject('Task', {
     description:
       'the command succeeded, but requested outputs are missing; its files stay at /tasks/{id}/retained-files for one day',
   }),
+  undeclared_files: Type.Optional(
+    Type.Object(UndeclaredFiles.properties, {
+      description:
+        'files that the task wrote but did not declare; they stay at /tasks/{id}/retained-files for up to one day',
+    }),
+  ),
   usage: nullable(Usage),
   array: nullable(Type.String({ description: 'id of the job array that contains the task' })),
   group: Type.Optional(nullable(Type.String({ description: 'deprecated name of `array`' }))),

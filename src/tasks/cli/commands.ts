@@ -37,7 +37,7 @@ export function define(program: MusterCommand, run: Run): void {
     'fetch <task> [file...]',
     'download the output files and the checkpoint of a task',
     [
-      ['muster fetch 01hf3k', 'all files, into the current directory'],
+      ['muster fetch 01hf3k', 'all outputs, into the current directory'],
       ["muster fetch 01hf3k 'out/*.csv' --into results", 'matching files, into another directory'],
       ['muster fetch 01hf3k loss.csv', 'any file of a running task, as it is now'],
       ['muster fetch 01hf3k --follow', 'wait for the task to end first'],
@@ -45,7 +45,8 @@ export function define(program: MusterCommand, run: Run): void {
     ],
   )
     .option('--into, --output-dir <directory>', 'destination directory (default: the current one)')
-    .option('-f, --follow', 'wait until the task has ended')
+    .option('--all', 'also download the files that were not declared with --output')
+    .option('-f, --follow', 'wait until the task has ended, and exit with its exit code')
     .action(run(async () => (await import('./fetch.ts')).fetchFiles));
 
   definePrune(tasks, run);
@@ -236,10 +237,7 @@ function defineWait(parent: MusterCommand, run: Run, shortcut?: string): void {
     [`muster ${name} $(cat ids) --timeout 1h`, 'wait for several, for up to an hour'],
   ];
   leaf(parent, 'wait <task...>', 'wait for tasks to end', examples, shortcutOptions(shortcut))
-    .option(
-      '--exit-code',
-      'exit with the first non-zero exit code of the tasks (default)',
-    )
+    .option('--exit-code', 'exit with the first non-zero exit code of the tasks (default)')
     .duration('--timeout <duration>', 'maximum time to wait; exit with 8 if it expires')
     .remoteAction(run(async () => (await import('./actions.ts')).waitTasks));
 }

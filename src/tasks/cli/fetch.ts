@@ -6,12 +6,13 @@ import type { MusterClient } from '../../client/muster-client.ts';
 import type { OutputFile } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { exactPattern } from '../../lib/glob.ts';
+import { exactPattern, matchesPatterns } from '../../lib/glob.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { checkpointText } from '../checkpoints/model/checkpoint-text.ts';
 import { waitFor } from './actions.ts';
+import { endNotice, taskExitCode, undeclaredNotice } from './notices.ts';
 import {
   fetchHint,
   fetchOutputs,
@@ -45,11 +46,11 @@ export async function listOutputs(cli: Cli, [id = '']: readonly string[]): Promi
       : {};
   const stored = new Map([...saved, ...task.outputs].map((file) => [file.path, file]));
   const outputs = [...stored.values()].map((file) => ({ ...file, node: null }));
-  const retained = task.outputs_missing ? await listRetained(cli, client, task.id) : [];
+  const retained = hasRetainedFiles(task) ? await listRetained(cli, client, task.id) : [];
   await cli.showList(
     outputsView,
-    [...outputs, ...retained],
-    task.outputs_missing ? '' : noOutputsReason(task),
+    [...outputs, ...retained.filter(({ path }) => !stored.has(path))],
+    hasRetainedFiles(task) ? '' : noOutputsReason(task),
   );
 }
 
@@ -73,17 +74,22 @@ async function listRetained(cli: Cli, client: MusterClient, id: string): Promise
   }
 }
 
+function hasRetainedFiles(task: TaskView): boolean {
+  return task.outputs_missing || task.undeclared_files !== undefined;
+}
+
 interface FetchOptions {
+  readonly all?: boolean;
   readonly outputDir?: string;
   readonly follow?: boolean;
 }
 
-/** Downloads a task's output files. */
+/** Downloads a task's output files. With `follow`, returns the task's exit code. */
 export async function fetchFiles(
   cli: Cli,
   [id = '', ...patterns]: readonly string[],
-  { outputDir, follow = false }: FetchOptions,
-): Promise<void> {
+  { outputDir, follow = false, all = false }: FetchOptions,
+): Promise<number> {
   const directory = outputDir ?? '.';
   await prepareDirectory(directory);
   const client = await cli.client();
@@ -94,11 +100,26 @@ export async function fetchFiles(
     return (await import('../arrays/cli/actions.ts')).fetchArray(cli, array, patterns, {
       directory,
       follow,
+      all,
     });
   }
   const shown = await client.request('GET /tasks/:id', { id });
   if (!isExplicit) requireOwnTask(shown);
   const task = follow ? await waitFor(client, shown.id, Infinity) : shown;
+  if (isTerminal(task.state) && task.state !== 'completed' && !task.outputs_missing)
+    await cli.note(
+      `${endNotice(task) ?? `muster: task ${task.id}: failed`}; its files may be incomplete`,
+    );
+  await fetchFromTask(cli, client, task, { patterns, directory, all });
+  return follow ? taskExitCode(task) : 0;
+}
+
+async function fetchFromTask(
+  cli: Cli,
+  client: MusterClient,
+  task: TaskView,
+  { patterns, directory, all }: { patterns: readonly string[]; directory: string; all: boolean },
+): Promise<void> {
   const { checkpoint } = task;
   const declared = [
     ...(task.spec?.outputs ?? []),
@@ -117,13 +138,23 @@ export async function fetchFiles(
     for (const glob of missing) await cli.note(`muster: no file matches ${printable(glob)} yet`);
     return;
   }
+  const isPacked = files.some((file) => file.packed_files !== undefined);
+  const fetched = new Set([...files, ...saved].map(({ path }) => path));
+  const except = (path: string) => fetched.has(path) || (isPacked && matchesPatterns(globs, path));
+  if (all && hasRetainedFiles(task) && (patterns.length === 0 || unmatched.length === 0))
+    return await fetchRetainedFiles(cli, client, task.id, { glob: null, directory, except });
   // A checkpoint alone is a valid result, because a task that has not completed may have no outputs.
   const isEnough = checkpoint !== undefined && patterns.length === 0 && !task.outputs_missing;
-  if ((unmatched.length === 0 || isEnough) && count > 0) return;
-  if (!task.outputs_missing) throw noSuchOutput(task, unmatched);
+  if ((unmatched.length === 0 || isEnough) && count > 0) {
+    const notice = undeclaredNotice(task);
+    if (notice) await cli.note(notice);
+    return;
+  }
+  if (!hasRetainedFiles(task)) throw noSuchOutput(task, unmatched);
   // Without patterns, fetch all files that the node retained, in case `--output` misspelled a name.
   const retained = patterns.length > 0 ? unmatched : [null];
-  for (const glob of retained) await fetchRetainedFiles(cli, client, task.id, { glob, directory });
+  for (const glob of retained)
+    await fetchRetainedFiles(cli, client, task.id, { glob, directory, except });
 }
 
 interface Selection {
@@ -225,6 +256,6 @@ function noOutputsReason({ state }: TaskView): string {
   if (state === 'running')
     return 'the task is running; name the files to download from its directory';
   return isTerminal(state)
-    ? 'no output files: only files declared with --output are kept'
+    ? 'no output files: the task left none in its working directory'
     : `the task is ${state}; output files are available after it ends`;
 }

@@ -67,6 +67,17 @@ export function endNotice(task: TaskView): string | undefined {
   return `muster: task ${id}: ${state}${cause ? ` (${cause})` : ''}`;
 }
 
+/**
+ * Names the files that a task wrote without declaring them. Returns undefined if there are none.
+ * @param id What to fetch: the task, or its job array.
+ */
+export function undeclaredNotice(task: TaskView, id = task.id): string | undefined {
+  const { count = 0, examples = [] } = task.undeclared_files ?? {};
+  if (examples.length === 0) return undefined;
+  const names = printable(examples.join(', ')) + (count > examples.length ? ' …' : '');
+  return `muster: files that are not in --output stay on the node for up to a day (${names}); download them with: ${commandName()} fetch ${id} --all`;
+}
+
 /** Explains why a running task is waiting again. Returns undefined for any other change of state. */
 export function requeueNotice(
   previous: TaskState | undefined,

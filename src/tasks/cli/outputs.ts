@@ -167,7 +167,15 @@ export async function fetchRetainedFiles(
   cli: Cli,
   client: MusterClient,
   taskId: string,
-  { glob: named, directory }: { readonly glob: string | null; readonly directory: string },
+  {
+    glob: named,
+    directory,
+    except,
+  }: {
+    readonly glob: string | null;
+    readonly directory: string;
+    readonly except?: (path: string) => boolean;
+  },
 ): Promise<void> {
   const glob = named ?? '*';
   const { LayoutWriter, saveOutputs } = await import('../../client/files.ts');
@@ -177,6 +185,7 @@ export async function fetchRetainedFiles(
   const layout = new LayoutWriter(directory, (path) => matchesPatterns([glob], path));
   const skipped: string[] = [];
   const isWanted = (path: string) => {
+    if (except?.(path)) return false;
     const exists = named === null && existsSync(localPath(directory, path));
     if (exists) skipped.push(path);
     return !exists && matchesPatterns([glob], path);
@@ -197,7 +206,10 @@ export async function fetchRetainedFiles(
   if (skipped.length === 0) return;
   const names =
     skipped.slice(0, namesShownMax).join(', ') + (skipped.length > namesShownMax ? ' …' : '');
-  await cli.note(`muster: skipped files that already exist (name them to overwrite): ${names}`);
+  throw new MusterError('CONFLICT', 'skipped files that already exist', {
+    details: printable(names),
+    suggestion: 'name them to overwrite them, or choose another directory with --into',
+  });
 }
 
 async function noteSkippedLinks(cli: Cli, links: readonly string[]): Promise<void> {

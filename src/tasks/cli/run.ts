@@ -17,6 +17,7 @@ import {
   shellHint,
   signalExitCode,
   taskExitCode,
+  undeclaredNotice,
 } from './notices.ts';
 import {
   fetchHint,
@@ -68,10 +69,7 @@ export async function run(
   if (!following) {
     await printId(cli, task);
     if (options.tty)
-      printStatus(
-        cli,
-        `muster: the task starts when you attach: ${commandName()} exec ${task.id}`,
-      );
+      printStatus(cli, `muster: the task starts when you attach: ${commandName()} exec ${task.id}`);
     if (globs.length > 0)
       printStatus(
         cli,
@@ -91,6 +89,8 @@ export async function run(
   await fetchOutputs(cli, client, end.id, { files, directory, globs });
   if (spec.memory_outputs) await printOutputRegions(cli, client, end.id);
   await warnAboutLostInput(cli, end, transfer?.takenBytes() ?? 0, options);
+  const undeclared = undeclaredNotice(end);
+  if (undeclared) await cli.note(undeclared);
   const notice = endNotice(end);
   for (const glob of unmatched) {
     if (!notice?.includes(glob)) await cli.note(`muster: no output file matches ${glob}`);

@@ -139,6 +139,7 @@ export const taskView = viewOf<TaskView>('id', {
       cpu_ms: { title: 'cpu time', as: formatDuration },
     }),
   ),
+  undeclared_files: { value: ({ undeclared_files: files }) => files?.count ?? null },
   request_id: { title: 'request' },
   trace_id: { title: 'trace' },
   // These fields have no row of their own. They appear in other rows, or in the table of attempts.

@@ -329,6 +329,7 @@ export class FileOperations {
     const hasFiles =
       task.state === 'running' ||
       task.outcome?.lacks_outputs === true ||
+      task.outcome?.undeclared_files !== undefined ||
       Boolean(task.outcome && this.#deps.checkpoints.view(task)?.problem);
     if (task.nodeId !== null && hasFiles) {
       return await this.#deps.links.request(
@@ -338,7 +339,7 @@ export class FileOperations {
       );
     }
     throw new MusterError('NOT_FOUND', 'no node has retained files for this task', {
-      details: "a node retains files only if the task's declared outputs could not be stored",
+      details: 'the task wrote no files other than its stored outputs',
       suggestion: `list the stored outputs with \`muster tasks outputs ${task.id}\``,
     });
   }

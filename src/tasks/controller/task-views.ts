@@ -42,6 +42,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     outputs: outcome?.outputs ?? [],
     ...(outcome?.output_metadata && { output_metadata: outcome.output_metadata }),
     outputs_missing: outcome?.lacks_outputs ?? false,
+    ...(outcome?.undeclared_files && { undeclared_files: outcome.undeclared_files }),
     usage: outcome?.usage ?? null,
     array,
     group: array,

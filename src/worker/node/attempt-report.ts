@@ -1,13 +1,13 @@
 /** The report of an exited attempt, which begins with its exit status and logs, and to which hooks add. */
 import { isSandboxed, levelNumber } from '../../domain/runtimes/isolation.ts';
-import { networkHint } from '../model/network-hint.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { AttemptOutcome, AttemptReasonCode, OutputTail } from '../../domain/tasks/outcome.ts';
 import { notStarted } from '../../domain/tasks/states.ts';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { AttemptDirectories, WrittenFiles } from '../../storage/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../storage/ports/work-files.ts';
+import { networkHint } from '../model/network-hint.ts';
 
 /** The longest reason that the control link accepts. */
 export const reasonLengthMax = 4000;
@@ -21,8 +21,9 @@ export interface AttemptReport {
   readonly failure: string | undefined;
   /** Whether the outcome contains all of stdout and stderr. */
   readonly isOutputComplete: boolean;
-  /** Whether the working directory is retained, because some of its files could not be stored. */
+  /** Whether the working directory is retained, because some of its files are not stored. */
   readonly keepsWork: boolean;
+  readonly written: WrittenFiles;
   /** Whether the node's disk had enough free space after the exit. */
   readonly hasRoom: boolean;
 }
@@ -41,12 +42,17 @@ export async function readReport(
 ): Promise<AttemptReport> {
   const { assignment, directory, exit, isUnfinished } = attempt;
   let readError: string | undefined;
-  const { stdout, stderr, hasRoom } = await directories
+  const { stdout, stderr, written, hasRoom } = await directories
     .summarize(directory)
     .catch((error: unknown) => {
       readError = `the output could not be read: ${toMusterError(error).message}`;
       const empty: OutputTail = { size_bytes: 0, tail_base64: '' };
-      return { stdout: empty, stderr: empty, hasRoom: true };
+      return {
+        stdout: empty,
+        stderr: empty,
+        written: { files: [], count: 0, diskBytes: 0 },
+        hasRoom: true,
+      };
     });
   // With exit code 0, the driver reports a reason only if a child process was OOM-killed.
   const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
@@ -59,6 +65,7 @@ export async function readReport(
     isSuccess: exit.exitCode === 0 && failure === undefined && !isUnfinished,
     isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
     keepsWork: false,
+    written,
     hasRoom,
     outcome: {
       exit_code: exit.exitCode,

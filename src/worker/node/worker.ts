@@ -668,7 +668,7 @@ export class Worker {
   async #ended(
     attempt: ActiveAttempt,
     directory: string,
-    { outcome, isOutputComplete, keepsWork, hasRoom }: AttemptReport,
+    { outcome, isOutputComplete, keepsWork, written, hasRoom }: AttemptReport,
     { interrupted }: DriverExit,
   ): Promise<void> {
     const { directories, clock, log } = this.#deps;
@@ -677,7 +677,8 @@ export class Worker {
     // need space on the same disk.
     if (outcome.outputs === undefined && !keepsWork && !hasRoom)
       await directories.clearWork(directory);
-    attempt.retained = { output: !isOutputComplete, work: keepsWork };
+    const charged = outcome.undeclared_files && { undeclaredBytes: written.diskBytes };
+    attempt.retained = { output: !isOutputComplete, work: keepsWork, ...charged };
     this.#lastActivityAt = clock.wallNow();
     attempt.ended.resolve();
     const { exit_code: exitCode, signal } = outcome;

@@ -154,18 +154,26 @@ export async function fetchArray(
   cli: Cli,
   id: string,
   patterns: Arguments,
-  { directory, follow }: { readonly directory: string; readonly follow: boolean },
-): Promise<void> {
+  {
+    directory,
+    follow,
+    all,
+  }: { readonly directory: string; readonly follow: boolean; readonly all: boolean },
+): Promise<number> {
   let fetched = 0;
   const onFiles = (count: number) => {
     fetched += count;
   };
-  const files = { patterns, directory, onFiles };
+  let missing = 0;
+  const onMissing = () => {
+    missing += 1;
+  };
+  const files = { patterns, directory, onFiles, onMissing, all };
   const read = { files, isSilent: true, isOnce: !follow };
   const array = await readArray(cli, await cli.client(), id, read);
-  if (fetched > 0) return;
+  if (fetched > 0) return missing === 0 && (!follow || array.state === 'completed') ? 0 : 1;
   throw new MusterError('NOT_FOUND', `no matching output files in job array ${id}`, {
-    details: `${array.done} of ${array.count} tasks completed; only files declared with --output are kept`,
+    details: `${array.done} of ${array.count} tasks completed; files that were not declared with --output need --all`,
     suggestion:
       array.ended_at === null
         ? `wait for the tasks: ${fetchHint(id)} --follow`

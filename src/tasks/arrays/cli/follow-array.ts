@@ -11,7 +11,7 @@ import { canPrompt, promptLine } from '../../../cli/prompt.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
 import { shellWords } from '../../../lib/command-text.ts';
-import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { OutputStreamName } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
@@ -20,9 +20,11 @@ import {
   printStatus,
   signalExitCode,
   taskExitCode,
+  undeclaredNotice,
 } from '../../cli/notices.ts';
 import {
   fetchOutputs,
+  fetchRetainedFiles,
   normalizeGlob,
   prepareDirectory,
   selectOutputs,
@@ -48,6 +50,10 @@ export interface ArrayFetchOptions {
   /** Globs to fetch. If empty, the outputs declared at submission. */
   readonly patterns: readonly string[];
   readonly directory: string;
+  /** Also fetch undeclared files, into a directory for each index. */
+  readonly all?: boolean;
+  /** Called for each task whose undeclared files could not be fetched. */
+  readonly onMissing?: () => void;
   /** Called with the number of files fetched for each task. */
   readonly onFiles?: (count: number) => void;
 }
@@ -120,6 +126,7 @@ export async function readArray(
         if (!isSilent)
           await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
         if (files) await fetchFilesOf(cli, client, result, array.outputs_keyed_by, files);
+        if (files?.all) await fetchUndeclared(cli, client, result.task, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
         const isReported =
@@ -164,8 +171,10 @@ export async function followArray(
     void cancel();
   });
   let reusedCount = 0;
+  let undeclared: string | undefined;
   const onResult = (task: TaskView) => {
     if (task.reused_from !== undefined) reusedCount += 1;
+    undeclared ??= undeclaredNotice(task, id);
   };
   try {
     let ranks: readonly TaskView[] = [];
@@ -183,6 +192,7 @@ export async function followArray(
       return signalExitCode('SIGINT');
     }
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
+    if (undeclared) await cli.note(undeclared);
     const culprit = decisiveRank(ranks);
     if (culprit) await cli.note(rankNotice(id, culprit));
     else await printSummary(cli, array);
@@ -370,4 +380,24 @@ async function fetchFilesOf(
   };
   await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read });
   onFiles?.(files.filter(isRegularFile).length);
+}
+
+async function fetchUndeclared(
+  cli: Cli,
+  client: MusterClient,
+  task: TaskView,
+  options: ArrayFetchOptions,
+): Promise<void> {
+  if (!task.undeclared_files?.examples.length && !task.outputs_missing) return;
+  const directory = join(options.directory, String(task.index));
+  await prepareDirectory(directory);
+  const except = (path: string) => task.outputs.some((file) => file.path === path);
+  try {
+    await fetchRetainedFiles(cli, client, task.id, { glob: null, directory, except });
+    options.onFiles?.(1);
+  } catch (error) {
+    // The files of later tasks may still be there.
+    await cli.note(`muster: index ${task.index}: ${printable(errorText(error))}`);
+    options.onMissing?.();
+  }
 }
