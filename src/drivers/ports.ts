@@ -40,6 +40,8 @@ export interface DriverCapabilities {
   readonly ociFeatures?: readonly OciFeature[];
   /** Absent: the node runs no microVMs. */
   readonly microvm?: MicrovmMode;
+  /** Why an installed runtime fails its test. The driver repeats that test with backoff. */
+  readonly fault?: string;
   /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
 }

@@ -309,7 +309,10 @@ export class ContainerDriver implements Driver {
         const place = {
           name,
           engine: engine.program,
-          networkName: this.#host.networkName,
+          networkName:
+            launch.network === 'outbound' && !launch.joinedNetwork
+              ? await this.#host.isolatedNetwork(engine)
+              : undefined,
           mounts,
           deviceGroups: groupsOf(launch.devices),
           ...(secretsFolder !== undefined && { secretsFolder }),
@@ -709,12 +712,13 @@ async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readon
   }
 }
 
-function capabilitiesOf({ isUsable, problem }: EngineStatus): DriverCapabilities {
+function capabilitiesOf({ isUsable, hasFailed, problem }: EngineStatus): DriverCapabilities {
   return {
     driver: 'container',
     isolationLevels: isUsable ? engineTraits.levels : [],
     ownUid: true,
     limits: 'cgroup-v1',
+    ...(hasFailed && { fault: `container: ${problem}` }),
     notes: problem === undefined ? [] : [`container: ${problem}`],
   };
 }

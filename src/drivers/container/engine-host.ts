@@ -1,4 +1,7 @@
 /** Detects the host's container engine and tracks its availability. */
+
+import { backoffMs } from '../../lib/backoff.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -8,6 +11,8 @@ import { EngineImages } from './engine-images.ts';
 
 /** Interval between checks of the engine's availability. */
 const pollMs = 20_000;
+/** A test of Podman starts a container, so it is repeated less often. */
+const searchBackoff = { firstMs: pollMs, maxMs: 900_000 };
 
 export interface EngineHostDeps {
   /** Directory for the driver's engine-related state. Attempt directories may be elsewhere. */
@@ -20,6 +25,8 @@ export interface EngineHostDeps {
 export interface EngineStatus {
   /** Whether containers can be started now. */
   readonly isUsable: boolean;
+  /** Whether an engine that worked earlier has become unavailable. */
+  readonly hasFailed?: boolean;
   /** Why the engine is unavailable, or which feature containers lack. */
   readonly problem: string | undefined;
 }
@@ -36,6 +43,8 @@ export class EngineHost {
   #changed: (status: EngineStatus) => void = () => {};
   #cancelPoll = () => {};
   #isStopped = false;
+  #searchCount = 0;
+  #searchAtMs = 0;
 
   constructor(deps: EngineHostDeps) {
     this.#deps = deps;
@@ -50,9 +59,14 @@ export class EngineHost {
     return this.#images;
   }
 
-  /** Name of the network that isolates containers from each other, if there is one. */
-  get networkName(): string | undefined {
-    return this.#network.name;
+  /** Resolves with the network that isolates containers from each other. Rejects with UNAVAILABLE. */
+  async isolatedNetwork(engine: Engine): Promise<string> {
+    if (this.#network.name === undefined) this.#network = await findNetwork(engine);
+    const { name, problem: details } = this.#network;
+    if (name !== undefined) return name;
+    throw new MusterError('UNAVAILABLE', 'the container engine has no isolated network', {
+      details,
+    });
   }
 
   /**
@@ -95,18 +109,32 @@ export class EngineHost {
           return wasAvailable;
         })
         .then((isAvailable) => {
-          if (!this.#isStopped) this.#schedulePoll(isAvailable);
+          if (!this.#isStopped && this.#engine?.program !== 'podman')
+            this.#schedulePoll(isAvailable);
         });
     });
   }
 
   async #poll(wasAvailable: boolean): Promise<boolean> {
-    const docker = this.#engine ?? new Engine('docker', this.#deps.env);
+    const { clock, env, directory } = this.#deps;
+    if (this.#engine === null && clock.now() >= this.#searchAtMs) {
+      this.#searchAtMs = clock.now() + backoffMs(searchBackoff, this.#searchCount++);
+      const found = await findEngine(env, directory);
+      if (this.#isStopped || !(found instanceof Engine)) return false;
+      await this.#use(found);
+      this.#changed({ isUsable: true, problem: this.#network.problem });
+      return true;
+    }
+    const docker = this.#engine ?? new Engine('docker', env);
     const problem = await docker.problem();
     const isAvailable = problem === null;
     if (this.#isStopped || isAvailable === wasAvailable) return isAvailable;
     if (isAvailable && this.#engine === null) await this.#use(docker);
-    this.#changed({ isUsable: isAvailable, problem: problem ?? this.#network.problem });
+    this.#changed({
+      isUsable: isAvailable,
+      hasFailed: !isAvailable,
+      problem: problem ?? this.#network.problem,
+    });
     return isAvailable;
   }
 }

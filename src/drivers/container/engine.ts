@@ -294,14 +294,15 @@ const iccOption = 'com.docker.network.bridge.enable_icc';
 export async function findNetwork(
   engine: Engine,
 ): Promise<{ readonly name?: string; readonly problem?: string }> {
-  const problem = "containers with network access can reach each other's ports";
+  const problem =
+    "containers with network access cannot run, because they could reach each other's ports";
   if (engine.program === 'podman') {
     // Podman's bridges do not isolate containers. With slirp4netns, each container has its own
     // network.
     const query = ['info', '--format', '{{.Host.Slirp4NetNS.Executable}}'];
     const program = await engine.request(query).catch(() => '');
     if (program !== '') return { name: 'slirp4netns' };
-    return { problem: `${problem}: to prevent this, install slirp4netns and restart the node` };
+    return { problem: `${problem}: install slirp4netns` };
   }
   const format = `{{index .Options "${iccOption}"}}`;
   const inspect = () => engine.request(['network', 'inspect', '--format', format, networkName]);

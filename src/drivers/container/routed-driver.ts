@@ -48,6 +48,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
         const [ofExec, ofContainer] = [latest.get(exec), latest.get(container)];
         if (!ofExec || !ofContainer) return undefined;
         return {
+          ...(ofContainer.fault && { fault: ofContainer.fault }),
           ...ofExec,
           isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted(
             (a, b) => levelNumber(a) - levelNumber(b),

@@ -8,6 +8,7 @@ import { basename, dirname, join } from 'node:path';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import type { MicrovmMode } from '../../domain/runtimes/microvm.ts';
+import { backoffMs } from '../../lib/backoff.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -43,6 +44,7 @@ const guestModules = {
   ],
 };
 const fileBytesMax = 256 << 20;
+const retestBackoff = { firstMs: 60_000, maxMs: 6 * 3_600_000 };
 /** Records the result of the last successful test as `FINGERPRINT MODE`. */
 const testedFile = 'tested';
 
@@ -63,6 +65,7 @@ export class Microvms {
   readonly #stopping = new AbortController();
   #test: Promise<void> = Promise.resolve();
   #usesKvm = false;
+  #cancelRetest = () => {};
 
   constructor(deps: MicrovmDeps) {
     const directory = join(deps.host.attemptsDirectory, driverDirectoryName);
@@ -84,18 +87,29 @@ export class Microvms {
       this.#usesKvm = mode === 'kvm';
       return;
     }
-    this.#test = this.#buildAndBoot(fingerprint)
+    this.#startTest(tested, 0);
+  }
+
+  /** A boot can fail on an overloaded machine, so a failed test is repeated. */
+  #startTest(tested: () => void, failures: number): void {
+    this.problem = undefined;
+    this.#test = this.#buildAndBoot(this.#fingerprint())
       .catch((error: unknown) => {
         this.problem = toMusterError(error).message;
       })
       .then(() => {
-        if (!this.#stopping.signal.aborted) tested();
+        if (this.#stopping.signal.aborted) return;
+        tested();
+        if (this.problem === undefined) return;
+        const repeat = () => this.#startTest(tested, failures + 1);
+        this.#cancelRetest = this.#deps.clock.after(backoffMs(retestBackoff, failures), repeat);
       });
   }
 
   /** Ends a test that is in progress. */
   async stop(): Promise<void> {
     this.#stopping.abort();
+    this.#cancelRetest();
     await this.#test;
   }
 

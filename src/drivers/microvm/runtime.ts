@@ -109,7 +109,7 @@ export function microvmRuntime(context: RuntimeContext): Runtime {
 
 /** The level is offered while the test boot is still running. */
 function supportOf({ mode, problem }: Microvms): Support {
-  if (problem !== undefined) return failure(problem);
+  if (problem !== undefined) return { ...failure(problem), hasFailed: true };
   return { levels: ['microvm'], notes: [], features: { microvm: mode } };
 }
 

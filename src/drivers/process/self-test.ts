@@ -71,8 +71,14 @@ export function mergeSupport(
   const isolationLevels = isolationNames.filter((level) =>
     results.some(({ levels }) => levels.includes(level)),
   );
+  const [fault] = results.find(({ hasFailed }) => hasFailed)?.notes ?? [];
   if (!isolationLevels.includes('none'))
-    return { isolationLevels: [], limits: 'rlimit', notes: results[0]?.notes ?? [] };
+    return {
+      ...(fault && { fault }),
+      isolationLevels: [],
+      limits: 'rlimit',
+      notes: results[0]?.notes ?? [],
+    };
   const general = isSandboxed(levelMax)
     ? notes
     : [`levels above ${levelNumber(levelMax)} are disabled by the owner`];
@@ -82,6 +88,7 @@ export function mergeSupport(
     isolationLevels,
     limits: 'rlimit',
     ...features,
+    ...(fault && { fault }),
     notes: [...general, ...results.flatMap((result) => result.notes)],
   };
 }
