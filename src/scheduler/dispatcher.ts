@@ -769,7 +769,7 @@ export class Dispatcher {
     message: Extract<LinkMessage, { message_type: 'task_result' }>,
   ): void {
     const { data } = message;
-    node.wasLastAttemptLost = data.status === 'lost';
+    node.recordResult(data.status === 'lost' ? data.task_id : null);
     const task = this.#current(node.id, data);
     // The schema allows unknown fields, so remove those that only the controller may set.
     const { reused_from: _reusedFrom, held: _held, ...outcome }: AttemptOutcome = data.result;

@@ -117,3 +117,12 @@ test('a clean shutdown extends the loss deadline past replace_after and the leas
   fresh.disconnectedMs = 2000;
   assert.equal(lossMs(fresh, record, defaultTiming), 302_000);
 });
+
+test('three lost attempts in a row are a fault, until another attempt has a result', () => {
+  const subject = connected();
+  const faults = ['a', 'b', 'c', null].map((lost) => {
+    subject.recordResult(lost);
+    return subject.fault;
+  });
+  assert.deepEqual(faults.map(Boolean), [false, false, true, false]);
+});

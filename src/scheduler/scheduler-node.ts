@@ -31,6 +31,9 @@ import type { RankedNode } from './placement/rankings.ts';
 import { freeMemory } from './placement/rules.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
 
+/** Lost attempts in a row from which a node counts as faulty. */
+const faultyLossesMin = 3;
+
 /** The controller's current view of a node: its record, what it has reported and what it runs. */
 export interface NodeStatus {
   readonly id: string;
@@ -67,6 +70,8 @@ export interface NodeStatus {
   readonly machine: MachineProfile | null;
   /** The latest measurements. */
   readonly metrics: SystemMetrics;
+  /** A fault that is being retried: a runtime that fails its test, or attempts that cannot start. */
+  readonly fault?: string | undefined;
   readonly gpus: readonly Gpu[];
   /**
    * Number of GPUs that the node offers to tasks. `gpusHeld` is the number of those that are
@@ -212,6 +217,9 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
   tags: ReadonlySet<string> = new Set();
   drivers: ReadonlySet<string> = new Set();
   features: ReadonlySet<string> = new Set();
+  #runtimeFault: string | undefined;
+  /** How many lost attempts in a row this node has reported, and the task of the last one. */
+  #losses = { count: 0, taskId: '' };
   isolationLevels: ReadonlySet<IsolationLevel> = new Set();
   policy: NodePolicy = defaultPolicy;
   /**
@@ -334,6 +342,21 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
     this.changed();
   }
 
+  /** @param lostTaskId Set if the node has lost the attempt, as after a failed download. */
+  recordResult(lostTaskId: string | null): void {
+    this.wasLastAttemptLost = lostTaskId !== null;
+    this.#losses.count = lostTaskId === null ? 0 : this.#losses.count + 1;
+    this.#losses.taskId = lostTaskId ?? '';
+  }
+
+  /** See `NodeStatus.fault`. */
+  get fault(): string | undefined {
+    const { count, taskId } = this.#losses;
+    return count >= faultyLossesMin
+      ? `${count} attempts in a row were lost; see: muster tasks show ${taskId}`
+      : this.#runtimeFault;
+  }
+
   get wasLastAttemptLost(): boolean {
     return this.#wasLastAttemptLost;
   }
@@ -395,7 +418,8 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
     this.remainingMs = data.remaining_ms ?? Number.POSITIVE_INFINITY;
     this.#endsAtMs = Number.POSITIVE_INFINITY;
     this.revision += 1;
-    this.wasLastAttemptLost = false;
+    this.recordResult(null);
+    this.#runtimeFault = data.fault;
     const scale = Math.max(1, data.heartbeat_ms / timing.heartbeatMs);
     this.leaseMs = timing.leaseMs * scale;
     this.silentMs = timing.silentMs * scale;

@@ -53,6 +53,7 @@ export function nodeStatus(
     loads: live?.loads ?? [],
     holdersOf: (uuid) => live?.gpus.reservations.holdersOf(uuid) ?? [],
     attemptCount: live?.attemptCount ?? 0,
+    ...(live?.fault && { fault: live.fault }),
     lastSeenAt: live?.lastContactWallMs ?? null,
     joinedAt: record.joinedAt,
     labels: record.labels ?? {},

@@ -52,6 +52,7 @@ interface WorkerState {
   /** Free disk space at startup, used when there is no current measurement. */
   readonly diskBytes: number;
   readonly driver: string;
+  readonly fault?: string | undefined;
   readonly isolationLevels: readonly IsolationLevel[];
   readonly attempts: DataOf<'register'>['attempts'];
   /** 0 if the node runs no gateway. */
@@ -99,6 +100,7 @@ export function registration(
     // Put configured tags first, so that they survive when the list is cut to the schema's limit.
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],
+    ...(runs.fault && { fault: runs.fault.slice(0, 500) }),
     features: [
       ...(isPortable ? portableFeatures : features).filter(
         (name) =>

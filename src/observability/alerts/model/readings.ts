@@ -126,6 +126,14 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
       value: drift === null ? null : Math.abs(drift),
       text: printable(`the clock on ${name} is off by ${(drift ?? 0).toFixed(1)} s`),
     },
+    {
+      ...about,
+      rule: 'node_fault',
+      value: measured(Number(node.fault !== undefined)),
+      text: printable(
+        node.fault ? `${name} has a fault: ${node.fault.slice(0, 500)}` : `${name} has no fault`,
+      ),
+    },
     ...node.gpus.flatMap((gpu) => gpuReadings(node, gpu)),
   ];
 }

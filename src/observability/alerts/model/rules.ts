@@ -20,6 +20,7 @@ export const alertRuleNames = [
   'volume_backup',
   'wrong_result',
   'pool_paused',
+  'node_fault',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -203,6 +204,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 0,
+    recoveryMs: 0,
+  },
+  node_fault: {
+    about: 'a runtime on a node fails its test, or its attempts keep being lost',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 300_000,
     recoveryMs: 0,
   },
   controller_copied: {

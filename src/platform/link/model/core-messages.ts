@@ -56,6 +56,8 @@ export const coreMessages = defineMessages({
       /** Tags, for `requirements.tags`. */
       capabilities: Type.Array(text(64), { maxItems: 64 }),
       drivers: Type.Array(text(32), { maxItems: 16 }),
+      /** Why an installed runtime fails its test. */
+      fault: Type.Optional(text(500)),
       /** The optional task spec features that this node supports. See `featuresOf`. */
       features: Type.Optional(Type.Array(text(32), { maxItems: 64 })),
       isolation_levels: Type.Array(Type.Integer({ minimum: 0, maximum: 4 }), { maxItems: 5 }),
