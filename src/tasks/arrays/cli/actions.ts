@@ -6,6 +6,7 @@ import type { Tone } from '../../../cli/output.ts';
 import { columnsOf, type Fields, timeAndAge, viewOf, yesNo } from '../../../cli/render/column.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { retryWhileUnavailable } from '../../../client/reconnecting.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { commandText, shellWords } from '../../../lib/command-text.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -103,6 +104,10 @@ export async function submit(
   if (detach) {
     if (cli.format === 'table') await cli.out.write(`${array.id}\n`);
     else await cli.showOne(arrayView, array);
+    if (array.count > taskLimits.finishedTasksMax)
+      await cli.err.write(
+        `muster: only the last ${taskLimits.finishedTasksMax} results are kept; to receive all, run now: ${hasFiles ? fetchHint(array.id) : `${commandName()} logs ${array.id}`} --follow\n`,
+      );
     if (hasFiles)
       printStatus(cli, `muster: fetch the outputs with: ${fetchHint(array.id)} --follow`);
     return 0;

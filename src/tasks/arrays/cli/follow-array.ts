@@ -91,6 +91,7 @@ export async function readArray(
   const show = disconnectReporter(cli);
   let after: number | undefined;
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
+  let resultCount = 0;
   let noticesLeft = reportedFailuresMax;
   let includesFiles = files !== undefined;
   try {
@@ -136,7 +137,10 @@ export async function readArray(
       const ended = array.done + array.failed + array.cancelled;
       bar.count.add(ended - bar.shown);
       bar.shown = ended;
-      if (results.length === 0 && (isOnce || array.ended_at !== null)) return array;
+      resultCount += results.length;
+      const hasReadAll = results.length === 0 && array.ended_at !== null;
+      if (hasReadAll && resultCount < array.done) throw resultsDeleted(array, resultCount);
+      if (hasReadAll || (results.length === 0 && isOnce)) return array;
       const hasCaughtUp = results.length < resultsMax;
       // Do not delay the last results.
       if (!isOnce && hasCaughtUp && array.count - ended > unpacedResults + results.length)
@@ -145,6 +149,18 @@ export async function readArray(
   } finally {
     await bar?.count.end().catch(() => {});
   }
+}
+
+function resultsDeleted({ id, count }: JobArrayView, foundCount: number): MusterError {
+  return new MusterError(
+    'DATA_LOSS',
+    `only ${foundCount} of the ${count} results of ${id} remain`,
+    {
+      details: 'the other tasks were removed, or have left the task history',
+      suggestion:
+        'run the job array again without --detach, which receives each result when its task ends',
+    },
+  );
 }
 
 /**
