@@ -115,6 +115,7 @@ export const lines: readonly string[] = [
   line('attempt_list_request', {}),
   line('blob_ticket_request', { sha256: 'a'.repeat(64), node_id: 'n' }),
   line('ping_request', {}),
+  line('software_request', {}),
   line('state_request', { nonce: 'n' }),
   line('node_log_request', { stream_id: 's', level: 'info', lines: 10, follow: true, since_ms: 5 }),
   line('renew', { csr_pem: 'x', signature: `${'A'.repeat(86)}==` }),

@@ -250,6 +250,8 @@ export function createControllerModules(
     enrolment,
     accountOf,
     tasks: tasks.operations.tasks,
+    links,
+    nodeDirectory,
     fileSize: (sha256) => tasks.uploads.stat(sha256),
     onLookup: (taskId, earlier) => queue.finishLookup(taskId, earlier),
   });

@@ -29,6 +29,7 @@ class TestNode {
         start: async () => {},
         stop() {},
         diskFreeBytes: async () => 0,
+        softwareChangedAt: async () => 0,
         deviceInfo: () => ({ hostname: '', platform: '', architecture: '' }),
         machine: () => assert.fail('unexpected call'),
         metrics: async () => ({ cpu_usage: (this.looks += 1) }),

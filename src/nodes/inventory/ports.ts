@@ -14,6 +14,8 @@ export interface Probe {
   /** Idempotent. */
   stop(): void;
   deviceInfo(): Omit<DataOf<'register'>['device_info'], 'role' | 'version'>;
+  /** When a program or library was last installed, in milliseconds since 1970. 0 if unknown. */
+  softwareChangedAt(): Promise<number>;
   /** Returns the profile that `start` read. */
   machine(): MachineProfile;
   /** Returns the free space on the disk that tasks use. */

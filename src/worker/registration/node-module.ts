@@ -61,6 +61,10 @@ export function statusModule(
     return capabilities && exposureOf(capabilities, isolationMin, allowsUnisolated(context.config));
   }
 
-  const module: NodeModule = {};
+  const module: NodeModule = {
+    linkHandlers: {
+      software_request: async () => ({ changed_at_ms: await adapters.probe.softwareChangedAt() }),
+    },
+  };
   return { ...module, register, heartbeat, exposure };
 }

@@ -28,6 +28,7 @@ import {
   pingFeature,
   pipesFeature,
   signedStateFeature,
+  softwareFeature,
 } from '../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
@@ -112,6 +113,7 @@ export function registration(
       pingFeature,
       pipesFeature,
       signedStateFeature,
+      softwareFeature,
     ],
     isolation_levels: runs.isolationLevels.map(levelNumber),
     policy: runs.policy,

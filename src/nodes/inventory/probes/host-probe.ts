@@ -19,6 +19,7 @@ import type { LocalAddresses } from '../../../lib/ports/network.ts';
 import { type Config, textOf } from '../../../platform/config/model/config.ts';
 import { isTermux } from '../model/platform-detection.ts';
 import type { Probe } from '../ports.ts';
+import { readSoftwareChangedAt } from './installed-software.ts';
 import { LiveMetrics, readDiskSpace } from './live-metrics.ts';
 import { readMachineProfile } from './machine-profile.ts';
 import { SensorFiles } from './sensor-files.ts';
@@ -58,6 +59,10 @@ export class HostProbe implements Probe {
 
   stop(): void {
     this.#files.close();
+  }
+
+  softwareChangedAt(): Promise<number> {
+    return readSoftwareChangedAt();
   }
 
   deviceInfo() {

@@ -7,6 +7,7 @@ import { type PortableSystem, portableSystems } from '../../../lib/operating-sys
 import { nameOf, percentOf } from '../../../lib/text-fields.ts';
 import type { CpuTimes } from '../model/procfs.ts';
 import type { Probe } from '../ports.ts';
+import { readSoftwareChangedAt } from './installed-software.ts';
 import { cpuShare, readDiskSpace } from './live-metrics.ts';
 import { knownTools } from './machine-profile.ts';
 import type { PortableSensors } from './portable-sensors.ts';
@@ -52,6 +53,10 @@ export class PortableProbe implements Probe {
 
   stop(): void {
     // Nothing is held open.
+  }
+
+  softwareChangedAt(): Promise<number> {
+    return readSoftwareChangedAt();
   }
 
   deviceInfo() {

@@ -106,6 +106,9 @@ export const coreMessages = defineMessages({
   /** Measures the round-trip time. Sent only to nodes that report `pingFeature`. */
   ping_request: { data: {}, response: Type.Object({}) },
 
+  /** Requests when the node's programs last changed. Sent only to nodes that report `softwareFeature`. */
+  software_request: { data: {}, response: Type.Object({ changed_at_ms: Type.Number() }) },
+
   /** Requests a `StateStatement` and its signature. Sent only to nodes that report `signedStateFeature`. */
   state_request: {
     data: { nonce: text(64) },
@@ -140,5 +143,7 @@ export const gatewayAuthFeature = 'gateway_auth';
 export const pipesFeature = 'pipes';
 /** An entry of `features` in `register`: the node responds to `ping_request`. */
 export const pingFeature = 'ping';
+/** An entry of `features` in `register`: the node responds to `software_request`. */
+export const softwareFeature = 'software';
 /** An entry of `features` in `register`: the node responds to `state_request`. */
 export const signedStateFeature = 'signed_state';

@@ -18,6 +18,7 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'ack',
     'error',
     'ping_request',
+    'software_request',
     'state_request',
     'cluster_info',
     'restricted_nodes_changed',

@@ -29,6 +29,8 @@ export interface ReuseDeps {
   nodeOf(nodeId: string): NodeRecord | undefined;
   /** Resolves with undefined if the file is not stored. Marks it as recently used. */
   fileSize(sha256: string): Promise<number | undefined>;
+  /** When the node's programs last changed, on its own clock. 0 if it is offline or does not report that. */
+  softwareChangedAt(nodeId: string): Promise<number>;
   /** Receives the result of a lookup; see `Queue.reuse`. */
   onLookup(taskId: string, earlier: TaskRecord | null): void;
 }
@@ -36,6 +38,7 @@ export interface ReuseDeps {
 export class Reuse {
   readonly #deps: ReuseDeps;
   readonly #waiting = new Set<Readonly<TaskRecord>>();
+  readonly #softwareTimes = new Map<string, Promise<number>>();
   #lookupCount = 0;
   #cancelPrune: () => void = () => {};
   #isStopped = true;
@@ -56,6 +59,7 @@ export class Reuse {
 
   /** Starts the lookups for these tasks. `onLookup` is called once for each. */
   lookUp(tasks: readonly Readonly<TaskRecord>[]): void {
+    if (tasks.length > 0) this.#softwareTimes.clear();
     for (const task of tasks) this.#waiting.add(task);
     while (this.#waiting.size > 0 && this.#lookupCount < concurrentLookups) void this.#work();
   }
@@ -99,9 +103,19 @@ export class Reuse {
     const node = nodeOf(earlier.nodeId ?? '');
     if (node?.state !== 'active' || !isTrustedFor(node, task.spec)) return null;
     if (verifiedEnvelope(earlier, node) === null) return null;
+    const usesNodePrograms = task.spec.image === undefined;
+    const startedAt = earlier.outcome?.receipt?.started_at ?? 0;
+    if (usesNodePrograms && (await this.#softwareChangedAt(node.id)) > startedAt) return null;
     for (const { sha256 } of earlier.outcome?.outputs ?? [])
       if ((await fileSize(sha256)) === undefined) return null;
     return earlier;
+  }
+
+  /** Requests the time once for all lookups that are waiting, which can be thousands. */
+  #softwareChangedAt(nodeId: string): Promise<number> {
+    const time = this.#softwareTimes.get(nodeId) ?? this.#deps.softwareChangedAt(nodeId);
+    this.#softwareTimes.set(nodeId, time);
+    return time;
   }
 
   #keyOf({ owner, spec }: Readonly<TaskRecord>): string {
