@@ -1,3 +1,4 @@
+/** Tests the multiplexing of stdout and stderr. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeFrame, FrameDecoder } from './output-frames.ts';

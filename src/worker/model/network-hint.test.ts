@@ -1,3 +1,4 @@
+/** Tests the hint about network access against real error messages. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { networkHint } from './network-hint.ts';
