@@ -27,7 +27,7 @@ export const files: readonly (readonly [
     () => import('../services/cli/storage-commands.ts'),
   ],
   ['Workloads:', 'mem', () => import('../memory/cli/commands.ts')],
-  ['Workloads:', 'exec attach shell', () => import('../tasks/terminals/cli/commands.ts')],
+  ['Workloads:', 'exec shell', () => import('../tasks/terminals/cli/commands.ts')],
   [
     'Cluster:',
     'status network members events logs doctor backup restore store config',

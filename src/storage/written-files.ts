@@ -1,4 +1,4 @@
-/** Finds the files that a task wrote in its working directory. This code is privileged, and reads only metadata. */
+/** Finds the files that a task wrote. This code is privileged, and reads only metadata. */
 import { taskLimits } from '../domain/tasks/limits.ts';
 import type { DirectoryHandle } from './attempt-storage.ts';
 import { hasSyncTime } from './model/trees.ts';

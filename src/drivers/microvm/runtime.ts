@@ -28,7 +28,7 @@ export function microvmRuntime(context: RuntimeContext): Runtime {
   /** Undefined if the machine lacks what microVMs need. */
   let microvms: Microvms | undefined;
 
-  /** Enters the sandbox around the guest, and runs a relay to the guest there. See session.sh and pipes.sh. */
+  /** Enters the sandbox around the guest, and runs session.sh or pipes.sh there as a relay. */
   function relay(
     attempt: Attempt,
     mode: EntryMode | 'main' | 'console',

@@ -667,20 +667,22 @@ test('a published port forwards raw TCP to a remote replica', async (t) => {
   const route = { name: 'db', port, replicas: [dead, live] };
   there.gateway.setRoutes({ services: [{ name: 'db', replicas: route.replicas }] });
   here.gateway.setRoutes({ services: [route] });
-  const send = async () => {
+  const send = async (message = 'hello __Host-muster_session=abc') => {
     const socket = connectTcp(port, '127.0.0.1');
     let res = '';
     socket.on('data', (bytes: Buffer) => {
       res += String(bytes);
     });
-    socket.write('hello __Host-muster_session=abc');
+    socket.write(message);
     await once(socket, 'close');
     return res;
   };
   await until('the port is listening', async () => (await send().catch(() => '')) !== '');
-  // Browsers send the session cookie to every port of the host.
-  const received = 'heard hello __Host-muster_session=xxx';
+  // The stream is not HTTP, so the text is not a cookie.
+  const received = 'heard hello __Host-muster_session=abc';
   assert.deepEqual([await send(), await send()], [received, received]);
+  // Browsers send the session cookie to every port of the host.
+  assert.match(await send('GET / HTTP/1.1\r\nCookie: __Host-muster_session=abc\r\n\r\n'), /=xxx\r/);
   here.gateway.setRoutes({ services: [] });
   await until('the port is closed', async () => (await send().catch(() => 'closed')) === 'closed');
 });

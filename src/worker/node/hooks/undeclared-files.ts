@@ -5,7 +5,7 @@ import type { AttemptHook } from '../attempt-hook.ts';
 
 /** Programs create these as a side effect, so they are retained without a notice. */
 const incidentalPath = /^\.|(^|\/)__pycache__\//;
-/** Bounds the time that matching takes. The files of longer patterns are retained although they are stored. */
+/** Bounds the time that matching takes. The files of longer patterns are also retained. */
 const patternLengthMax = 1000;
 
 export function undeclaredFilesHook(): AttemptHook {
