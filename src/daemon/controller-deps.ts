@@ -20,7 +20,7 @@ import { RelayServer } from '../gateway/relay-server.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { parseDuration } from '../lib/duration.ts';
-import { NodeProcess } from '../lib/system/current-process.ts';
+import { NodeProcess } from '../lib/system/process-monitor.ts';
 import { version } from '../lib/version.ts';
 import { alertChannels } from '../observability/alerts/channels.ts';
 import { type Config, gossipKeys, isKeyPinned, textOf } from '../platform/config/model/config.ts';

@@ -3,12 +3,8 @@
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import {
-  forceExitAfterShutdown,
-  logUncaughtErrors,
-  returnIdleMemory,
-  stopOnSignals,
-} from '../lib/system/current-process.ts';
+import { logUncaughtErrors, returnIdleMemory } from '../lib/system/current-process.ts';
+import { forceExitAfterShutdown, stopOnSignals } from '../lib/system/shutdown.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
 import { isEphemeral, textOf } from '../platform/config/model/config.ts';
 import { type DaemonArguments, ownHome, readArguments } from './config.ts';

@@ -2,7 +2,7 @@
 
 import { createHash, X509Certificate } from 'node:crypto';
 import { authFailureReporter } from '../accounts/node.ts';
-import { defaultLentFraction } from '../domain/memory/limits.ts';
+import { defaultLentFraction } from '../domain/memory/lending.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import { addressText } from '../lib/ip-address.ts';

@@ -1,6 +1,6 @@
 /** Creates the launcher of the gateway and the memory servers from the owner's settings. */
 
-import { defaultLentFraction } from '../domain/memory/limits.ts';
+import { defaultLentFraction } from '../domain/memory/lending.ts';
 import { findCgroups } from '../drivers/process/daemon-cgroups.ts';
 import { directoryDigest } from '../drivers/process/uid-range.ts';
 import { usableMemoryBytes } from '../lib/linux/process-limits.ts';

@@ -23,7 +23,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, NodeLog } from '../../lib/ports/log.ts';
 import type { ExecutableFiles } from '../../lib/ports/process.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { NodeProcess } from '../../lib/system/current-process.ts';
+import { NodeProcess } from '../../lib/system/process-monitor.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { openSecretBox } from '../../services/secrets/secret-box.ts';

@@ -70,6 +70,3 @@ export const memoryLimits = {
    */
   memorySlotsScannedMax: 100_000,
 } as const;
-
-/** The fraction of memory that is lent unless the owner configures an amount. */
-export const defaultLentFraction = 0.25;

@@ -129,6 +129,3 @@ export function canTransition(from: TaskState, to: TaskState): boolean {
 export function progressOf(reason: string | null): string {
   return /^\d{1,3}(\.\d+)? ?%/.exec(reason ?? '')?.[0] ?? '';
 }
-
-/** The start of the failure message for an attempt whose command never ran. */
-export const notStarted = 'the command could not be started: ';

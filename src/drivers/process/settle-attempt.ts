@@ -3,7 +3,7 @@
 import { constants } from 'node:os';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
-import { notStarted } from '../../domain/tasks/states.ts';
+import { notStarted } from '../../domain/tasks/reasons.ts';
 import type { GroupUsage, UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';

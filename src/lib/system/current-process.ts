@@ -1,14 +1,8 @@
-/**
- * Manages the current process: idle garbage collection, uncaught errors, shutdown and usage
- * metrics.
- */
+/** Manages the current process: its memory, its limits and uncaught errors. */
 import { readFileSync } from 'node:fs';
-import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { uncaughtErrorLogEntry } from '../errors.ts';
-import { usableMemoryBytes } from '../linux/process-limits.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Log } from '../ports/log.ts';
-import type { ProcessMonitor, ProcessUsage } from '../ports/process.ts';
 
 const checkMs = 15_000;
 /**
@@ -75,76 +69,4 @@ export function logUncaughtErrors(log: Pick<Log, 'error'>): void {
   const logError = (error: unknown) => log.error(...uncaughtErrorLogEntry(error));
   process.on('uncaughtException', logError);
   process.on('unhandledRejection', logError);
-}
-
-/**
- * Calls `stop` on the first signal and exits immediately on the second. Attempts keep running
- * either way.
- */
-export function stopOnSignals(stop: () => void): void {
-  let isStopping = false;
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-    process.on(signal, () => {
-      // oxlint-disable-next-line eslint/no-restricted-properties -- a second signal forces the exit
-      if (isStopping) process.exit(130);
-      isStopping = true;
-      stop();
-    });
-  }
-}
-
-/** Time allowed for the process to exit by itself after shutdown. */
-const endMs = 2000;
-
-/**
- * Call after shutdown. Forces an exit if a leaked handle keeps the process alive for longer than
- * `endMs`.
- */
-export function forceExitAfterShutdown(log: Log & { flush(): void }): void {
-  log.flush();
-  const end = () => {
-    const kept = process.getActiveResourcesInfo();
-    log.warn('forcing exit; open handles kept the process alive', { kept });
-    log.flush();
-    // oxlint-disable-next-line eslint/no-restricted-properties -- shutdown has already completed
-    process.exit();
-  };
-  // oxlint-disable-next-line eslint/no-restricted-globals -- a Clock timer cannot be unref'd
-  setTimeout(end, endMs).unref();
-}
-
-/** Sampling interval of the event loop monitor. */
-const resolutionMs = 20;
-
-/** Reads this process's usage through the Node.js APIs. */
-export class NodeProcess implements ProcessMonitor {
-  readonly memoryBytesMax = usableMemoryBytes();
-  #delay: ReturnType<typeof monitorEventLoopDelay> | undefined;
-
-  read(): ProcessUsage {
-    const { user, system } = process.cpuUsage();
-    return {
-      residentBytes: process.memoryUsage.rss(),
-      cpuSeconds: (user + system) / 1e6,
-      ...this.#readDelay(),
-    };
-  }
-
-  stop(): void {
-    this.#delay?.disable();
-    this.#delay = undefined;
-  }
-
-  #readDelay(): Pick<ProcessUsage, 'eventLoopDelayP99Seconds'> {
-    if (this.#delay === undefined) {
-      this.#delay = monitorEventLoopDelay({ resolution: resolutionMs });
-      this.#delay.enable();
-      return {};
-    }
-    if (this.#delay.count === 0) return {};
-    // The histogram records the time between samples, so subtract the sampling interval.
-    const lateMs = Math.max(0, this.#delay.percentile(99) / 1e6 - resolutionMs);
-    this.#delay.reset();
-    return { eventLoopDelayP99Seconds: lateMs / 1000 };
-  }
 }

@@ -2,7 +2,7 @@
 import { isSandboxed, levelNumber } from '../../domain/runtimes/isolation.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { AttemptOutcome, AttemptReasonCode, OutputTail } from '../../domain/tasks/outcome.ts';
-import { notStarted } from '../../domain/tasks/states.ts';
+import { notStarted } from '../../domain/tasks/reasons.ts';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { AttemptDirectories, WrittenFiles } from '../../storage/ports/attempt-directories.ts';
