@@ -14,6 +14,7 @@ import { testCertificates } from '../gateway/testing/gateways.ts';
 import { TestClient } from '../platform/http/testing/client.ts';
 import type { DataOf, LinkMessage, MessageType } from '../platform/link/model/messages.ts';
 import { features } from '../scheduler/placement/demand.ts';
+import { UntrustedUploads } from '../tasks/controller/untrusted-uploads.ts';
 import type { NodeTrustView, NodeView } from './api.ts';
 
 // Time stands still, so that no node misses a heartbeat on a busy machine.
@@ -205,6 +206,29 @@ test('an untrusted node can fetch only the inputs, stdin and image of its own wo
     'PERMISSION_DENIED',
   );
   await call('POST', `tasks/${otherId}/cancel`, {});
+});
+
+test('a result of an untrusted node names only files that it has uploaded', async () => {
+  const file = await upload('known');
+  const { nodeId } = borrowed.joined;
+  // The honest task comes first, so that its upload must not count for the other.
+  for (const isHonest of [true, false]) {
+    const id = await submit({ allow_untrusted: true, outputs: ['*'] });
+    const ref = { task_id: id, attempt: 1 };
+    if (isHonest)
+      await borrowed.http.call('PUT', `/api/v1/blobs/${file.sha256}?task=${id}`, { body: 'known' });
+    const restarted = new UntrustedUploads(cluster.store, cluster.queue.dispatcher);
+    await restarted.start();
+    assert.equal(restarted.mayName(id, nodeId, file.sha256), isHonest);
+    const result = { exit_code: 0, execution_ms: 1, outputs: [file] };
+    await borrowed.request('task_result', {
+      ...ref,
+      status: 'completed',
+      execution_time: 1,
+      result,
+    });
+    assert.equal((await call('GET', `tasks/${id}/outputs/known`)).status, isHonest ? 200 : 404);
+  }
 });
 
 test('an untrusted node gets no service certificates, custom certificates or public routes', async () => {

@@ -39,6 +39,7 @@ import type { Reconciler } from './controller/reconciler.ts';
 import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
 import { StdinSpool } from './controller/stdin-spool.ts';
 import { TaskOperations, type TaskOperationsDeps } from './controller/tasks.ts';
+import { UntrustedUploads } from './controller/untrusted-uploads.ts';
 import { Uploads } from './controller/uploads.ts';
 import type { Reuse } from './receipts/controller/reuse.ts';
 import type { Schedules } from './schedules/controller.ts';
@@ -65,7 +66,7 @@ interface QueueDeps {
   readonly ownerOf: OwnerOf;
   readonly principalIdOf: (owner: string) => string;
   readonly onEvents: (events: readonly ClusterEvent[]) => void;
-  later(): { readonly reuse: Reuse };
+  later(): { readonly reuse: Reuse; readonly untrustedUploads: UntrustedUploads };
 }
 
 /** Nodes report their isolation only after the controller has started, so this names no node. */
@@ -99,6 +100,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
       lookUp: (tasks) => later().reuse.lookUp(tasks),
       entriesFor: (tasks) => later().reuse.entriesFor(tasks),
     },
+    checkResult: (result, nodeId) => later().untrustedUploads.checked(result, nodeId),
     ownNodeId: context.node().id,
     memoryBytes: ownProcess.memoryBytesMax,
     failed: (error) => log.error(...uncaughtErrorLogEntry(error)),
@@ -153,6 +155,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
     store,
     stat: (sha256) => uploads.stat(sha256),
   });
+  const untrustedUploads: UntrustedUploads = new UntrustedUploads(store, queue.dispatcher);
   const stdin: StdinSpool = new StdinSpool({
     hasSeveralControllers: () => context.controllerIds().length > 1,
     directory: stdinDirectory,
@@ -204,6 +207,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
       dispatcher: queue.dispatcher,
       blobs,
       blobAccess,
+      untrustedUploads,
       handover: context.handover,
       uploads,
       identities,
@@ -235,6 +239,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
   };
   const module: ControllerModule = {
     async start() {
+      await untrustedUploads.start();
       await stdin.start();
       await checkpoints.start();
       retention.start();
@@ -261,6 +266,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
     operations,
     uploads,
     blobAccess,
+    untrustedUploads,
     checkpoints,
     retention,
     logs,

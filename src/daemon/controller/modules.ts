@@ -216,7 +216,7 @@ export function createControllerModules(
     ownerOf,
     principalIdOf: (owner) => identities.principalIdOf(owner),
     onEvents,
-    later: () => ({ reuse: receipts.reuse }),
+    later: () => ({ reuse: receipts.reuse, untrustedUploads: tasks.untrustedUploads }),
   });
   const { queue } = scheduler;
   const { dispatcher } = queue;

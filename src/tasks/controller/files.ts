@@ -36,6 +36,7 @@ import type { Logs } from './logs/logs.ts';
 import { type Retention, sizeOfFiles } from './retention.ts';
 import type { StdinSpool } from './stdin-spool.ts';
 import type { TaskOperations } from './tasks.ts';
+import type { UntrustedUploads } from './untrusted-uploads.ts';
 import type { Sender, Uploads } from './uploads.ts';
 
 /** How many blobs of one batch are handled at once. */
@@ -59,6 +60,7 @@ export interface FileOperationsDeps {
   readonly handover?: FileHandover | undefined;
   readonly uploads: Uploads;
   readonly blobAccess: BlobAccess;
+  readonly untrustedUploads: UntrustedUploads;
   readonly identities: Pick<Identities, 'roleOfOwner'>;
   readonly stdin: StdinSpool;
   readonly tasks: TaskOperations;
@@ -102,9 +104,10 @@ export class FileOperations {
   async #sizeOf(caller: AuthenticatedCaller, sha256: string): Promise<number | undefined> {
     const { uploads } = this.#deps;
     const { kind, actor } = caller.principal;
+    // A sender skips the upload of a visible file, but an untrusted node must upload every output.
     const isVisible =
-      kind === 'node'
-        ? this.#mayRead(caller, sha256)
+      caller.principal.kind === 'node'
+        ? !caller.principal.isUntrusted
         : await this.#deps.blobAccess.holds(caller, sha256);
     const sizeBytes = isVisible ? await uploads.stat(sha256) : undefined;
     if (sizeBytes !== undefined && kind !== 'node') uploads.expect(actor, sha256);
@@ -178,11 +181,14 @@ export class FileOperations {
     }
     const owner = access.ownerOf(task, identities.roleOfOwner(task.owner) ?? null);
     const isExempt = !node.isUntrusted && access.may(owner, 'upload.exceedQuota');
-    return await uploads.store(
+    const stored = await uploads.store(
       { account: task.owner, isQuotaEnforced: !isExempt },
       sha256,
       content,
     );
+    if (node.isUntrusted)
+      await this.#deps.untrustedUploads.record(taskId, node.nodeId, stored.sha256);
+    return stored;
   }
 
   /** Resolves with the hashes for which `blobSize` finds no blob. */

@@ -44,6 +44,7 @@ import {
   QueueSlotBudget,
   queueCapacityFor,
 } from '../../scheduler/active-tasks.ts';
+import type { AttemptResult } from '../../scheduler/attempt-result.ts';
 import { resolveDependencyNames } from '../../scheduler/dependencies.ts';
 import { Dispatcher, type DispatcherInput } from '../../scheduler/dispatcher.ts';
 import type { NodeInput } from '../../scheduler/node-input.ts';
@@ -89,6 +90,8 @@ interface ResultIndex {
   entriesFor(tasks: readonly TaskRecord[]): readonly Write[];
 }
 
+type ResultCheck = (result: AttemptResult, nodeId: string) => AttemptResult;
+
 /** Measures and traces tasks. */
 export interface TaskObserver {
   /** Whether new tasks get spans. */
@@ -120,6 +123,7 @@ export class Queue implements NodeTracker {
   readonly #reconcilers: readonly Reconciler[];
   readonly #volumes: VolumeTracker | null;
   readonly #results: ResultIndex;
+  readonly #checkResult: ResultCheck;
   readonly #principalIdOf: ((owner: string) => string) | undefined;
   readonly #observer: TaskObserver | undefined;
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
@@ -154,6 +158,8 @@ export class Queue implements NodeTracker {
     volumes?: VolumeTracker;
     /** If absent, no result is reused. */
     results?: ResultIndex;
+    /** Can replace the result that a node reports. If absent, every result is accepted. */
+    checkResult?: ResultCheck;
     /** If absent, each owner is a submitter with a separate account. */
     ownerOf?: OwnerOf;
     /** Returns the id of the principal that has an owner's name now. If absent, tasks get no `ownerId`. */
@@ -180,6 +186,7 @@ export class Queue implements NodeTracker {
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
     this.#observer = deps.observer;
+    this.#checkResult = deps.checkResult ?? ((result) => result);
     this.#principalIdOf = deps.principalIdOf;
     this.#store = deps.store;
     this.#clock = deps.clock;
@@ -429,13 +436,19 @@ export class Queue implements NodeTracker {
     const { type } = input;
     // Handle heartbeats immediately instead of queueing them behind a commit.
     if (type === 'message' && !isMeasurement(input.message)) {
-      this.#messages.push(input);
+      this.#messages.push(this.#checked(input));
       return this.#loop.schedule();
     }
     // The dispatcher ignores messages from a closed or replaced link, so handle them first.
     if (type === 'register' || type === 'disconnect' || type === 'remove') this.#handleMessages();
     this.#input(input);
     if (type === 'register') this.#checkOrphans(input.nodeId).catch(this.#onError);
+  }
+
+  #checked(input: Extract<NodeInput, { type: 'message' }>): NodeInput {
+    const { message, nodeId } = input;
+    if (message.message_type !== 'task_result') return input;
+    return { ...input, message: { ...message, data: this.#checkResult(message.data, nodeId) } };
   }
 
   /** Looks up a node's possible orphans in the store, and requests their details from the node. */
