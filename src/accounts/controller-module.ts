@@ -25,6 +25,7 @@ import {
   type Legacy,
   type UserDeps,
   userOperations,
+  workLeftBy,
 } from './controller/user-operations.ts';
 import { Users } from './controller/users.ts';
 import type { OidcProvider, Passwords } from './ports.ts';
@@ -108,13 +109,7 @@ export function accountsModule(
         suggestion: `choose another name, or admit other users: muster services update ${service} --auth-user NAME`,
       };
     }
-    const active = later().work.activeOf(`user:${name}`);
-    if (active.length === 0) return undefined;
-    return {
-      details: `an earlier user of this name has active work: ${abbreviatedList(active)}`,
-      suggestion:
-        'choose another name, or end that work with muster tasks cancel, muster schedules pause and muster services stop',
-    };
+    return workLeftBy(later().work, `user:${name}`);
   }
 
   /** Before this release, a key owned the work and used the secrets of the user who had created it. */
@@ -214,7 +209,7 @@ export function accountsModule(
     addEndpoints: (endpoints) =>
       endpoints
         .add(auditEndpoints, auditOperations(store))
-        .add(keyEndpoints, keyOperations({ keys, identities }))
+        .add(keyEndpoints, keyOperations({ work: later().work, keys, identities }))
         .add(
           sessionEndpoints,
           sessionOperations({ ...later(), sessions, identities, consoleOrigin }),

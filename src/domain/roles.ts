@@ -64,6 +64,12 @@ export function parseLinkActor(
   return { creator: actor.slice('session:'.length, end), role: role ?? 'admin' };
 }
 
+/** Returns the user, key or node behind an actor, such as `node:rig` for `session:node:rig/group`. */
+export function baseActorOf(actor: string): string {
+  const link = parseLinkActor(actor);
+  return link ? baseActorOf(link.creator) : actor.replace(/^(node:[^/]+)\/.*/s, '$1');
+}
+
 /**
  * The creator of a key, session, sign-in link or join code: an API key, an account, or the node
  * that authenticated a local user. Removing the creator revokes everything that it created.

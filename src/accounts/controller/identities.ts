@@ -5,6 +5,7 @@
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import {
   type ApiRole,
+  baseActorOf,
   type Creator,
   isCreatedBy,
   isUserName,
@@ -92,17 +93,19 @@ export class Identities implements IdentitySource {
   }
 
   /**
-   * Returns the name under which memory servers know a principal. They compare only names, so a user who
-   * succeeds a removed user of the same name is known by id.
+   * Returns the name under which memory servers know a principal. They compare only names, so a user or
+   * key that succeeds a removed one of the same name is known by id.
    */
   memoryNameOf(actor: string): string {
-    const user = this.#users.find(userOfActor(actor) ?? '');
-    return user?.isSuccessor ? principalId(actor, user.createdAt) : actor;
+    const holder = actor.startsWith('key:')
+      ? this.#keys.findByName(actor.slice('key:'.length))
+      : this.#users.find(userOfActor(actor) ?? '');
+    return holder?.isSuccessor ? principalId(actor, holder.createdAt) : actor;
   }
 
   /** Returns the role of the principal that memory servers know by this name, or null if it is gone. */
   roleOfMemoryName(name: string): ApiRole | null {
-    const [actor = ''] = userOfActor(name) === null ? [name] : name.split('/');
+    const [actor = ''] = /^(user|key):/.test(name) ? name.split('/') : [name];
     return this.memoryNameOf(actor) === name ? this.roleOfAnyOwner(actor) : null;
   }
 
@@ -149,11 +152,24 @@ export class Identities implements IdentitySource {
     return node?.namedAt ?? node?.joinedAt;
   }
 
-  /** Whether the resource belongs to a removed user whose name is in use again. */
+  /** Whether the resource belongs to a removed user, key or node whose name is in use again. */
   hasSuccessor(resource: Owned): boolean {
-    const { owner } = resource;
-    const since = /^(session:)*user:/.test(owner) ? this.heldSince(owner) : undefined;
-    return since !== undefined && !this.ownerIdOf(resource).endsWith(`/${since}`);
+    const owner = baseActorOf(resource.owner);
+    const since = this.heldSince(owner);
+    const isHeldSince = (time?: number) => this.ownerIdOf(resource).endsWith(`/${time}`);
+    const node = owner.startsWith('node:') && this.#nodeKnownAs(owner.slice('node:'.length));
+    if (!node) return since !== undefined && !isHeldSince(since);
+    if (isHeldSince(node.joinedAt) || isHeldSince(node.namedAt)) return false;
+    // A renamed node keeps the work of its former names, but has no record of when it got them.
+    return since !== undefined || resource.createdAt < node.joinedAt;
+  }
+
+  #nodeKnownAs(name: string): NodeRecord | undefined {
+    return this.#nodes
+      .listNodes()
+      .find(
+        (one) => one.state === 'active' && [one.name, ...(one.formerNames ?? [])].includes(name),
+      );
   }
 
   /** Returns the id of the user who has taken over a resource because its owner's node was mapped. */
@@ -218,11 +234,7 @@ export class Identities implements IdentitySource {
   roleOfAnyOwner(owner: string): ApiRole | null {
     if (!owner.startsWith('node:')) return this.roleOfOwner(owner) ?? null;
     const [name = '', group] = owner.slice('node:'.length).split('/');
-    const node = this.#nodes
-      .listNodes()
-      .find(
-        (one) => one.state === 'active' && [one.name, ...(one.formerNames ?? [])].includes(name),
-      );
+    const node = this.#nodeKnownAs(name);
     if (node === undefined || node.localRole === 'none') return null;
     return lesserRole(node.localRole, group === undefined ? 'admin' : 'submitter');
   }
@@ -275,9 +287,9 @@ export class Identities implements IdentitySource {
     const keys = this.#keys.list().filter((key) => isCreatedBy(key, maker));
     return [
       ...this.#sessions.revokeCreatedBy(maker, exceptSession),
-      ...keys.flatMap(({ id }) => [
-        this.#keys.end(id),
-        ...this.revokeCreatedBy({ kind: 'key', id }),
+      ...keys.flatMap((key) => [
+        ...this.#keys.end(key),
+        ...this.revokeCreatedBy({ kind: 'key', id: key.id }),
       ]),
     ];
   }

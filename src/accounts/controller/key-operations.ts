@@ -9,11 +9,14 @@ import type { keys as endpoints, KeyView } from '../api/keys.ts';
 import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
 import type { Identities } from './identities.ts';
 import type { Keys, NewKey } from './keys.ts';
+import { type OwnedWork, workLeftBy } from './user-operations.ts';
 
 export function keyOperations({
+  work,
   keys,
   identities,
 }: {
+  readonly work: OwnedWork;
   readonly keys: Keys;
   readonly identities: Identities;
 }): Operations<typeof endpoints, Call> {
@@ -25,6 +28,9 @@ export function keyOperations({
     ) {
       if (user !== undefined && personal) throw twoPrincipalsError(user);
       if (user !== undefined) identities.requireUser(user);
+      const { name } = request;
+      const legacy = keys.findByName(name) ? undefined : workLeftBy(work, `key:${name}`);
+      if (legacy) throw new MusterError('CONFLICT', `the name ${name} is still in use`, legacy);
       const newKey = {
         ...request,
         expiresInMs,

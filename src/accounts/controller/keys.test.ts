@@ -81,9 +81,9 @@ test('lookup by name returns the current key, also after a restart', async () =>
   assert.equal(keys.findByName('ci'), undefined);
   const first = await keys.create(newKey, audit);
   assert.equal(keys.findByName('ci')?.id, first.record.id);
-  const rollBack = keys.end(first.record.id).apply();
+  const rollbacks = keys.end(first.record).map((step) => step.apply());
   assert.equal(keys.findByName('ci'), undefined);
-  rollBack();
+  for (const rollBack of rollbacks) rollBack();
   assert.equal(keys.findByName('ci')?.id, first.record.id);
   await keys.remove('ci', audit);
   const second = await keys.create(newKey, audit);

@@ -64,6 +64,8 @@ export interface NewKey {
 export class Keys {
   readonly #deps: KeysDeps;
   readonly #records = new Collection<ApiKeyRecord>('api_keys', () => this.#deps.onChange?.());
+  /** The names of removed keys. */
+  readonly #formerNames = new Collection<object>('former_keys');
   readonly #byName = this.#records.index(({ name }) => name);
   /**
    * Maps the SHA-256 of a verified key string to the key id, which avoids parsing on every request.
@@ -77,6 +79,7 @@ export class Keys {
   /** Loads the keys from the store. */
   async start(): Promise<void> {
     await this.#records.load(this.#deps.store);
+    await this.#formerNames.load(this.#deps.store);
   }
 
   /** Returns the record of a key string, or undefined if the key is invalid or has expired. */
@@ -132,6 +135,7 @@ export class Keys {
       ...(typeof request.user === 'string' && { user: request.user }),
       ...(request.isPersonal && { isPersonal: true }),
       ...(request.isLocal && { isLocal: true }),
+      ...(this.#formerNames.get(request.name) && { isSuccessor: true }),
       ...(request.maker && { maker: request.maker }),
       ...(request.requestsPerMinute && { requestsPerMinute: request.requestsPerMinute }),
       hash: hash('sha256', secret, 'hex'),
@@ -173,12 +177,12 @@ export class Keys {
   /** Revokes a key, by id or name, with immediate effect. Rejects with NOT_FOUND. */
   async remove(idOrName: string, audit: AuditedCommit): Promise<ApiKeyRecord> {
     const record = this.get(idOrName);
-    await audit.commit(this.#deps.store, [], [this.end(record.id)]);
+    await audit.commit(this.#deps.store, [], this.end(record));
     return record;
   }
 
-  end(id: string): Step {
-    return this.#records.delete(id);
+  end({ id, name }: ApiKeyRecord): readonly Step[] {
+    return [this.#records.delete(id), this.#formerNames.put(name, {})];
   }
 
   #verify(text: string): ApiKeyRecord | undefined {

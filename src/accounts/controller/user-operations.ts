@@ -11,7 +11,7 @@ import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';
 
-/** The tasks, job arrays, schedules and services of an owner such as `user:anna`. */
+/** The tasks, job arrays, schedules and services of an owner such as `user:anna` and its sign-in links. */
 export interface OwnedWork {
   /** Describes each piece of work that runs or will run, such as `service web`. */
   activeOf(owner: string): readonly string[];
@@ -29,7 +29,7 @@ export interface UserDeps {
   readonly onLimitsChanged: () => void;
 }
 
-/** Something that refers to a removed user by name. */
+/** Something that refers to a removed user, key or node by name. */
 export interface Legacy {
   readonly details: string;
   readonly suggestion: string;
@@ -41,6 +41,17 @@ const listedMax = 10;
 export function abbreviatedList(items: readonly string[]): string {
   const rest = items.length - listedMax;
   return `${items.slice(0, listedMax).join(', ')}${rest > 0 ? ` and ${rest} more` : ''}`;
+}
+
+/** Active work has the role and the caches of its owner's name, so it reserves that name. */
+export function workLeftBy(work: OwnedWork, owner: string): Legacy | undefined {
+  const active = work.activeOf(owner);
+  if (active.length === 0) return undefined;
+  return {
+    details: `an earlier ${owner.split(':')[0]} of this name has active work: ${abbreviatedList(active)}`,
+    suggestion:
+      'choose another name, or end that work with muster tasks cancel, muster schedules pause and muster services stop',
+  };
 }
 
 /** Returns the handlers of the user endpoints. */

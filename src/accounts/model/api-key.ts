@@ -38,6 +38,8 @@ export interface ApiKeyRecord {
   readonly isPersonal?: boolean;
   /** The key acts as `local`, the local users of the controllers. */
   readonly isLocal?: boolean;
+  /** An earlier key had the same name. */
+  readonly isSuccessor?: boolean;
   /** Request rate limit. Absent or null: no limit. */
   readonly requestsPerMinute?: number | null;
   /** SHA-256 of the secret, lower-case hex. */

@@ -317,3 +317,34 @@ test('an invitation for a gateway requires the worker role', async () => {
   await admin(400, 'POST join/codes', { roles: ['memory'], gateway: true });
   await admin(201, 'POST join/codes', { roles: ['worker', 'gateway'] });
 });
+
+test('the work of a removed key gains nothing from a new key of its name', async () => {
+  const { identities } = cluster.modules.accounts;
+  await (await newKey('job'))(200, 'POST services', { name: 'of-job', spec: task });
+  await admin(200, 'DELETE keys/job');
+  await admin(409, 'POST keys', { name: 'job', role: 'admin' });
+  await admin(200, 'POST services/of-job/stop', {});
+  await newKey('job', undefined, 'admin');
+  await admin(409, 'POST services/of-job/start', {});
+  assert.equal(identities.roleOfMemoryName('key:job'), null);
+  assert.equal(identities.roleOfMemoryName(identities.memoryNameOf('key:job')), 'admin');
+});
+
+test('the work of a removed node gains nothing from a new node of its name', async () => {
+  const rename = (status: number, node: string, name: string) =>
+    admin(status, `POST nodes/${node}/name`, { name });
+  const { group } = await newNode('box');
+  await group(200, 'POST services', { name: 'of-box', spec: task });
+  await rename(200, 'box', 'crate');
+  await admin(200, 'POST services/of-box/restart', {});
+  await rename(200, 'crate', 'box');
+  await admin(200, 'POST services/of-box/restart', {});
+  await admin(200, 'DELETE nodes/box');
+  assert.equal(await identityOf((await newNode('box', 'admin')).root), 'node:box-2 admin');
+  await rename(409, 'box-2', 'box');
+  await admin(200, 'POST services/of-box/stop', {});
+  await rename(200, 'box-2', 'box');
+  await admin(409, 'POST services/of-box/start', {});
+  await rename(200, 'box', 'crate');
+  await admin(409, 'POST services/of-box/start', {});
+});

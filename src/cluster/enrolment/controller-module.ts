@@ -1,6 +1,7 @@
 /** Controller module for enrolment: join codes, join requests and node certificates. */
 
 import type { Identities } from '../../accounts/controller/identities.ts';
+import { type OwnedWork, workLeftBy } from '../../accounts/controller/user-operations.ts';
 import type { ClusterFacts, ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import type { ExecutableOperations } from '../../install/controller.ts';
@@ -28,6 +29,7 @@ interface EnrolmentDeps {
   onNodeChanged(node: NodeRecord): void;
   later(): {
     readonly identities: Identities;
+    readonly work: OwnedWork;
     readonly services: { find(name: string): object | undefined };
     clusterInfo(): ClusterFacts;
   };
@@ -50,6 +52,7 @@ export function enrolmentModule(
     nodesMax: context.nodesMax,
     facts: () => later().clusterInfo(),
     isService: (name) => later().services.find(name) !== undefined,
+    workOf: (name) => workLeftBy(later().work, `node:${name}`),
     stableName: context.stableName,
     mayInvite: (creator) => later().identities.mayInvite(creator),
     onRequest: context.onJoinRequest,

@@ -132,7 +132,12 @@ export function createControllerModules(
     onNodeChanged(node) {
       for (const module of list) module.onNodeChanged?.(node);
     },
-    later: () => ({ identities, services: services.services, clusterInfo: nodes.clusterInfo }),
+    later: () => ({
+      identities,
+      work,
+      services: services.services,
+      clusterInfo: nodes.clusterInfo,
+    }),
   });
   const { enrolment, controllers } = joining;
   const controllerSet = controllersModule(context, {

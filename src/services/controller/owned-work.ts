@@ -1,5 +1,6 @@
 /** Lists and stops the work of an owner: tasks, job arrays, schedules and services. */
 import type { OwnedWork } from '../../accounts/controller/user-operations.ts';
+import { baseActorOf } from '../../domain/roles.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
@@ -19,10 +20,10 @@ export interface WorkSources {
 export function ownedWork(sources: WorkSources): OwnedWork {
   const { services, arrays, schedules, queue } = sources;
   const servicesOf = (owner: string) =>
-    services.all.filter((service) => service.owner === owner && !service.isStopped);
+    services.all.filter((service) => baseActorOf(service.owner) === owner && !service.isStopped);
   return {
     activeOf(owner) {
-      const isOwn = (work: Owned) => work.owner === owner;
+      const isOwn = (work: Owned) => baseActorOf(work.owner) === owner;
       const tasks = [...queue.dispatcher.activeTasks()].filter(({ group }) => group === null);
       const active = schedules.all.filter(({ isPaused }) => !isPaused);
       return [
@@ -35,7 +36,7 @@ export function ownedWork(sources: WorkSources): OwnedWork {
     async stop(owner, reason) {
       await Promise.all([
         ...servicesOf(owner).map((one) => services.save({ ...one, isStopped: true }, commitWith())),
-        stopBatchWork(sources, (work) => (work.owner === owner ? reason : undefined)),
+        stopBatchWork(sources, (work) => (baseActorOf(work.owner) === owner ? reason : undefined)),
       ]);
     },
   };

@@ -41,7 +41,7 @@ export function capRole(deps: StepDeps): DefaultStep {
   };
 }
 
-/** Work runs with the role, caches and memory regions of its owner's name, which a new user may hold now. */
+/** Work runs with the role, caches and memory regions of its owner's name, which a successor may hold now. */
 export function checkOwnerNotReplaced({
   identities,
 }: {
@@ -49,8 +49,8 @@ export function checkOwnerNotReplaced({
 }): CheckStep {
   return (_spec, { work }) => {
     if (work === undefined || !identities.hasSuccessor(work)) return;
-    throw new MusterError('CONFLICT', 'the work of a removed user cannot start again', {
-      details: `${work.owner} is now another user, whose role and data the work would get`,
+    throw new MusterError('CONFLICT', 'the work of a removed owner cannot start again', {
+      details: `${work.owner} is now another user, key or node, whose role and data the work would get`,
       suggestion:
         'remove the work, which keeps its volumes and secrets, and submit or deploy it as your own',
     });

@@ -113,6 +113,8 @@ test('a new key with the name of a removed key does not own its tasks', async ()
     (await client.call('POST', '/api/v1/tasks', { key, json: nightly, headers: once })).json.data;
   const done = await submitOnce(first);
   assert.equal((await submitOnce(first)).id, done.id);
+  for (const one of [id, done.id])
+    await local.call('POST', `/api/v1/tasks/${one}/cancel`, { json: {} });
   await local.call('DELETE', '/api/v1/keys/again');
   const second = await newKey();
   assert.notEqual((await submitOnce(second)).id, done.id);

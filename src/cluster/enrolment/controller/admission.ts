@@ -89,6 +89,8 @@ export interface EnrolmentDeps {
   mayInvite?(maker: Creator): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */
   isService?(name: string): boolean;
+  /** Describes the active work of the local users of a node with this name. Defaults to none. */
+  workOf?(name: string): { readonly details: string; readonly suggestion: string } | undefined;
   /** The name that resolves to the leader. No node may take it. Defaults to null. */
   stableName?(): string | null;
   /**
@@ -272,8 +274,19 @@ export class Admission {
     const { isService = () => false, stableName } = this.#deps;
     return uniqueNodeName(
       requestedName,
-      (name) => isService(name) || name === stableName?.() || this.#registry.isKnown(name, nodeId),
+      (name) =>
+        isService(name) ||
+        name === stableName?.() ||
+        this.#registry.isKnown(name, nodeId) ||
+        this.inheritedWork(name, nodeId) !== undefined,
     );
+  }
+
+  /** Describes the work of another node that would get this node's role if this node took the name. */
+  inheritedWork(name: string, nodeId: string) {
+    const node = this.#registry.get(nodeId);
+    const isOwn = node?.name === name || node?.formerNames?.includes(name);
+    return isOwn ? undefined : this.#deps.workOf?.(name);
   }
 
   /** Returns the requesting node. Rejects with UNAUTHENTICATED if it did not sign the request. */

@@ -386,6 +386,8 @@ export class Enrolment {
         });
       }
       const isNode = this.#registry.active().some((each) => each !== node && each.name === name);
+      const work = isNode ? undefined : this.#admission.inheritedWork(name, nodeId);
+      if (work) throw new MusterError('CONFLICT', `the name ${name} is still in use`, work);
       if (!isNode && !this.#deps.isService?.(name)) return this.#renamed(node, name);
       throw new MusterError('CONFLICT', `a ${isNode ? 'node' : 'service'} already has this name`, {
         suggestion: 'choose a different name, or rename the other one first',
