@@ -5,7 +5,7 @@ import { oidcRoleOf, oidcUserName } from './oidc.ts';
 
 const identity = (claims: Record<string, unknown>) => ({ issuer: 'i', subject: '42', claims });
 const members = {
-  admin: ['Boss@example.org'],
+  admin: ['Boss@example.org', 'kim@example.org'],
   operator: ['@ops'],
   submitter: ['@lab'],
   viewer: [],
@@ -24,6 +24,11 @@ test('only groups and verified addresses grant a single sign-on role', () => {
     roleOf({ preferred_username: 'boss@example.org', groups: ['laboratory'] }),
     undefined,
   );
+});
+
+test('an address with a Unicode look-alike does not get the role of the real one', () => {
+  assert.equal(roleOf({ email: 'Kim@example.org', email_verified: true }), 'admin');
+  assert.equal(roleOf({ email: '\u212Aim@example.org', email_verified: true }), undefined);
 });
 
 test('the user name comes from the first claim that yields a valid one', () => {

@@ -13,6 +13,9 @@ export interface OidcRoles {
   readonly members: Readonly<Record<ApiRole, readonly string[]>>;
 }
 
+/** Folds only ASCII, because `toLowerCase` turns the Kelvin sign of another mailbox into `k`. */
+const foldCase = (address: string) => address.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
+
 /** Returns the highest role that the identity matches, or undefined if it may not sign in. */
 export function oidcRoleOf(
   { claims }: OidcIdentity,
@@ -22,11 +25,11 @@ export function oidcRoleOf(
   // Match only groups and verified addresses, because many providers let users enter any address and
   // choose their own user name.
   const { email, email_verified: isVerified } = claims;
-  const address = isVerified === true && typeof email === 'string' ? email.toLowerCase() : null;
+  const address = isVerified === true && typeof email === 'string' ? foldCase(email) : null;
   const matches = (entry: string) =>
     entry.startsWith('@')
       ? groups.includes(entry.slice(1))
-      : entry === '*' || entry.toLowerCase() === address;
+      : entry === '*' || foldCase(entry) === address;
   return apiRoles.findLast((role) => members[role].some(matches));
 }
 
