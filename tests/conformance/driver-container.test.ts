@@ -758,3 +758,16 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   const image = await world.driver.pullImage(source, () => undefined);
   assert.equal((await world.run([], { ...base, image })).stdout, 'its own\n');
 });
+
+test('Podman gives a container no variable of the node', {
+  skip: missing ?? noPodman,
+}, async (t) => {
+  const env = { ...(await podmanIn(t)), ftp_proxy: 'http://ada:hunter2@proxy' };
+  const podman = subjectWith(() => env);
+  const variablesIn = async (image: TestImage) => {
+    const { world, at } = (await start(t, image, makeWorld, podman)) ?? assert.fail('no busybox');
+    return (await world.run(['env'], at)).stdout;
+  };
+  assert.deepEqual((await variablesIn(defaultImage)).match(/^PATH|hunter2/gm), ['PATH']);
+  await assert.rejects(variablesIn({ config: { Env: ['PATH=/bin', 'ftp*'] } }), /without a value/);
+});

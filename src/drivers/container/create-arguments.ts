@@ -51,6 +51,7 @@ export function createArguments(
   { name, engine, networkName, mounts, deviceGroups, secretsFolder }: ContainerSetup,
   config: ImageConfig,
 ): string[] {
+  if (engine === 'podman') rejectInheritedVariables(config);
   const hasSecretVariables = Object.keys(launch.secrets ?? {}).some(
     (mountPath) => !mountPath.startsWith('/'),
   );
@@ -73,6 +74,8 @@ export function createArguments(
   return [
     ...['create', '--name', name, '--label', `${directoryLabel}=${directory}`],
     ...['--log-driver', 'none', '--env-file', `${directory}/environment`],
+    // The node's proxy variables can contain a password.
+    ...(engine === 'podman' ? ['--http-proxy=false'] : []),
     ...['--mount', bindOf(`${directory}/work`, '/work')],
     ...mounts.binds.flatMap(({ source, target, isReadOnly }) => [
       '--mount',
@@ -180,6 +183,20 @@ function bindOf(source: string, target: string): string {
   const quoted = (field: string) =>
     /[",\r\n]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field;
   return ['type=bind', quoted(`source=${source}`), quoted(`target=${target}`)].join();
+}
+
+/** Podman fills a variable that has no value from its own environment, and `*` selects all of them. */
+function rejectInheritedVariables({ Env: variables }: ImageConfig): void {
+  const name = variables?.find((entry) => !entry.includes('='));
+  if (name === undefined) return;
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    'the image has an environment variable without a value',
+    {
+      details: `Podman would copy ${JSON.stringify(name.slice(0, 80))} from the node's environment`,
+      suggestion: 'rebuild the image with NAME=VALUE, or use --isolation sandbox',
+    },
+  );
 }
 
 /** Formats an `--env-file`, with one variable per line. */

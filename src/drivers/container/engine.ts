@@ -34,6 +34,7 @@ const responseBytesMax = 16 << 20;
 
 /** The fields of an image's configuration that Muster reads. */
 export interface ImageConfig extends CheckConfig {
+  readonly Env?: string[] | null;
   readonly WorkingDir?: string;
   readonly Entrypoint?: string[] | null;
   readonly Cmd?: string[] | null;
