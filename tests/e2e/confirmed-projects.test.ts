@@ -74,6 +74,10 @@ describe('confirmed projects', () => {
       () => client.request('POST /services', { name: 'copy', spec: copy }),
       () => client.request('POST /secrets', { name: 'net_key', value: 'other' }),
       () => admin.expect('run', '--volume', 'net_state:/state', '--', 'true'),
+      () => admin.expect('run', '--image', image, '--volume', 'net_state:/state:ro', '--', 'true'),
+      () => client.request('POST /services', { name: 'net-vpn', spec: change, adopt: true }),
+      () => client.request('DELETE /services/:id', { id: 'net-vpn' }),
+      () => client.request('DELETE /projects/:id', { id: 'net' }),
       () => admin.expect('attach', 'net-vpn', '--', 'id'),
     ])
       await assert.rejects(
@@ -95,5 +99,6 @@ describe('confirmed projects', () => {
     await until('the revocation is known', async () =>
       (await deploy(admin, 'net', 'third', '--yes')).includes('lend confirm net'),
     );
+    await client.request('DELETE /projects/:id', { id: 'net' });
   });
 });

@@ -7,7 +7,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { type AdmissionRequest, type CheckStep, workOf } from '../../tasks/admission/admission.ts';
-import type { SpecUsersDeps } from '../controller/spec-references.ts';
+import { type SpecUsersDeps, volumeAccessNeeded } from '../controller/spec-references.ts';
 import { usesSecret, usesVolume } from '../model/service.ts';
 
 interface NetworkStepDeps extends SpecUsersDeps {
@@ -73,16 +73,21 @@ export function checkPrivilegedNetwork(deps: NetworkStepDeps): CheckStep {
 }
 
 interface ConfirmationDeps extends Pick<SpecUsersDeps, 'services'> {
-  readonly tasks: Pick<DispatcherView, 'hasStartedNode'>;
+  readonly tasks: Pick<DispatcherView, 'hasStartedNode' | 'node'>;
 }
 
 /** Protects the specs, network and volumes of a confirmed project. See model/confirmation.ts. */
 export function checkConfirmations(deps: ConfirmationDeps): CheckStep {
   return (spec, request) => {
     requireMachineOwner(deps, spec, request);
+    if (spec.lifetime === 'service') checkServiceRemoval(deps, spec.name ?? '', request);
     const network = spec.project_network?.project;
     if (network === undefined && spec.volumes === undefined) return;
-    const written = volumesOf(spec).filter((volume) => !volume.read_only);
+    // Even a read-only mount fills an empty volume with the files of its image.
+    const written = volumesOf(spec).filter(
+      ({ name, no_copy: noCopy }) =>
+        volumeAccessNeeded(spec, name) === 'write' || (spec.image !== undefined && !noCopy),
+    );
     for (const service of confirmedServices(deps)) {
       const sharesNetwork =
         network !== undefined && service.spec.project_network?.project === network;
@@ -102,6 +107,25 @@ export function checkSecretChange(
     if (usesSecret(service, name)) requireMachineOwner(deps, service.spec, request);
 }
 
+/**
+ * Guards the removal or replacement of a confirmed service. Without the service, nothing protects its volumes
+ * and network, although the confirmed version can be deployed again.
+ */
+export function checkServiceRemoval(
+  deps: ConfirmationDeps,
+  name: string,
+  request: AdmissionRequest,
+): void {
+  const spec = deps.services.all.find((service) => service.name === name)?.spec;
+  if (spec?.confirmation === undefined || runningPrivileges(spec).length === 0) return;
+  const { project, nodes } = spec.confirmation;
+  const isConfirmed = nodes
+    .flatMap((id) => deps.tasks.node(id) ?? [])
+    .some((node) => !node.removed && (!node.online || node.confirmedDigest(project) !== undefined));
+  const suggestion = `stop the project instead, or first run on that machine: sudo muster lend withdraw ${project}`;
+  if (isConfirmed) requireMachineOwner(deps, spec, request, suggestion);
+}
+
 function confirmedServices({ services }: ConfirmationDeps) {
   return services.all.filter(({ spec }) => spec.confirmation && runningPrivileges(spec).length > 0);
 }
@@ -111,16 +135,14 @@ function requireMachineOwner(
   { tasks }: ConfirmationDeps,
   { confirmation }: TaskSpec,
   { caller, project }: AdmissionRequest,
+  suggestion = 'run this command with sudo on that machine, or change the Compose file and run muster deploy -f, which requests a new confirmation',
 ): void {
   if (confirmation === undefined || confirmation.project === project) return;
   if (confirmation.nodes.every((id) => tasks.hasStartedNode(caller.principal.actor, id))) return;
   throw new MusterError(
     'PERMISSION_DENIED',
     `only the machine's owner can change or enter the privileged project ${confirmation.project}`,
-    {
-      suggestion:
-        'run this command with sudo on that machine, or change the Compose file and run muster deploy -f, which requests a new confirmation',
-    },
+    { suggestion },
   );
 }
 

@@ -34,6 +34,7 @@ import {
 import type { BlobAccess } from '../../tasks/controller/blob-access.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
+import { checkServiceRemoval } from '../compose/admission.ts';
 import {
   checkServiceProject,
   checkVolumeProjects,
@@ -192,6 +193,8 @@ export class ServiceOperations {
       const [last] = known.earlier;
       const isLast = version === undefined || version === last?.generation;
       if (!known.isProven && last !== undefined && isLast) {
+        const { services, queue } = this.#deps;
+        checkServiceRemoval({ services, tasks: queue.dispatcher }, known.name, { caller });
         const reason = `rolled back by ${caller.principal.actor}`;
         const next = rolledBack(known, reason, this.#deps.clock.wallNow());
         return await this.#save(next, { caller, commit });
@@ -219,7 +222,9 @@ export class ServiceOperations {
     },
     remove: async ({ id }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
-      await this.#deps.services.remove(service, commit);
+      const { services, queue } = this.#deps;
+      checkServiceRemoval({ services, tasks: queue.dispatcher }, service.name, { caller });
+      await services.remove(service, commit);
       return this.#view({ ...service, isStopped: true, isAsleep: false });
     },
   };

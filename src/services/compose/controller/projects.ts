@@ -9,6 +9,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { type ServiceRecord, type ServiceState, withNewVersion } from '../../model/service.ts';
+import { checkServiceRemoval } from '../admission.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
 import { isBindVolume } from '../model/bind-volumes.ts';
 import type { ProjectRecord } from '../model/project.ts';
@@ -72,10 +73,12 @@ export class ProjectOperations {
         return { ...next, isAsleep: false };
       }),
     remove: async ({ id }, { caller, commit }) => {
-      const { services, secrets } = this.#deps;
+      const { services, secrets, queue } = this.#deps;
       const project = this.#findAuthorised(caller, id);
       const removed = services.inProject(id);
       const names = new Set(removed.map(({ name }) => name));
+      for (const name of names)
+        checkServiceRemoval({ services, tasks: queue.dispatcher }, name, { caller });
       const unused = project.secrets.filter((name) => {
         const secret = secrets.find(name);
         return (
