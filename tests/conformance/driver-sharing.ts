@@ -86,6 +86,8 @@ export function sharingTests(subject: DriverSubject): void {
     const leftovers = [
       `setsid sleep ${seconds} &`,
       ': >/dev/shm/.file;',
+      ': >/dev/shm/hidden; chmod 300 /dev/shm;',
+      `python3 -c 'import os; os.setxattr("/work", "user.note", b"x")';`,
       'ipcmk -Q >/dev/null;',
       'chmod 500 /tmp;',
       'seq 200 | xargs touch;',

@@ -10,6 +10,8 @@
 import { dirname, join } from 'node:path';
 import type { AttemptGroup, GroupUsage } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { entryPath } from '../../lib/linux/open-beneath.ts';
+import { hasUserXattrs } from '../../lib/linux/special-files.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { mountWork } from '../mounts/work-overlay.ts';
@@ -63,6 +65,7 @@ function isReusable(attempt: Directory, name: string): boolean {
   if (!found?.isDirectory() || (found.mode & 0o7777) !== 0o700) return false;
   if (found.size > directoryBytesMax) return false;
   using directory = attempt.openDirectory(name);
+  if (hasUserXattrs(Buffer.from(entryPath(directory.fd, '.')))) return false;
   const entries = directory.listBytes();
   // Without root, moving a directory requires write permission on it.
   const isMovable = (entry: Buffer) => {

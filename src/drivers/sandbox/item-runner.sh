@@ -18,6 +18,8 @@ trap : HUP INT QUIT TERM USR1 USR2 PIPE ALRM
 network=$1
 
 has_entries() {
+  # An item can hide entries by changing the directory's mode.
+  [ -r "$1" ] && [ -w "$1" ] && [ -x "$1" ] || return 0
   for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
     if [ -e "$entry" ] || [ -L "$entry" ]; then return 0; fi
   done

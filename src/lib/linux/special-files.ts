@@ -3,6 +3,7 @@ import { openCLibrary } from '../system/libc.ts';
 
 const functions = {
   mkfifo: { args: ['ptr', 'int'], returns: 'int' },
+  listxattr: { args: ['ptr', 'ptr', 'u64'], returns: 'int' },
   setxattr: { args: ['ptr', 'ptr', 'ptr', 'u64', 'int'], returns: 'int' },
 } as const;
 let libc: ReturnType<typeof openCLibrary<typeof functions>> | undefined;
@@ -31,4 +32,14 @@ export function setXattr(path: Buffer, name: string, value: string): boolean {
       0,
     ) === 0
   );
+}
+
+/** Whether a file has an ACL or a `user.*` attribute. Security labels do not count. */
+export function hasUserXattrs(path: Buffer): boolean {
+  const list = (names: Buffer | null) =>
+    loadSpecialFileCalls().listxattr(terminated(path), names, names?.length ?? 0);
+  const size = list(null);
+  if (size <= 0) return false;
+  const names = Buffer.alloc(size);
+  return list(names) < 0 || /user\.|system\.posix_acl/.test(names.toString('latin1'));
 }
