@@ -213,7 +213,8 @@ test('inputs are uploaded, and only the requested outputs are downloaded', async
   const script = 'mkdir out; sort data.csv > out/sorted; echo x > other';
   const flags = '--input data.csv --output out/*';
   const { code, stderr } = await runCli(command(flags, script), { home, cwd });
-  assert.deepEqual([code, stderr], [0, '']);
+  assert.equal(code, 0);
+  assert.match(stderr, /^muster: files that are not in --output .*\(other\)/);
   assert.equal(await readFile(join(cwd, 'out/sorted'), 'utf8'), 'a\nb\n');
   assert.deepEqual((await readdir(cwd)).toSorted(), ['data.csv', 'out']);
 });
