@@ -254,7 +254,9 @@ function taskPrefix({ node, key }: Handle): string {
 }
 
 function stateOf({ state, exit_code: exitCode }: TaskView): Uint8Array {
-  return encodeProcessState(states[state] ?? processStates.pending, exitCode);
+  // Clients take 0 for success, so a stopped process that exited normally has no exit code.
+  const reported = exitCode === 0 && state !== 'completed' ? null : exitCode;
+  return encodeProcessState(states[state] ?? processStates.pending, reported);
 }
 
 const states: Readonly<Partial<Record<TaskView['state'], number>>> = {
