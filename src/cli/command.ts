@@ -276,7 +276,7 @@ export function numberOption(flags: string, description: string, range: NumberRa
 
 /** Parses a number within `range`. Throws INVALID_ARGUMENT. */
 export function parseNumber(text: string, range: NumberRange): number {
-  const pattern = range.fractions ? /^\d{1,15}(\.\d{1,9})?$/ : /^\d{1,15}$/;
+  const pattern = range.fractions ? /^(\d{1,15}|\d{0,15}\.\d{1,9})$/ : /^\d{1,15}$/;
   const value = pattern.test(text) ? Number(text) : Number.NaN;
   if (value >= range.min && value <= range.max) return value;
   const kind = range.fractions ? 'number' : 'whole number';

@@ -97,12 +97,12 @@ test('output is copied unchanged to the matching stream', async (t) => {
 test('everything after the flags is passed on as the command', async (t) => {
   const { home, specs } = await setup(t, {});
   await runCliToCompletion(
-    ['run', '--cpus', '2', '--', 'a', '--cpus', '3', '--', '-x', '', 'b c'],
+    ['run', '--cpus', '.5', '--', 'a', '--cpus', '3', '--', '-x', '', 'b c'],
     { home },
   );
   await runCliToCompletion(['run', 'ls', '-l', '--format', 'json'], { home });
   assert.deepEqual(specs(), [
-    { command: ['a', '--cpus', '3', '--', '-x', '', 'b c'], resources: { cpus: 2 } },
+    { command: ['a', '--cpus', '3', '--', '-x', '', 'b c'], resources: { cpus: 0.5 } },
     { command: ['ls', '-l', '--format', 'json'] },
   ]);
 });
