@@ -259,6 +259,24 @@ test('undeclared files are kept and can be fetched, also after a crash', async (
   assert.deepEqual(await filesIn('items'), ['1', '1/a', '1/b', '2', '2/a', '2/b']);
 });
 
+test('fetch --all includes the undeclared files of a running task', async (t) => {
+  const { stdout } = await runCli(command('--detach -o a', 'touch a b; echo ready; sleep 600'), {
+    home,
+  });
+  const id = stdout.trim();
+  t.after(() => muster(`tasks cancel ${id}`));
+  await until('the files exist', async () => (await muster(`logs ${id}`)).stdout === 'ready\n');
+  const into = join(directory, id);
+  assert.equal((await muster(`fetch ${id} --all --into ${into}`)).code, 0);
+  assert.deepEqual((await readdir(into)).toSorted(), ['a', 'b']);
+});
+
+test('a reused result reports that it lacks the undeclared files', async () => {
+  const run = () => runCli(command('--reuse', 'touch model'), { home });
+  await run();
+  assert.match((await run()).stderr, /reused .*, without the files that are not in --output/);
+});
+
 test('fetching another user’s files requires an explicit --into directory', async () => {
   const cwd = join(directory, 'careful');
   await mkdir(cwd);
@@ -282,6 +300,8 @@ test('fetching another user’s files requires an explicit --into directory', as
     // The submitter may fetch into the current directory.
     assert.equal((await runCli(['fetch', id], { cwd: join(cwd, id), env })).code, 0);
   }
+  const foreign = (await muster('run -d -q -- true')).stdout.trim();
+  assert.equal((await runCli(['fetch', foreign, '--into', 'x'], { cwd, env })).code, 7);
 });
 
 test('prune requires confirmation, and keeps recent outputs unless --unused covers them', async () => {

@@ -189,7 +189,7 @@ export class ActiveTasks {
     if (!task.awaitsLookup) return;
     task.awaitsLookup = false;
     if (!earlier?.outcome) return this.#ready.push(task);
-    const { receipt, usage: _usage, undeclared_files: _undeclared, ...result } = earlier.outcome;
+    const { receipt, usage: _usage, undeclared_files: undeclared, ...result } = earlier.outcome;
     const origin = {
       task_id: earlier.id,
       attempt: earlier.attempt,
@@ -202,7 +202,10 @@ export class ActiveTasks {
     record.assignedAt = wallMs;
     record.startedAt = wallMs;
     record.outcome = { ...result, execution_ms: 0, reused_from: origin };
-    this.#transition(wallMs, task, 'completed', `reused the result of ${earlier.id}`);
+    const omitted = undeclared?.examples.length
+      ? ', without the files that are not in --output'
+      : '';
+    this.#transition(wallMs, task, 'completed', `reused the result of ${earlier.id}${omitted}`);
   }
 
   /** Records the end of a task or job array that other tasks may depend on. */

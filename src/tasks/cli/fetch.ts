@@ -40,6 +40,7 @@ const outputsView = viewOf<ListedFile>('path', {
 export async function listOutputs(cli: Cli, [id = '']: readonly string[]): Promise<void> {
   const client = await cli.client();
   const task = await client.request('GET /tasks/:id', { id });
+  requireReadable(task);
   const { files: saved = [] } =
     task.checkpoint && task.is_owner
       ? await client.request('GET /tasks/:id/checkpoint', { id: task.id })
@@ -78,6 +79,9 @@ function hasRetainedFiles(task: TaskView): boolean {
   return task.outputs_missing || task.undeclared_files !== undefined;
 }
 
+const stillRunningNotice =
+  'muster: the task is still running, so files from its node may be incomplete';
+
 interface FetchOptions {
   readonly all?: boolean;
   readonly outputDir?: string;
@@ -104,6 +108,7 @@ export async function fetchFiles(
     });
   }
   const shown = await client.request('GET /tasks/:id', { id });
+  requireReadable(shown);
   if (!isExplicit) requireOwnTask(shown);
   const task = follow ? await waitFor(client, shown.id, Infinity) : shown;
   if (isTerminal(task.state) && task.state !== 'completed' && !task.outputs_missing)
@@ -133,6 +138,14 @@ async function fetchFromTask(
   const count = files.length + saved.length;
   if (task.state === 'running') {
     const missing = await fetchLive(cli, client, task.id, { globs: unmatched, directory });
+    if (all && (patterns.length === 0 || missing.length === 0)) {
+      if (missing.length === unmatched.length) await cli.note(stillRunningNotice);
+      return await fetchRetainedFiles(cli, client, task.id, {
+        glob: null,
+        directory,
+        except: (path) => matchesPatterns(globs, path),
+      });
+    }
     if (missing.length === globs.length || (missing.length > 0 && patterns.length > 0))
       throw noSuchOutput(task, missing);
     for (const glob of missing) await cli.note(`muster: no file matches ${printable(glob)} yet`);
@@ -218,9 +231,21 @@ async function fetchLive(
       missing.push(glob);
     });
   }
-  if (missing.length < globs.length)
-    await cli.note('muster: the task is still running, so files from its node may be incomplete');
+  if (missing.length < globs.length) await cli.note(stillRunningNotice);
   return missing;
+}
+
+/** A summary lists no files, which does not mean that the task has none. */
+function requireReadable({ owner, is_summary: isSummary }: TaskView): void {
+  if (!isSummary) return;
+  throw new MusterError(
+    'PERMISSION_DENIED',
+    'reading the files of a task requires ownership or the operator role',
+    {
+      details: `the task belongs to ${owner}`,
+      suggestion: 'an admin can run: muster users role USER operator',
+    },
+  );
 }
 
 /**
