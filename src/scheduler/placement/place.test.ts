@@ -433,6 +433,24 @@ test('a task gets less isolation only on request, with consent, or on a node tha
   assert.equal(firstFailure({ policy: open }, { network: true }), 'fits');
 });
 
+test('a submitter falls back to the host network only on a node that they started', () => {
+  const starter = { key: 'a', hasStarted: (id: string) => id === 'a' };
+  const request = demandOf({ command: ['x'], network: true }, null, {
+    account: '',
+    role: 'submitter',
+    starter,
+  });
+  const fitsOn = (id: string, rule: 'operators' | 'forbid') =>
+    couldEverFit(
+      [node(id, { policy: { ...defaultPolicy, host_network: rule, allow_unisolated: true } })],
+      request,
+    );
+  assert.deepEqual(
+    [fitsOn('a', 'operators'), fitsOn('b', 'operators'), fitsOn('a', 'forbid')],
+    [true, false, false],
+  );
+});
+
 test('a policy against the host network also excludes nodes that would fall back to it', () => {
   const spec = { command: ['x'] };
   const nodes = [node('a', { ...bare, policy: { ...defaultPolicy, allow_unisolated: true } })];

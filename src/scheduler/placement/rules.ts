@@ -198,10 +198,9 @@ export const rules: readonly Rule[] = [
   {
     name: 'network',
     isPermanent: true,
-    passes: (node, demand) => networkRefusal(node.policy, node.isolationLevels, demand) === null,
+    passes: (node, demand) => networkRefusalOn(node, demand) === null,
     describe: (node, demand) =>
-      networkRefusal(node.policy, node.isolationLevels, demand) ??
-      'the node allows the requested network access',
+      networkRefusalOn(node, demand) ?? 'the node allows the requested network access',
   },
   {
     name: 'platform',
@@ -439,3 +438,9 @@ export const unregisteredNodeRules = rules.filter(
     name === 'policy' ||
     name === 'online',
 );
+
+function networkRefusalOn(node: Candidate, demand: Demand): string | null {
+  // This rule runs for every node, so skip the lookup for a task without a network.
+  const isOwn = demand.network !== null && demand.starter?.hasStarted(node.id) === true;
+  return networkRefusal(node.policy, node.isolationLevels, demand, isOwn);
+}

@@ -487,7 +487,10 @@ export class Executor {
     const needsConsent = policy.allow_unisolated === false && assignment.isOwn === false;
     const gap = needsConsent ? gapWithoutConsent(this.#lending, demand) : null;
     if (gap !== null) return `the node's owner has not allowed work to run ${gapText[gap]}`;
-    return roleRefusal(policy, demand.role) ?? networkRefusal(policy, isolationLevels, demand);
+    return (
+      roleRefusal(policy, demand.role) ??
+      networkRefusal(policy, isolationLevels, demand, assignment.isOwn === true)
+    );
   }
 
   /** The controller does not track the volumes of orphans, or of superseded attempts that are stopping. */
