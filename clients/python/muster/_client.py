@@ -76,9 +76,11 @@ class Client:
 
     def close(self) -> None:
         """Closes the client. This stops function workers and frees regions allocated without a lease."""
-        self._functions.close()
-        self._memory.close()
-        self._api.close()
+        try:
+            self._functions.close()
+        finally:
+            self._memory.close()
+            self._api.close()
 
     def rmalloc(
         self,

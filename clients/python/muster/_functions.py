@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import abc
+import atexit
 import os
 import secrets
 import struct
 import sys
 import threading
 import time
+import warnings
 from collections import deque
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import islice
 from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional, Sequence, Union
 
@@ -92,7 +94,7 @@ class Worker:
         defaults = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
         command = ["sh", "-c", same_version + '; exec python3 -c "$MUSTER_WORKER"']
         body = {**defaults, **spec, "env": env, "command": command}
-        self._path = "/tasks/" + segment(api.submit(body)["id"])
+        self.path = "/tasks/" + segment(api.submit(body)["id"])
 
     def connect(self, stopped: threading.Event, attempt: int = 0) -> None:
         """Waits until the task is running, then connects.
@@ -103,7 +105,7 @@ class Worker:
         pause, last_response = 0.02, time.monotonic()
         while self._stream is None:
             try:
-                task = self._api.json("GET", self._path)
+                task = self._api.json("GET", self.path)
                 last_response = time.monotonic()
                 if task["state"] in ENDED:
                     raise _WorkerExited(task)
@@ -123,7 +125,7 @@ class Worker:
 
     def _open_stream(self, attempt: int) -> None:
         """Connects through the controller, and then directly if the node is trusted and reachable."""
-        relay = self._api.stream(self._path + "/connect", {"port": "calls", "direct": "true"})
+        relay = self._api.stream(self.path + "/connect", {"port": "calls", "direct": "true"})
         try:
             self._greet(relay)
             self._attempt, self._function = attempt, None
@@ -147,7 +149,7 @@ class Worker:
         if self._is_trusted:
             return
         try:
-            task = self._api.json("GET", self._path)
+            task = self._api.json("GET", self.path)
             if task["attempt"] == self._attempt and task["node_id"]:
                 self._is_trusted = self._api.json("GET", "/nodes/" + segment(task["node_id"]))["trusted"] is True
         except MusterError:
@@ -217,7 +219,7 @@ class Worker:
                     raise _Stopped from None
             if time.monotonic() - last_response > _LIVENESS_CHECK_SECONDS:
                 # A node that loses power does not close its connections.
-                task = self._api.json("GET", self._path)
+                task = self._api.json("GET", self.path)
                 last_response = time.monotonic()
                 if task["state"] != "running" or task["attempt"] != self._attempt:
                     raise ConnectionError
@@ -233,7 +235,7 @@ class Worker:
         try:
             if self._try_shutdown():
                 return
-            self._api.json("POST", self._path + "/cancel", {})
+            self._api.json("POST", self.path + "/cancel", {})
         except (MusterError, OSError):
             # The worker has already exited, or will exit on its idle timeout.
             pass
@@ -245,7 +247,7 @@ class Worker:
         while time.monotonic() < deadline:
             try:
                 if self._stream is None:
-                    task = self._api.json("GET", self._path)
+                    task = self._api.json("GET", self.path)
                     if task["state"] not in ("assigned", "running"):
                         return task["state"] in ENDED
                     self._open_stream(task["attempt"])
@@ -328,6 +330,8 @@ class Functions:
         self.api = api
         self._lock = threading.Lock()
         self._idle: list[tuple[str, Worker]] = []
+        #: The API paths of the tasks of all workers.
+        self._started: list[str] = []
         #: Each thread with the event that stops it.
         self._threads: list[tuple[threading.Thread, threading.Event]] = []
         self._released_at = 0.0
@@ -378,13 +382,17 @@ class Functions:
             return found
         # Stop idle workers with other specs, because the new worker may need their resources.
         self._stop_idle()
-        return Worker(self.api, spec)
+        worker = Worker(self.api, spec)
+        if not self._started:
+            atexit.register(self._close_at_exit)
+        self._started.append(worker.path)
+        return worker
 
     def _find(self, spec: dict[str, Any]) -> Optional[Worker]:
         with self._lock:
             if self._pid != os.getpid():
                 # After a fork, the child must not use the connections that it inherited.
-                self._idle, self._is_watching, self._pid = [], False, os.getpid()
+                self._idle, self._started, self._is_watching, self._pid = [], [], False, os.getpid()
             for index, (known, worker) in enumerate(self._idle):
                 if known == repr(spec):
                     del self._idle[index]
@@ -408,7 +416,12 @@ class Functions:
             for thread in threads:
                 thread.start()
 
+    def _close_at_exit(self) -> None:
+        if self._pid == os.getpid():
+            self.close()
+
     def close(self) -> None:
+        atexit.unregister(self._close_at_exit)
         # A thread that releases its worker can start the watcher, which the second pass stops.
         for _ in range(2):
             with self._lock:
@@ -418,6 +431,26 @@ class Functions:
             for thread, _ in threads:
                 thread.join(10)
         self._stop_idle()
+        started, self._started = self._started, []
+        with suppress(MusterError, OSError):
+            for notice in filter(None, map(self._left_files_notice, started)):
+                warnings.warn(notice, RuntimeWarning, stacklevel=3)
+
+    def _left_files_notice(self, path: str) -> Optional[str]:
+        """Describes the files that the calls of a stopped worker wrote. A process pool would write them locally."""
+        try:
+            task = self.api.json("GET", path + "/wait", query={"timeout_ms": int(1000 * _SHUTDOWN_SECONDS)})
+        except MusterError as error:
+            if error.code == "NOT_FOUND":
+                return None
+            raise
+        examples = task.get("undeclared_files", {}).get("examples")
+        if not examples:
+            return None
+        return (
+            f"files that remote calls wrote, such as {examples[0]!r}, stay on the node for up to a day; "
+            f"download them with: muster fetch {task['id']} --all"
+        )
 
 
 class Dispatcher(abc.ABC):

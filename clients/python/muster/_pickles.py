@@ -217,6 +217,7 @@ class Scope:
         self._initializer = initializer
         self._pickled_initializer: Any = None
         self._environment: Optional[dict[str, str]] = None
+        self._argv = [""] if allows_untrusted else list(sys.argv)
 
     def start(self) -> None:
         """Records the program's current state, unless that has been done. Raises MusterError."""
@@ -235,7 +236,8 @@ class Scope:
             added = _modules.collect(names, self.variables if self.inherits else None, self._modules)
             if added or not self.message:
                 self._modules.update(added)
-                state = (self._key, sys.version_info[:2], self._modules, self._environment, self._pickled_initializer)
+                process = (self._environment, self._argv, self._pickled_initializer)
+                state = (self._key, sys.version_info[:2], self._modules, *process)
                 self.message = pickle.dumps(state, _worker.PROTOCOL)
 
 

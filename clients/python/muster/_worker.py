@@ -489,7 +489,7 @@ class _Worker:
             os._exit(0)
 
     def _enter_scope(self, scope: tuple[Any, ...]) -> None:
-        key, _, modules, _, _ = scope
+        key, _, modules, *_ = scope
         if self._scope is not None and self._scope[0] == key:
             self._sources.add(modules)
         else:
@@ -510,8 +510,9 @@ class _Worker:
             self._session = session
         return self._session
 
-    def _start_scope(self, version: Any, modules: Any, environment: dict[str, str], initializer: Any) -> _Session:
+    def _start_scope(self, version: Any, modules: Any, environment: Any, argv: list[str], initializer: Any) -> _Session:
         session = self._start_session(version, modules)
+        sys.argv = list(argv)
         # The task's own variables, such as PATH and CUDA_VISIBLE_DEVICES, describe this node.
         os.environ.update({**environment, **os.environ})
         if initializer is not None:
@@ -531,6 +532,7 @@ class _Worker:
             os.environ.clear()
             os.environ.update(environment)
         sys.path[:] = path
+        sys.argv = ["-c"]
         sys.modules["__main__"] = types.ModuleType("__main__")
 
 

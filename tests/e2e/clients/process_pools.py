@@ -4,6 +4,8 @@ import dataclasses
 import functools
 import multiprocessing
 import os
+import pathlib
+import sys
 import unittest
 import uuid
 from concurrent.futures import ProcessPoolExecutor
@@ -49,6 +51,10 @@ def through_cache(_):
     return cached(0)
 
 
+def command_line():
+    return sys.argv
+
+
 def add_in_place(array):
     array += 1
     return array.sum()
@@ -62,6 +68,7 @@ def outcomes(create):
             "loads of the program's cache": len({*pool.map(cached, [0, 0]), *pool.map(through_cache, range(2))}),
             "globals": list(pool.map(increment, range(5), chunksize=2)),
             "environment": pool.submit(os.getenv, "SET_BY_PROGRAM").result(),
+            "command line": pool.submit(command_line).result(),
             "a modified argument": list(pool.map(add_in_place, [numpy.ones(100_000)] * 3)),
             "an exception": repr(pool.submit(int, "x").exception()),
             "globals after an exception": pool.submit(increment).result(),
@@ -84,6 +91,7 @@ def joblib_outcomes():
         "calls share a cache": len(set(run(pool_model.predict, 0))) < 12,
         "globals": run(increment),
         "environment": run(os.getenv, "SET_BY_PROGRAM"),
+        "command line": run(command_line),
         "limits threads": all(run(os.getenv, "OMP_NUM_THREADS")),
     }
 
@@ -106,6 +114,12 @@ class SameResults(unittest.TestCase):
 
     def test_run_and_local_call(self):
         self.assertEqual(self.cluster.run(pool_model.describe), pool_model.describe())
+
+    def test_files_that_calls_wrote_are_reported(self):
+        with self.cluster.executor(1) as pool:
+            pool.submit(pathlib.Path("model.pt").write_text, "weights").result()
+        with self.assertWarnsRegex(RuntimeWarning, r"model\.pt.*muster fetch \w+ --all"):
+            self.cluster.close()
 
     def test_a_repeated_array_is_sent_once(self):
         with mock.patch("muster._functions._send", wraps=muster._functions._send) as send:
