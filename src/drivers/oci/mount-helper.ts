@@ -104,7 +104,8 @@ function carryOut(plan: MountPlan): void {
   if (!hasRoot) return;
   const layers = `lowerdir=${at('image')},upperdir=${at('attempt/upper')},workdir=${at('attempt/work')}`;
   // Without `volatile`, unmounting would flush the node's whole file system.
-  mount('overlay', at('rootfs'), MS_NODEV, `${layers},index=off,volatile`);
+  // With `metacopy`, a file that is taken from the upper layer could lack its content.
+  mount('overlay', at('rootfs'), MS_NODEV, `${layers},index=off,metacopy=off,volatile`);
   using root = descriptor(fs.openSync(at('rootfs'), 'r'));
   using plainRoot = cloneMount(root.fd);
   fs.mkdirSync(plainRootDirectory);

@@ -67,6 +67,8 @@ export interface PreparedContainer {
   readonly writable: readonly string[];
   /** The host id of root in the container. */
   readonly rootId: number;
+  /** The image's WORKDIR, if a batch task starts there. */
+  readonly workdir?: string;
   /** The process that runs a privileged container. */
   readonly launcher?: ProcessIdentity;
   /** Dispose of it if the launch fails. Otherwise it ends with the attempt. */
@@ -177,6 +179,9 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     imageCheck: imageCheckOf(image.config.config ?? {}),
     writable: mounts.writable,
     rootId,
+    ...(imageWorkdir &&
+      launch.workdir === undefined &&
+      !launch.keepsImageVolumes && { workdir: join('/', imageWorkdir) }),
   };
   const runc = runCommand(request, programs, hasHostRoot);
   if (hasHostRoot) {

@@ -20,6 +20,7 @@ import {
   wasCreated,
 } from './running-container.ts';
 import { availableOciFeatures } from './support.ts';
+import { keepWorkdirFiles } from './workdir-files.ts';
 
 export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
   async function processes(attempt: Attempt) {
@@ -42,7 +43,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       const { image } = launch;
       if (image === undefined)
         throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
-      const { command, stopSignal, imageCheck, writable, rootId, launcher, holder } =
+      const { command, stopSignal, imageCheck, writable, rootId, workdir, launcher, holder } =
         await prepareContainer({ ...place, host, launch: { ...launch, image } });
       return {
         command,
@@ -52,7 +53,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
           ...(writable.length > 0 && { writable }),
           stopSignal,
           imageCheck,
-          container: launcher ? { launcher } : { rootId },
+          container: launcher ? { launcher } : { rootId, ...(workdir && { workdir }) },
         },
         abandon: () => holder[Symbol.dispose](),
       };
@@ -65,7 +66,8 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
     },
     enter: (attempt, command, mode) =>
       enterContainer(host, clock, attempt, command, mode === 'terminal'),
-    async settle(files) {
+    async settle(files, { container }) {
+      if (container?.workdir) await keepWorkdirFiles(files, container.workdir);
       // Give all work files to root, whichever users of the container created them.
       await files.chownTree('work', 0);
     },

@@ -33,7 +33,12 @@ export interface LaunchRecord {
    * Set if the attempt is an OCI container. `launcher` runs it if it is privileged. Otherwise `rootId` is
    * the host id of its root, which earlier releases derived from the attempt's uid.
    */
-  readonly container?: { readonly launcher?: ProcessIdentity; readonly rootId?: number };
+  readonly container?: {
+    readonly launcher?: ProcessIdentity;
+    readonly rootId?: number;
+    /** See `keepWorkdirFiles`. */
+    readonly workdir?: string;
+  };
   /** The stop signal that the image or the task specifies. */
   readonly stopSignal?: StopSignal;
   /** See `Driver.imageCheck`. */

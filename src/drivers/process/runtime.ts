@@ -64,7 +64,7 @@ export interface Runtime {
   enter(attempt: Attempt, command: readonly string[], mode: EntryMode): Promise<TerminalCommand>;
   enterConsole?(attempt: Attempt): Promise<TerminalCommand>;
   /** Runs when all processes have exited, before the exit is reported. */
-  settle?(files: Directory): Promise<GuestResult | undefined>;
+  settle?(files: Directory, record: LaunchRecord): Promise<GuestResult | undefined>;
   /** Returns why the command was never executed, or undefined if it was. */
   startProblem(exited: Exited): Promise<string | undefined>;
 }

@@ -38,7 +38,7 @@ export async function settleAttempt(
   const { directory, record, group: limited } = attempt.facts;
   using files = Directory.open(directory);
   const group = limited?.usage();
-  const guest = await runtime.settle?.(files);
+  const guest = await runtime.settle?.(files, record);
   // For a sandbox, take the CPU time from the uid's cgroup counters. The shell's `times`, which the
   // lower isolation levels use, misses a sandbox's processes because bwrap does not wait for its
   // init.
