@@ -92,7 +92,8 @@ describe('an image in an OCI container', () => {
   test(
     'the items of a job array get new containers from one mount helper',
     withImage(async (world, base) => {
-      const helpers = new Set<number>();
+      // Concurrent tests start helpers too, but those end after one container.
+      const sightings = new Map<number, number>();
       for (const _ of [1, 2, 3]) {
         const script = 'mkdir /new /work/new && echo clean';
         assert.equal(
@@ -100,9 +101,10 @@ describe('an image in an OCI container', () => {
           'clean\n',
         );
         for (const pid of await pidsWith('__mounts'))
-          if (readProcessStat(pid)?.parentPid === process.pid) helpers.add(pid);
+          if (readProcessStat(pid)?.parentPid === process.pid)
+            sightings.set(pid, (sightings.get(pid) ?? 0) + 1);
       }
-      assert.equal(helpers.size, 1);
+      assert.equal([...sightings.values()].filter((count) => count > 1).length, 1);
     }),
   );
 

@@ -39,7 +39,7 @@ function startMountHelper() {
 
 /** Resolves with null, or with the problem. A helper has one order at a time, because a mount can hang. */
 async function orderMounts(order: MountOrder): Promise<string | null> {
-  const [known = { helper: startMountHelper() }] = idleHelpers;
+  const [known = { helper: startMountHelper() }] = order.plan.isInSeries ? idleHelpers : [];
   idleHelpers.delete(known);
   const { helper } = known;
   helper.input.write(`${JSON.stringify(order)}\n`);
