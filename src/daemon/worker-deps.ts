@@ -19,6 +19,7 @@ import { TransferCap } from '../lib/transfer-cap.ts';
 import { isTermux } from '../nodes/inventory/model/platform-detection.ts';
 import { HostProbe } from '../nodes/inventory/probes/host-probe.ts';
 import { MachineGpus } from '../nodes/inventory/probes/machine-gpus.ts';
+import { withMountCheck } from '../nodes/lending/mounted-shares.ts';
 import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
 import { InputPresence } from '../nodes/lending/user-activity.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
@@ -68,6 +69,7 @@ export async function createWorkerDeps(
   const transferCap = transferRate === undefined ? undefined : new TransferCap(transferRate, clock);
   return {
     ...system,
+    sharedDirectories: withMountCheck(system.sharedDirectories, home),
     readLog: logReader(system.directories, clock),
     imageIds: imageIdsIn(join(home, 'image-ids'), system.directories),
     transferCap,

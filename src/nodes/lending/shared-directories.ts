@@ -196,13 +196,13 @@ async function assertNotReplaceable(directory: string): Promise<void> {
  * applies only to the top mount, so such mounts would stay writable.
  */
 async function hasMountsBelow(directory: string): Promise<boolean> {
-  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n');
-  const mountPoints = lines.map((line) => line.split(' ')[4] ?? '');
-  const plain = (mountPoint: string) =>
-    mountPoint.replace(/\\([0-7]{3})/g, (_, code: string) =>
-      String.fromCharCode(parseInt(code, 8)),
-    );
-  return mountPoints.some((mountPoint) => plain(mountPoint).startsWith(`${directory}/`));
+  return (await readMountPoints()).some((mountPoint) => mountPoint.startsWith(`${directory}/`));
+}
+
+export async function readMountPoints(): Promise<readonly string[]> {
+  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).trimEnd().split('\n');
+  const decode = (_: string, code: string) => String.fromCharCode(parseInt(code, 8));
+  return lines.map((line) => (line.split(' ')[4] ?? '').replace(/\\([0-7]{3})/g, decode));
 }
 
 function notShared(
