@@ -14,6 +14,7 @@ import { until } from '../../../tests/support/until.ts';
 import type { HostNetworkRule } from '../../domain/runtimes/network-mode.ts';
 import { succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { setXattr } from '../../lib/linux/special-files.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { VolumeDirectories } from '../process/volumes.ts';
@@ -150,4 +151,16 @@ test('only its own node removes the mounts of a job', {
   const isKept = existsSync(entry);
   MountStage.removeStale(join(volumes.path, '..'));
   assert.deepEqual([isKept, existsSync(entry)], [true, false]);
+});
+
+test('an export reports the trusted attributes that it omits', {
+  skip: process.getuid?.() !== 0 && 'requires root',
+}, async (t) => {
+  const { volumes, jobs } = await setUp(t);
+  assert.ok(setXattr(Buffer.from(join(volumes.filesOf('data'), 'file')), 'trusted.a', 'b'));
+  const job = { action: 'export', name: 'data', must_be_idle: true } as const;
+  const frames: Buffer[] = await (await jobs.run(job, Readable.from([]))).toArray();
+  const decoder = new JobOutputDecoder();
+  for (const frame of frames) decoder.push(frame);
+  assert.deepEqual(decoder.warnings, ['./file: trusted.* attributes omitted']);
 });

@@ -1,12 +1,13 @@
 /** Measures, exports, imports and backs up the volumes of this node. */
 import { randomUUID } from 'node:crypto';
-import { fstatSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { fstatSync, readlinkSync } from 'node:fs';
+import { basename, join, relative } from 'node:path';
 import { PassThrough, type Readable } from 'node:stream';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { type HostNetworkRule, hostNetworkRefusal } from '../../domain/runtimes/network-mode.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { hasTrustedXattr } from '../../lib/linux/special-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
@@ -140,7 +141,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         );
       }
       case 'export': {
-        const mounts = await this.#read(job.name, place, job.must_be_idle);
+        const mounts = await this.#read(job.name, place, job.must_be_idle, streams);
         return await pack(mounts, !job.must_be_idle, reading);
       }
       case 'import':
@@ -193,7 +194,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       const stdin = ['--stdin', '--stdin-filename', snapshotPaths.archive];
       return await restic(['backup', ...own, ...stdin], { input, signal });
     }
-    const mounts = await this.#read(job.name, place, false);
+    const mounts = await this.#read(job.name, place, false, streams);
     const tolerated = { status: 3, lines: changedFile };
     await restic(
       ['backup', ...own, snapshotPaths.directory],
@@ -225,7 +226,8 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       await volumes.replace(name, place, (path) =>
         restic([], { warn, signal }, { ...options, mounts: ['--bind', path, '/restore/volume'] }),
       );
-      if (!into) await pack(await this.#read(name, place, false), false, { output, signal });
+      if (!into)
+        await pack(await this.#read(name, place, false, { signal }), false, { output, signal });
     } finally {
       await volumes.close([name], place);
       if (!into) await volumes.remove(name);
@@ -233,11 +235,22 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   }
 
   /** Registers the job as a user of the volume, and returns the options that mount it read-only. */
-  async #read(name: string, place: string, mustBeIdle: boolean): Promise<readonly string[]> {
+  async #read(name: string, place: string, mustBeIdle: boolean, { warn, signal }: JobStreams) {
     const { volumes } = this.#deps;
-    using _ = await volumes.lock([name]);
-    if (mustBeIdle) volumes.assertIdle(name);
-    await volumes.openForReading(name, place);
+    {
+      using _ = await volumes.lock([name]);
+      if (mustBeIdle) volumes.assertIdle(name);
+      await volumes.openForReading(name, place);
+    }
+    // The sandbox hides `trusted.*` attributes from tar and restic, so they cannot report the omission.
+    using files = warn && process.getuid?.() === 0 ? Directory.open(volumes.filesOf(name)) : null;
+    const scan = files?.changeTree('', (_stats, _depth, path) => {
+      signal.throwIfAborted();
+      if (hasTrustedXattr(Buffer.from(path)))
+        warn?.(`./${relative(files.realPath(), readlinkSync(path))}: trusted.* attributes omitted`);
+      return {};
+    });
+    await scan?.catch(() => warn?.('not all files were checked for trusted.* attributes'));
     return ['--ro-bind', volumes.filesOf(name), snapshotPaths.directory];
   }
 

@@ -345,7 +345,7 @@ export class Directory implements Disposable {
    */
   async changeTree(
     path: RelativePath,
-    changeOf: (stats: fs.Stats, depth: number) => EntryChange,
+    changeOf: (stats: fs.Stats, depth: number, procPath: string) => EntryChange,
   ): Promise<boolean> {
     using root = this.#hold(path);
     return await changeHeldTree(root, changeOf);
@@ -452,7 +452,7 @@ function hold(path: Name): HeldEntry {
 
 async function changeHeldTree(
   root: HeldEntry,
-  changeOf: (stats: fs.Stats, depth: number) => EntryChange,
+  changeOf: (stats: fs.Stats, depth: number, procPath: string) => EntryChange,
 ): Promise<boolean> {
   /**
    * For each inode with hard links that the walk has not all reached yet, the number found so far.
@@ -473,7 +473,7 @@ async function changeHeldTree(
   const visit = async (held: HeldEntry, depth: number): Promise<void> => {
     if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
     if (!hasFoundAllLinks(held)) return;
-    const { uid, gid, mode, capability } = changeOf(held.stats, depth);
+    const { uid, gid, mode, capability } = changeOf(held.stats, depth, held.path);
     if (uid !== undefined) fs.chownSync(held.path, uid, gid ?? uid);
     if (mode !== undefined && !held.stats.isSymbolicLink()) fs.chmodSync(held.path, mode);
     // A change of owner removes this attribute, so it comes last.

@@ -23,14 +23,16 @@ export function makeFifo(path: Buffer): void {
 /** Follows a symbolic link. The name and the value have one character per byte. Returns false on failure. */
 export function setXattr(path: Buffer, name: string, value: string): boolean {
   const bytesOf = (text: string) => Buffer.from(`${text}\0`, 'latin1');
+  const { setxattr } = loadSpecialFileCalls();
+  return setxattr(terminated(path), bytesOf(name), bytesOf(value), value.length, 0) === 0;
+}
+
+/** Follows a symbolic link. Only a process with CAP_SYS_ADMIN sees these attributes. */
+export function hasTrustedXattr(path: Buffer): boolean {
+  const { listxattr } = loadSpecialFileCalls();
+  const names = Buffer.alloc(2 + listxattr(terminated(path), Buffer.of(0), 0));
   return (
-    loadSpecialFileCalls().setxattr(
-      terminated(path),
-      bytesOf(name),
-      bytesOf(value),
-      value.length,
-      0,
-    ) === 0
+    listxattr(terminated(path), names, names.length) > 0 && `\0${names}`.includes('\0trusted.')
   );
 }
 
