@@ -1,9 +1,11 @@
 /** The rules for a task's setup command: how it runs, and which tasks share its environment. */
 
 import { canonicalJson } from '../../lib/canonical-json.ts';
+import { isInside } from '../nodes/shares.ts';
 import type { IsolationLevel } from '../runtimes/isolation.ts';
 import { withoutTimes } from './file-tree.ts';
 import type { TaskSpec } from './spec.ts';
+import { hostMountsOf, volumesOf } from './storage-spec.ts';
 
 /** The inputs that installers read by default, at any depth. */
 const lockFile =
@@ -18,7 +20,7 @@ function wordsOf(command: string): readonly string[] {
 }
 
 /**
- * Returns the spec with only the inputs and variables that the setup command sees. All of them are part of
+ * Returns the spec with only the inputs, variables and mounts that the setup command sees. All of them affect
  * the environment's identity, so those that usually differ between the items of a sweep are removed.
  * @param replacing The inputs that replace synced files.
  */
@@ -37,12 +39,30 @@ export function setupViewOf(spec: TaskSpec, replacing: readonly string[]): TaskS
   const variables = Object.entries(env).filter(
     ([name]) => !name.startsWith('MUSTER_') || words.has(name),
   );
+  const texts = [spec.setup, spec.workdir, ...variables.map(([, value]) => value)];
+  const paths = wordsOf(texts.join(' ').replace(/[:,]|(?<=\s)-\w(?=\/)/g, ' '));
+  const isNamed = ({ target }: { readonly target: string }) =>
+    paths.some((path) => isInside(absolute(path), absolute(target)));
+  const [mounts, volumes] = [hostMountsOf(spec).filter(isNamed), volumesOf(spec).filter(isNamed)];
+  const { mounts: _mounts, volumes: _volumes, ...unmounted } = spec;
   return {
-    ...spec,
+    ...unmounted,
+    ...(mounts.length > 0 && { mounts }),
+    ...(volumes.length > 0 && { volumes }),
     inputs: inputs.filter(({ path }) => isVisible(path)),
     memory_inputs: Object.fromEntries(Object.entries(regions).filter(([path]) => isVisible(path))),
     env: Object.fromEntries(variables),
   };
+}
+
+function absolute(path: string): string {
+  const names = (path.startsWith('/') ? path : `/work/${path}`).split('/');
+  return `/${names.filter((name) => name !== '' && name !== '.').join('/')}`;
+}
+
+/** The mount points of the spec's shared directories and volumes, whose content can change at any time. */
+export function mountTargetsOf(spec: TaskSpec): readonly string[] {
+  return [...hostMountsOf(spec), ...volumesOf(spec)].map(({ target }) => target);
 }
 
 export function isDependencyFile(path: string): boolean {
@@ -61,9 +81,13 @@ export function hasSetupNetwork({ setup, network }: TaskSpec): boolean {
 /** Returns the spec of the setup command. It writes to stderr, to keep the task's stdout clean. */
 export function setupSpecOf(spec: TaskSpec): TaskSpec {
   const { stdin: _, terminal: __, mpi: _mpi, setup, ...common } = spec;
+  const notice =
+    mountTargetsOf(spec).length > 0
+      ? 'echo "muster: this setup is not cached, because its command, --env or --workdir names a mount or volume"; '
+      : '';
   return {
     ...common,
-    command: ['/bin/sh', '-c', `exec >&2; ${setup}`],
+    command: ['/bin/sh', '-c', `exec >&2; ${notice}${setup}`],
     ...(spec.image !== undefined && { entrypoint: [] }),
     network: hasSetupNetwork(spec),
     workdir: spec.workdir ?? '.',
@@ -83,6 +107,10 @@ export interface SetupFacts {
   readonly role: string | undefined;
   readonly isolationLevel: IsolationLevel;
   readonly imageId: string | undefined;
+  /** The identity contains these values, so only its hash may be stored. */
+  readonly secretValues: Readonly<Record<string, string>> | undefined;
+  /** A unique value for an environment that must not be reused. */
+  readonly nonce: string | undefined;
 }
 
 /**

@@ -5,7 +5,13 @@
  * become a cached tree, from which every attempt starts, including the one that built it. A task's command
  * therefore cannot change what later tasks get.
  */
-import { setupIdentity, setupSpecOf, setupViewOf } from '../../../domain/tasks/setup.ts';
+import { randomUUID } from 'node:crypto';
+import {
+  mountTargetsOf,
+  setupIdentity,
+  setupSpecOf,
+  setupViewOf,
+} from '../../../domain/tasks/setup.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { KeyedSlots } from '../../../lib/slots.ts';
@@ -36,14 +42,16 @@ export function setupHook(
       const { assignment, directory, isolationLevel, abort, reportProgress } = attempt;
       const { spec, account = '', role } = assignment;
       if (spec.setup === undefined) return undefined;
-      const { image: imageId, syncTree } = prepared;
+      const { image: imageId, syncTree, secrets: secretValues } = prepared;
       const paths = inputPathsOf(spec);
       const replacing =
         syncTree && paths.length > 0
           ? await workFiles.takenPaths(assignment, [syncTree], paths)
           : [];
       const view = setupViewOf(spec, replacing);
-      const identity = setupIdentity(view, { account, role, isolationLevel, imageId });
+      const nonce = mountTargetsOf(view).length > 0 ? randomUUID() : undefined;
+      const facts = { account, role, isolationLevel, imageId, secretValues, nonce };
+      const identity = setupIdentity(view, facts);
       const query = { identity, syncTree };
       const known = await workFiles.findEnvironment(attempt, query);
       if (known !== undefined) return { environment: known };
@@ -82,11 +90,13 @@ async function runSetup(attempt: PreparingAttempt, view: TaskSpec, prepared: Pre
   if (exit.exitCode === 0 && exit.reason === undefined && isComplete) return;
   const cause =
     exit.reason ?? (exit.signal ? `killed by ${exit.signal}` : `exit code ${exit.exitCode}`);
-  const visible = new Set(inputPathsOf(view));
-  const hidden = inputPathsOf(attempt.assignment.spec).find((path) => !visible.has(path));
-  const hint =
-    hidden === undefined
+  const hintAbout = (kind: string, pathsOf: (spec: TaskSpec) => readonly string[]) => {
+    const visible = new Set(pathsOf(view));
+    const hidden = pathsOf(attempt.assignment.spec).find((path) => !visible.has(path));
+    return hidden === undefined
       ? ''
-      : `; it sees only the inputs that it names, so if it needs ${hidden}, append " # ${hidden}" to it`;
+      : `; it sees only the ${kind} that it names, so if it needs ${hidden}, append " # ${hidden}" to it`;
+  };
+  const hint = hintAbout('inputs', inputPathsOf) + hintAbout('mounts', mountTargetsOf);
   throw new InitFailure(exit, 'setup_failed', `the setup command failed: ${cause}${hint}`);
 }
