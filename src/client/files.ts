@@ -456,7 +456,7 @@ export async function saveOutputs(
     onBytes = () => {},
     signal,
   }: {
-    readonly isWanted: (path: string) => boolean;
+    readonly isWanted: (path: string, isDirectory: boolean) => boolean;
     /** Receives the directories and links. */
     readonly layout?: LayoutWriter;
     readonly onBytes?: OnBytes;
@@ -472,7 +472,7 @@ export async function saveOutputs(
     await unpack(verifyChunks(file, onBytes)(content), async (packed, bytes) => {
       const timeMs = times[position++];
       const inner = timeMs === undefined ? packed : { ...packed, modified_at_ms: timeMs };
-      if (!isWanted(inner.path)) return;
+      if (!isWanted(inner.path, inner.directory === true)) return;
       if (!isRegularFile(inner)) return await layout?.add(inner);
       await saveOutput(async () => bytes, inner, root, signal === undefined ? {} : { signal });
     });

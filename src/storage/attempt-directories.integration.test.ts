@@ -498,8 +498,8 @@ test('retained files can be listed until they are deleted, and globs skip inputs
     'a running attempt may still write its files',
   );
   await directories.retire(key, { output: false, work: true });
-  assert.deepEqual(await found('*', true), ['in/result', 'x']);
-  assert.deepEqual(await found('in', true), ['in/result']);
+  assert.deepEqual(await found('*', true), ['in', 'in/result', 'x']);
+  assert.deepEqual(await found('in', true), ['in', 'in/result']);
   assert.deepEqual(await found('in/data', true), ['in/data']);
   assert.deepEqual(await found('[x]*', false), ['[x]*']);
   assert.deepEqual(await found('.hidden', false), ['.hidden']);

@@ -9,6 +9,7 @@ import { createReadStream, openSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import type { Assignment } from '../domain/tasks/assignment.ts';
+import { omissionsOf } from '../domain/tasks/file-tree.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import { MusterError } from '../lib/errors.ts';
@@ -22,6 +23,7 @@ import { tooManyFiles } from '../lib/system/descriptor-passing.ts';
 import { readBootId } from '../lib/system/process-table.ts';
 import { explainStartFailure, isStartFailure, notFound } from './failed-start.ts';
 import { type FileProcess, FileProcesses } from './file-processes.ts';
+import { withoutInputs } from './model/retained-selection.ts';
 import type { EvictionPressure, TreeKind } from './model/trees.ts';
 import { startsWithFiles } from './model/work-use.ts';
 import type { AttemptDirectories, SnapshotQuery } from './ports/attempt-directories.ts';
@@ -286,7 +288,13 @@ export class ProcessWorkFiles implements WorkFiles {
 
   async #collect(
     key: WorkKey,
-    query: { globs: readonly string[]; createdAt?: number; syncTree?: string; isTree?: boolean },
+    query: {
+      globs: readonly string[];
+      createdAt?: number;
+      syncTree?: string;
+      isTree?: boolean;
+      skipsEnvironment?: boolean;
+    },
   ) {
     const found = await this.#inWork(key, (process, work) =>
       process.channel.call('collect', { ...query, work, aliases: aliasesOf(process, work) }),
@@ -326,6 +334,8 @@ export class ProcessWorkFiles implements WorkFiles {
     const { assignment: work, createdAt } = await this.#directories.findRetained(key);
     const found = await this.#collect(work, {
       globs: [isPattern ? path : exactPattern(path)],
+      isTree: isPattern,
+      skipsEnvironment: isPattern && path === '*' && work.spec.setup !== undefined,
       // Skip synced files that the task did not change, because downloading them would overwrite the
       // user's later edits.
       ...(isPattern &&
@@ -337,22 +347,19 @@ export class ProcessWorkFiles implements WorkFiles {
           ),
         }),
     });
-    const inputs = new Map(work.spec.inputs?.map((input) => [input.path, input]));
-    const isProvided = ({ path: name, sizeBytes, modifiedAt = Infinity }: ProducedFile) => {
-      const input = inputs.get(name);
-      // The files of an environment are older than the attempt.
-      if (!input)
-        return work.spec.setup !== undefined && path === '*' && modifiedAt < createdAt * 1000;
-      return input.size_bytes === sizeBytes && (input.modified_at_ms ?? modifiedAt) === modifiedAt;
-    };
-    const isSelected = (file: ProducedFile) =>
-      file.path === path || (isPattern && !isProvided(file));
-    const files = found.filter((file) => file.problem === undefined && isSelected(file));
-    if (files.length > 0) return { work, files };
-    const problem = found.find((file) => file.path === path)?.problem;
+    const selected = isPattern
+      ? withoutInputs(found, work.spec.inputs ?? [], path)
+      : found.filter((file) => file.path === path);
+    const files = selected.filter(({ problem, omission }) => (problem ?? omission) === undefined);
+    const describe = (kind: 'problem' | 'omission') =>
+      omissionsOf(selected.flatMap((file) => (file[kind] ? `${file.path} (${file[kind]})` : [])))
+        .omitted;
+    const [unreadable, omitted] = [describe('problem'), describe('omission')];
+    if (files.some(({ directory }) => !directory))
+      return { work, files, ...(unreadable && { unreadable }), ...(omitted && { omitted }) };
     const [hint] = await this.missing(work, [path], []);
     throw new MusterError('NOT_FOUND', 'the task did not produce this file', {
-      details: problem === undefined ? (hint ?? path) : `${path} (${problem})`,
+      details: unreadable ?? omitted ?? hint ?? path,
     });
   }
 

@@ -140,7 +140,12 @@ export const workProtocol = {
   collect: operation(
     Type.Object({
       ...search,
-      ...optional({ createdAt: Count, syncTree: Name, isTree: Type.Boolean() }),
+      ...optional({
+        createdAt: Count,
+        syncTree: Name,
+        isTree: Type.Boolean(),
+        skipsEnvironment: Type.Boolean(),
+      }),
     }),
   ).returns<unknown>(),
   /** Returns `workOutputs.texts`. */

@@ -145,6 +145,10 @@ export const RetainedFileList = Type.Object({
   files_total: Count,
   /** Size of the stream that a download of the files transfers. */
   stream_bytes: Count,
+  /** Describes the matching entries that no download can contain, such as sockets. */
+  omitted: Type.Optional(TreeMetadata.properties.omitted),
+  /** Describes the matching regular files that the download lacks. */
+  unreadable: Type.Optional(TreeMetadata.properties.omitted),
 });
 export type RetainedFileList = Static<typeof RetainedFileList>;
 

@@ -242,17 +242,22 @@ async function* namedEntries(
 
 /** Yields the directory's entries. If it is unreadable, yields one entry with an empty name. */
 async function* listEntries(directory: string | Buffer): AsyncGenerator<Entry> {
-  // `opendir` accepts a Buffer at run time, although its type does not.
-  const entries = await opendir(directory as string).catch(() => undefined);
-  if (!entries) yield { name: '', isDirectory: false, isLink: false };
   let hasInvalidNames = false;
-  for await (const entry of entries ?? []) {
-    // U+FFFD replaces invalid UTF-8. Such names are read again below as bytes.
-    if (entry.name.includes('\ufffd')) hasInvalidNames = true;
-    else {
-      const name = entry.name.replaceAll('\\', '\\x5C');
-      yield { name, isDirectory: entry.isDirectory(), isLink: entry.isSymbolicLink() };
+  // The runtime may report an unreadable directory only when the first entry is read.
+  try {
+    // `opendir` accepts a Buffer at run time, although its type does not.
+    for await (const entry of await opendir(directory as string)) {
+      // U+FFFD replaces invalid UTF-8. Such names are read again below as bytes.
+      if (entry.name.includes('\ufffd')) hasInvalidNames = true;
+      else {
+        const name = entry.name.replaceAll('\\', '\\x5C');
+        yield { name, isDirectory: entry.isDirectory(), isLink: entry.isSymbolicLink() };
+      }
     }
+  } catch (error) {
+    const code = error instanceof Error && 'code' in error ? String(error.code) : '';
+    if (!['EACCES', 'ENAMETOOLONG', 'ENOENT'].includes(code)) throw error;
+    yield { name: '', isDirectory: false, isLink: false };
   }
   if (!hasInvalidNames) return;
   const names = await readdir(directory, { encoding: 'buffer' });

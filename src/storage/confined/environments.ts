@@ -77,6 +77,11 @@ export async function findEnvironment(
   return undefined;
 }
 
+export function environmentRoots(cache: TreeCache): readonly string[] {
+  const names = fs.readdirSync(cache.root).filter((name) => name.startsWith('env-'));
+  return names.map((name) => `${cache.root}${name}/files`);
+}
+
 type FileState = Pick<fs.Stats, 'ino' | 'nlink' | 'mtimeMs' | 'mode' | 'size'>;
 
 function stateOf({ ino, nlink, mtimeMs, mode, size }: fs.Stats): FileState {

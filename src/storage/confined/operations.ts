@@ -8,11 +8,11 @@ import { explainStartFailure, headBytes } from '../failed-start.ts';
 import { isTreeOfKind, syncTimeOf } from '../model/trees.ts';
 import { notLentMessage, workProtocol } from '../work-protocol.ts';
 import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
-import { findEnvironment, SetupWatch } from './environments.ts';
+import { environmentRoots, findEnvironment, SetupWatch } from './environments.ts';
 import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
 import { placeEntries, placeLayout } from './place-layout.ts';
-import { copyTree, isTaken, isUnchangedSyncedFile, TreeCache } from './trees.ts';
+import { copyTree, isAsInTree, isTaken, isUnchangedSyncedFile, TreeCache } from './trees.ts';
 
 /** @param root The account's directory, with a final slash. */
 export function workOperations(root: string, descriptors: Descriptors): Dispatch {
@@ -88,16 +88,19 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
     },
     placeLayout: ({ work, ...layout }) => placeLayout(lent(work), layout),
 
-    async collect({ work, aliases, globs, createdAt, syncTree, isTree }) {
+    async collect({ work, aliases, globs, createdAt, syncTree, isTree, skipsEnvironment }) {
       const directory = lent(work);
       const files = await (isTree ? collectTree : collectFiles)(
         { root: directory, aliases },
         globs,
       );
-      if (createdAt === undefined) return files;
+      const environments = skipsEnvironment ? environmentRoots(cache) : [];
+      const isSynced = (source: string) =>
+        createdAt !== undefined &&
+        isUnchangedSyncedFile(directory, source, `${cache.root}${syncTree}/files`, createdAt);
       return files.filter(
         ({ source }) =>
-          !isUnchangedSyncedFile(directory, source, `${cache.root}${syncTree}/files`, createdAt),
+          !environments.some((tree) => isAsInTree(directory, source, tree)) && !isSynced(source),
       );
     },
     missing: ({ work, aliases, globs, paths }) =>

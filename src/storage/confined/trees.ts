@@ -23,14 +23,31 @@ export function isUnchangedSyncedFile(
   syncRoot: string,
   createdAt: number,
 ): boolean {
-  const { mtimeMs = 0, size } =
-    fs.lstatSync(localPath(work, path), { throwIfNoEntry: false }) ?? {};
-  if (hasSyncTime(mtimeMs)) return true;
-  if (!fs.existsSync(syncRoot)) return mtimeMs <= createdAt * 1000;
-  const source = localPath(syncRoot, path);
-  if (!fs.existsSync(source)) return false;
-  const synced = fs.lstatSync(source);
-  return synced.size === size && wholeMs(synced.mtimeMs) === wholeMs(mtimeMs);
+  const { mtimeMs = Infinity, size } = statIn(work, path) ?? {};
+  if (!fs.existsSync(syncRoot)) return hasSyncTime(mtimeMs) || mtimeMs <= createdAt * 1000;
+  // Programs such as gzip give a new file the time of a synced one.
+  if (hasSyncTime(mtimeMs) && statIn(syncRoot, path)?.size === size) return true;
+  return isAsInTree(work, path, syncRoot);
+}
+
+/** Whether a cached tree has the same entry as the working directory. */
+export function isAsInTree(work: string, path: string, tree: string): boolean {
+  const cached = statIn(tree, path);
+  const found = cached && statIn(work, path);
+  if (!cached || !found) return false;
+  if (cached.isDirectory()) return found.isDirectory();
+  const targetIn = (root: string) => fs.readlinkSync(localPath(root, path), 'latin1');
+  if (cached.isSymbolicLink()) return found.isSymbolicLink() && targetIn(work) === targetIn(tree);
+  return cached.size === found.size && wholeMs(cached.mtimeMs) === wholeMs(found.mtimeMs);
+}
+
+function statIn(root: string, path: string): fs.Stats | undefined {
+  try {
+    return fs.lstatSync(localPath(root, path), { throwIfNoEntry: false });
+  } catch {
+    // The path is too long, or a parent is not a searchable directory.
+    return undefined;
+  }
 }
 
 /** Does not follow a symbolic link. */

@@ -49,6 +49,9 @@ export interface EnvironmentQuery {
 
 /** Files in the retained working directory of a finished attempt. */
 export interface RetainedFiles {
+  /** See `RetainedFileList`. */
+  readonly omitted?: string;
+  readonly unreadable?: string;
   readonly work: WorkKey;
   readonly files: readonly ProducedFile[];
 }

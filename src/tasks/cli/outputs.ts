@@ -184,10 +184,10 @@ export async function fetchRetainedFiles(
   const bar = showTransfer(cli, 'downloading', sizeBytes);
   const layout = new LayoutWriter(directory, (path) => matchesPatterns([glob], path));
   const skipped: string[] = [];
-  const isWanted = (path: string) => {
+  const isWanted = (path: string, isDirectory: boolean) => {
     if (except?.(path)) return false;
     const exists = named === null && existsSync(localPath(directory, path));
-    if (exists) skipped.push(path);
+    if (exists && !isDirectory) skipped.push(path);
     return !exists && matchesPatterns([glob], path);
   };
   try {
@@ -203,6 +203,12 @@ export async function fetchRetainedFiles(
     await bar.end();
   }
   await noteSkippedLinks(cli, await layout.finish());
+  const { 'muster-omitted': omitted, 'muster-unreadable': unreadable } = archive.headers;
+  if (omitted) await cli.note(`muster: omitted from the download: ${printable(String(omitted))}`);
+  if (unreadable)
+    throw new MusterError('CONFLICT', 'some of the task’s files could not be downloaded', {
+      details: printable(String(unreadable)),
+    });
   if (skipped.length === 0) return;
   const names =
     skipped.slice(0, namesShownMax).join(', ') + (skipped.length > namesShownMax ? ' …' : '');

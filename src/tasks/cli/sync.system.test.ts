@@ -1,7 +1,15 @@
 /** Tests `--sync` and `--setup` with the real CLI and a real node. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, before, test } from 'node:test';
@@ -337,4 +345,37 @@ test('a task keeps its cached files through a restart of the daemon', sandboxed,
   await succeed(root, 'wait', id);
   await succeed(root, 'fetch', id);
   assert.equal(readFileSync(join(root, 'code'), 'utf8'), 'synced changed\n');
+});
+
+test('an environment never has the old value of a secret or the old content of a volume', async () => {
+  const root = node.project({});
+  const run = async (...args: string[]) => (await node.succeed(root, 'run', ...args)).stdout;
+  const volume = ['--volume', 'wheels:/wheels'];
+  for (const value of ['one', 'two']) {
+    await node.succeedWithStdin(root, value, 'secrets', 'set', 'WORD');
+    const check = `test "$(cat copy)" = ${value} && echo ${value} >/wheels/a`;
+    await run(...volume, '--secret', 'WORD', '--setup', 'echo $WORD >copy', 'sh', '-c', check);
+    assert.equal(await run(...volume, '--setup', 'cp /wheels/a .', 'cat', 'a'), `${value}\n`);
+  }
+  const { stderr } = await node.muster(root, 'run', ...volume, '--setup', 'cp /whee*/a .', 'true');
+  assert.match(stderr, /append " # \/wheels"/);
+});
+
+test('fetch delivers or reports every undeclared entry, and none of the provided ones', async () => {
+  const root = node.project({ 'lib/code': '', 'out/.keep': '' });
+  const script = `mkdir empty; touch -d 2001-01-01 out/old; ln -s out/old latest; mkfifo pipe
+    cp -p lib/code copy; mkdir locked; touch closed; chmod 0 closed locked`;
+  const setup = 'mkdir -p env/empty; touch env/tool; ln -s /bin/sh env/sh';
+  const flags = ['--detach', '-q', '--sync', '--cache', 'any', '--setup', setup];
+  const { stdout } = await node.succeed(root, 'run', ...flags, 'sh', '-c', script);
+  const into = node.project({});
+  const { code, stderr } = await node.muster(into, 'fetch', '--follow', stdout.trim());
+  assert.deepEqual(
+    readdirSync(into, { recursive: true, encoding: 'utf8' }).toSorted(),
+    ['copy', 'empty', 'latest', 'locked', 'out', 'out/old'],
+    stderr,
+  );
+  assert.equal(readlinkSync(join(into, 'latest')), 'out/old');
+  assert.match(stderr, /download: pipe \(a socket[^]*closed \(the file cannot be read/);
+  assert.equal(code, 1);
 });

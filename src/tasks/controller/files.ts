@@ -46,6 +46,9 @@ type RetainedSelection = Pick<DataOf<'retained_list_request'>, 'path' | 'packed'
 
 /** Content that a node is ready to stream to the controller. */
 interface RetainedContent {
+  /** See `RetainedFileList`. */
+  readonly omitted: string | undefined;
+  readonly unreadable: string | undefined;
   readonly sizeBytes: number;
   /**
    * Passes each chunk to the callback. Rejects with UNAVAILABLE if the size differs from
@@ -298,7 +301,11 @@ export class FileOperations {
   ): Promise<RetainedContent> {
     const { logs, downloadQuota } = this.#deps;
     const task = await this.#findForNodeFiles(caller, taskId);
-    const { stream_bytes: sizeBytes } = await this.#queryRetained(task, selection);
+    const {
+      stream_bytes: sizeBytes,
+      omitted,
+      unreadable,
+    } = await this.#queryRetained(task, selection);
     const nodeId = task.nodeId ?? '';
     const buildRequest = (id: string) =>
       ({
@@ -307,6 +314,8 @@ export class FileOperations {
       }) as const;
     return {
       sizeBytes,
+      omitted,
+      unreadable,
       read: async (onChunk, signal) => {
         let remainingBytes = sizeBytes;
         const forwardChunk = async (chunk: Buffer) => {

@@ -143,6 +143,8 @@ export function retainedFileRoutes(app: App, files: FileOperations, stopping: Ab
         'content-length': file.sizeBytes,
         'content-type': packed ? 'application/x-tar' : octetStreamType,
         'content-disposition': disposition,
+        ...(file.omitted && { 'muster-omitted': headerText(file.omitted) }),
+        ...(file.unreadable && { 'muster-unreadable': headerText(file.unreadable) }),
       };
       return await sendChunks(
         reply,
@@ -293,4 +295,9 @@ export function bulkUploadRoutes(app: App, files: FileOperations, stopping: Abor
       },
     );
   });
+}
+
+/** Replaces the characters that a header cannot contain. */
+function headerText(text: string): string {
+  return text.replace(/[^ -~]/g, '?');
 }

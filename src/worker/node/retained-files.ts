@@ -29,10 +29,16 @@ export class RetainedFileSender {
         const { files, sizeBytes } = live;
         return { files: boundedList(files), files_total: files.length, stream_bytes: sizeBytes };
       }
-      const { work, files: found } = await this.#find(query);
+      const { work, files: found, ...gaps } = await this.#find(query);
       const { sizeBytes, body } = this.#deps.workFiles.stream(work, found, query.packed);
       body.destroy();
-      return { files: boundedList(found), files_total: found.length, stream_bytes: sizeBytes };
+      const files = found.filter(({ directory }) => !directory);
+      return {
+        files: boundedList(files),
+        files_total: files.length,
+        stream_bytes: sizeBytes,
+        ...gaps,
+      };
     });
   }
 
