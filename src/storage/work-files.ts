@@ -23,7 +23,6 @@ import { tooManyFiles } from '../lib/system/descriptor-passing.ts';
 import { readBootId } from '../lib/system/process-table.ts';
 import { explainStartFailure, isStartFailure, notFound } from './failed-start.ts';
 import { type FileProcess, FileProcesses } from './file-processes.ts';
-import { withoutInputs } from './model/retained-selection.ts';
 import type { EvictionPressure, TreeKind } from './model/trees.ts';
 import { startsWithFiles } from './model/work-use.ts';
 import type { AttemptDirectories, SnapshotQuery } from './ports/attempt-directories.ts';
@@ -43,6 +42,7 @@ import {
   type WorkKey,
 } from './ports/work-files.ts';
 import { checked, receiveDescriptors, streamOf } from './read-descriptors.ts';
+import { withoutInputs } from './retained-selection.ts';
 import { Snapshots } from './snapshots.ts';
 import { descriptorsPerCallMax, notLentMessage, workOutputs } from './work-protocol.ts';
 

@@ -1,6 +1,6 @@
 /** Selects the entries of a retained working directory that a download contains. */
-import type { TreeEntry } from '../../domain/tasks/spec.ts';
-import type { ProducedFile } from '../ports/work-files.ts';
+import type { TreeEntry } from '../domain/tasks/spec.ts';
+import type { ProducedFile } from './ports/work-files.ts';
 
 /** Removes the unchanged inputs, unless `named` is their path, and the directories that hold nothing else. */
 export function withoutInputs(
