@@ -1,13 +1,13 @@
 /** Measures, exports, imports and backs up the volumes of this node. */
 import { randomUUID } from 'node:crypto';
-import { fstatSync, readlinkSync } from 'node:fs';
+import { fstatSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
 import { PassThrough, type Readable } from 'node:stream';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { type HostNetworkRule, hostNetworkRefusal } from '../../domain/runtimes/network-mode.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { hasTrustedXattr } from '../../lib/linux/special-files.ts';
+import { pathIfTrustedXattr } from '../../lib/linux/special-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
@@ -246,8 +246,8 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     using files = warn && process.getuid?.() === 0 ? Directory.open(volumes.filesOf(name)) : null;
     const scan = files?.changeTree('', (_stats, _depth, path) => {
       signal.throwIfAborted();
-      if (hasTrustedXattr(Buffer.from(path)))
-        warn?.(`./${relative(files.realPath(), readlinkSync(path))}: trusted.* attributes omitted`);
+      const found = pathIfTrustedXattr(path);
+      if (found) warn?.(`./${relative(files.realPath(), found)}: trusted.* attributes omitted`);
       return {};
     });
     await scan?.catch(() => warn?.('not all files were checked for trusted.* attributes'));

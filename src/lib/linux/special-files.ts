@@ -1,4 +1,5 @@
 /** Creates named pipes and extended attributes, for which the runtime has no calls. */
+import { readlinkSync } from 'node:fs';
 import { openCLibrary } from '../system/libc.ts';
 
 const functions = {
@@ -27,13 +28,12 @@ export function setXattr(path: Buffer, name: string, value: string): boolean {
   return setxattr(terminated(path), bytesOf(name), bytesOf(value), value.length, 0) === 0;
 }
 
-/** Follows a symbolic link. Only a process with CAP_SYS_ADMIN sees these attributes. */
-export function hasTrustedXattr(path: Buffer): boolean {
-  const { listxattr } = loadSpecialFileCalls();
-  const names = Buffer.alloc(2 + listxattr(terminated(path), Buffer.of(0), 0));
-  return (
-    listxattr(terminated(path), names, names.length) > 0 && `\0${names}`.includes('\0trusted.')
-  );
+/** The real path behind /proc/self/fd/N, if the file has a `trusted.*` attribute. Needs CAP_SYS_ADMIN. */
+export function pathIfTrustedXattr(procPath: string): string | undefined {
+  const [{ listxattr }, path] = [loadSpecialFileCalls(), Buffer.from(`${procPath}\0`)];
+  const names = Buffer.alloc(2 + listxattr(path, Buffer.of(0), 0));
+  if (names.length > 2) listxattr(path, names, names.length);
+  return `\0${String(names)}`.includes('\0trusted.') ? readlinkSync(procPath) : undefined;
 }
 
 /** Whether a file has an ACL or a `user.*` attribute. Security labels do not count. */
