@@ -41,7 +41,6 @@ export function addDeviceRoutes(context: RouteContext): void {
       const figures = await readStatusFigures(compat);
       return success(request, {
         cluster_status: figures.status,
-        cluster_stats: deviceSummaryOf(await listNodes(compat, {})),
         nodes_online: figures.online,
         nodes_total: figures.total,
         cpu_cores: figures.cpus,
@@ -51,6 +50,7 @@ export function addDeviceRoutes(context: RouteContext): void {
         tasks_active: figures.tasksActive,
         tasks_completed: figures.tasksCompleted,
         uptime: formatDuration(figures.uptimeMs),
+        cluster_stats: deviceSummaryOf(await listNodes(compat, {})),
       });
     });
     scope.get(
