@@ -77,8 +77,7 @@ export class MountStage {
         const attemptDirectory = fs.readlinkSync(join(stagesDirectory, name));
         // A job has no directory, and one of another node on this machine may still be running.
         const owner = attemptDirectory.replace(/\/volumes\/job-[\w-]+$/, '');
-        if (owner === startingNode || !fs.existsSync(owner))
-          MountStage.remove(attemptDirectory);
+        if (owner === startingNode || !fs.existsSync(owner)) MountStage.remove(attemptDirectory);
       } catch {
         // Another node on this machine has removed it.
       }

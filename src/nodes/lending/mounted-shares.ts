@@ -21,7 +21,8 @@ export function withMountCheck(
   async function update(share: string, change: (known: readonly string[]) => readonly string[]) {
     using _ = await lock.take();
     const before = (await readPrivateFile(file)) ?? '{}';
-    const stored: Record<string, readonly string[]> = JSON.parse(before);
+    // Only this function writes the file.
+    const stored = JSON.parse(before) as Record<string, readonly string[]>;
     const points = [...new Set(change(stored[share] ?? []))].filter((point) => point !== '/');
     const after = JSON.stringify({ ...stored, [share]: points.length > 0 ? points : undefined });
     if (after !== before) await writePrivateFile(file, after);

@@ -245,8 +245,7 @@ async function* listEntries(directory: string | Buffer): AsyncGenerator<Entry> {
   let hasInvalidNames = false;
   // The runtime may report an unreadable directory only when the first entry is read.
   try {
-    // `opendir` accepts a Buffer at run time, although its type does not.
-    for await (const entry of await opendir(directory as string)) {
+    for await (const entry of await opendir(directory)) {
       // U+FFFD replaces invalid UTF-8. Such names are read again below as bytes.
       if (entry.name.includes('\ufffd')) hasInvalidNames = true;
       else {
