@@ -123,7 +123,7 @@ test('creates a join code with a QR code, lists it without its secret and revoke
   assert.match(command, /^muster join muster1-/);
   assert.match(commands[0] ?? '', /^echo muster1-\S+ \| sh -c 'a="https:/);
   await button('Done').click();
-  await page.getByText(/in 59m/).waitFor();
+  await page.getByRole('cell', { name: /in 59m/ }).waitFor();
   assert.ok(!(await page.content()).includes(command));
   // The code that `muster up` printed is also still active.
   const open = page.getByRole('button', { name: 'Revoke…' });

@@ -69,7 +69,7 @@ describe('job arrays', () => {
     const [newest] = await controller.json<JobArrayView[]>('arrays', 'list');
     const id = newest?.id ?? '';
     const fetched = await controller.muster(['fetch', id]);
-    assert.deepEqual([fetched.exitCode, /only files declared/.test(fetched.stderr)], [6, true]);
+    assert.deepEqual([fetched.exitCode, /need --all/.test(fetched.stderr)], [6, true]);
     assert.equal((await controller.muster(['tasks', 'logs', id, '-n', '2'])).exitCode, 2);
     const unsatisfiable = await controller.muster(['run', '--tag', 'none', '--', 'true']);
     assert.match(

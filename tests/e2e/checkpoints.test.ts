@@ -157,9 +157,15 @@ describe('checkpoints', () => {
     await until('the files are retained', async () =>
       (await controller.muster(['tasks', 'outputs', id])).stdout.includes('model'),
     );
-    const { directory, read } = await fetched('unsaved', id);
+    const directory = join(bed.directory, 'unsaved');
+    const { exitCode, stderr } = await controller.muster(['fetch', id, '--into', directory]);
+    assert.equal(exitCode, 1);
+    assert.match(stderr, /ckpt\/locked \(the file cannot be read\)/);
     assert.deepEqual(
-      [await readdir(join(directory, 'ckpt')), await read('ckpt/model')],
+      [
+        await readdir(join(directory, 'ckpt')),
+        await readFile(join(directory, 'ckpt/model'), 'utf8'),
+      ],
       [['model'], 'work\n'],
     );
   });

@@ -20,7 +20,7 @@ class _Api:
         self.queued = 0
         self.cancelled = threading.Event()
 
-    def json(self, method: str, path: str, body: object = None) -> dict[str, Any]:
+    def json(self, method: str, path: str, body: object = None, query: object = None) -> dict[str, Any]:
         if path == "/status":
             return {"tasks": {"queued": self.queued}}
         if path.endswith("/cancel"):

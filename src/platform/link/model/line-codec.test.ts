@@ -156,6 +156,7 @@ test('every message type with required fields rejects empty data', () => {
     'upgrade_request',
     'upgrade_status_request',
     'ping_request',
+    'software_request',
   ];
   for (const type of Object.keys(linkMessages)) {
     if (withoutRequiredFields.includes(type)) continue;
