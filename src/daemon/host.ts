@@ -7,6 +7,8 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import type { HostAccounts } from '../accounts/ports.ts';
+import { RegistryClient } from '../drivers/images/cache/registry-client.ts';
+import { registryProcesses } from '../drivers/images/registry-process.ts';
 import { remoteUpgradeObstacle, runUpgradeStep } from '../install/remote-upgrade.ts';
 import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
@@ -20,12 +22,14 @@ import {
   type Config,
   commandOf,
   configuredReach,
+  listOf,
   loadConfig,
   textOf,
 } from '../platform/config/model/config.ts';
 import { readSecretSetting, type SecretFileSetting } from '../platform/config/secret-file.ts';
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
+import { offerSocket } from '../privileged/socket-handover.ts';
 import type { Workloads } from '../privileged/workloads.ts';
 import { runSuspendCommand } from '../sleep/suspend.ts';
 import { type DaemonArguments, readConfig } from './config.ts';
@@ -48,8 +52,8 @@ export interface Host {
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
-  /** Pins an image name to its digest, with the registry login of the user that started the node. */
-  nameByDigest(name: string): Promise<string | null>;
+  /** Uses the registry login of the user that started the node. */
+  readonly registries: RegistryClient;
   readonly upgrades: {
     /** Returns why this node cannot be upgraded remotely, or null. */
     obstacle(): Promise<string | null>;
@@ -97,7 +101,11 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
       wake: (pid) => void connection.call('server.wake', { pid }).catch(() => {}),
     },
     removeRegions: () => connection.call('server.removeRegions', {}),
-    nameByDigest: (name) => connection.call('node.nameByDigest', { name }),
+    registries: new RegistryClient(async (repository, fd, abort) => {
+      const channel = await connection.channel();
+      const socket = offerSocket(home, fd);
+      await channel.call('node.startRegistryProcess', { ...repository, socket }, abort);
+    }, clock),
     upgrades: {
       obstacle: () => connection.call('upgrade.obstacle', {}),
       install: async (body) => await (await connection.channel()).call('upgrade.install', { body }),
@@ -152,8 +160,7 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
     suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
-    nameByDigest: async (name) =>
-      (await import('../drivers/images/registry-client.ts')).nameByDigest(name, clock),
+    registries: new RegistryClient(registryProcesses(clock, listOf(config, 'worker.insecure_registries')), clock),
     upgrades: {
       obstacle: async () => remoteUpgradeObstacle(textOf(config, 'upgrade.remote')),
       install: (executable) =>

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { workerArchives } from '../controllers/backups/archive-directory.ts';
 import { defaultTiming } from '../domain/tasks/timing.ts';
+import { ImageCache } from '../drivers/images/cache/image-cache.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
 import { openNetworkAccess } from '../drivers/network/network-access.ts';
 import { createConsoleRedirect } from '../gateway/console-redirect.ts';
@@ -23,7 +24,7 @@ import { withMountCheck } from '../nodes/lending/mounted-shares.ts';
 import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
 import { InputPresence } from '../nodes/lending/user-activity.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
-import { redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
+import { listOf, redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import type { OwnController } from '../platform/link/ports.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
@@ -71,6 +72,14 @@ export async function createWorkerDeps(
     ...system,
     sharedDirectories: withMountCheck(system.sharedDirectories, home),
     readLog: logReader(system.directories, clock),
+    images: new ImageCache({
+      directory: join(home, 'image-cache'),
+      driver: system.driver,
+      registries: host.registries,
+      plainHttpRegistries: listOf(context.config, 'worker.insecure_registries'),
+      transferCap,
+      clock,
+    }),
     imageIds: imageIdsIn(join(home, 'image-ids'), system.directories),
     transferCap,
     providers: localProviders(home, identity.nodeId, env, clock),

@@ -5,21 +5,22 @@ import type { DataOf } from '../platform/link/model/messages.ts';
 import type { ControllerClient } from '../platform/link/ports.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import type { WorkerDriver } from './ports.ts';
+import type { NodeImages, WorkerDriver } from './ports.ts';
 
 export interface DriversAdapters {
   readonly driver: WorkerDriver;
+  readonly images: NodeImages;
 }
 
 export function driversModule(
   { log }: NodeContext,
-  { driver }: DriversAdapters,
+  { driver, images }: DriversAdapters,
   { client }: { readonly client: ControllerClient },
 ): NodeModule {
   /** Never rejects: on failure, the receiver sees the stream end early. */
   async function sendImage({ name, stream_id: streamId }: DataOf<'image_request'>): Promise<void> {
     try {
-      await client.sendOutput(streamId, await driver.packImage(name), 0);
+      await client.sendOutput(streamId, await images.pack(name), 0);
     } catch (error) {
       log.warn('an image could not be sent', { name, problem: toMusterError(error).message });
     }
@@ -28,7 +29,7 @@ export function driversModule(
   return {
     linkHandlers: {
       async image_info_request({ name }) {
-        const found = await driver.findImage(name);
+        const found = await images.find(name);
         return { digest: found?.digest ?? null, size_bytes: found?.sizeBytes ?? 0 };
       },
       image_request: (request) => void sendImage(request),

@@ -46,44 +46,79 @@ export interface DriverCapabilities {
   readonly notes: readonly string[];
 }
 
-/** The container image that a task specifies, and the ways to obtain it. */
+/** An image that is identified by its digest. */
+export interface ImageContent {
+  /** The digest of its config, manifest or index. */
+  readonly digest: string;
+  /**
+   * Selects a separate copy, which knowing the digest does not unlock. `holder` is an account, or `public`
+   * for an anonymous download.
+   */
+  readonly scope?: { readonly repository: string; readonly holder: string };
+}
+
+/** An image for a driver. With neither `archive` nor `content`, a container engine pulls the name. */
 export interface ImageSource {
   readonly name: string;
   /** The isolation level at which the image will run. */
   readonly isolationLevel: IsolationLevel;
-  /** Set if the image is an archive file. Absent: the image is in a registry. */
+  /** Set if the image is an archive file. */
   readonly archive?: {
     readonly sha256: string;
-    /** Opens the archive. Called only if the image is not cached. */
+    /** Opens the archive. Called only if the driver lacks the image. */
     fetch(): Promise<Readable>;
   };
+  readonly content?: ImageContent & {
+    /** Names the registry or node in errors. */
+    readonly sender: string;
+    /** Opens an archive in `docker save` format, which the driver verifies against the digest. */
+    fetch(): Promise<Readable>;
+  };
+  /** Reject with NOT_FOUND unless the driver already has the image. */
+  readonly isOffline?: boolean;
+  /** Set if `archive` is a build context, which only a container engine can build. */
+  readonly build?: BuildOptions;
+  /** See `Launch.confirmedProject`. */
+  readonly confirmedProject?: string;
+  /** Aborted when the attempt is to be stopped. A download has no other time limit. */
+  readonly abort?: AbortSignal;
+}
+
+/** The image that a task specifies, and the ways to obtain it. */
+export interface ImageRequest extends Omit<ImageSource, 'content' | 'isOffline'> {
   /**
    * Set if the task may use neither the machine's registry credentials nor an image that is present for
    * another reason, even if the task names its digest.
    */
   readonly isPublicOnly?: boolean;
-  /** Set if `archive` is a build context, which only a container engine can build. */
-  readonly build?: BuildOptions;
-  /** See `Launch.confirmedProject`. */
-  readonly confirmedProject?: string;
   /**
    * Requests the image from another node after the registry has failed. A string result explains
    * why no node can supply it.
    */
   fetchFromPeerNode?(): Promise<SentImage | string>;
-  /**
-   * Set if the node has a transfer cap. Resolves when the cap allows this many bytes from a registry. It
-   * remains usable after the pull, because attempts share downloads.
-   */
-  readonly pace?: (bytes: number) => Promise<void>;
-  /**
-   * The account that owns the task. The image that another node supplies for a tag is trusted only
-   * for this account.
-   */
+  /** The account that owns the task. An image from another node is trusted only for this account. */
   readonly account?: string;
-  /** Aborted when the attempt is to be stopped. A download has no other time limit. */
-  readonly abort?: AbortSignal;
 }
+
+/** Resolves image names, downloads images for the driver, and serves them to other nodes. */
+export interface NodeImages {
+  /** See `Driver.pullImage`. */
+  pull(request: ImageRequest, onProgress: (progress: string) => void): Promise<string>;
+  /** Looks up an image that another node can verify against its digest. Null if there is none. */
+  find(name: string): Promise<HeldImage | null>;
+  /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */
+  pack(name: string): Promise<Readable>;
+}
+
+/**
+ * Starts the process that communicates with the registry of an image's repository. It serves
+ * `registryOperations` on the socket until that closes. `isAnonymous` withholds the machine's login.
+ */
+export type StartRegistryProcess = (
+  repository: { readonly name: string; readonly isAnonymous: boolean },
+  socket: number,
+  abort: AbortSignal | undefined,
+) => Promise<void>;
 
 /** How one entry of `Launch.volumes` or `Launch.mounts` is mounted. */
 export interface MountOptions {
@@ -300,10 +335,10 @@ export interface Driver {
    * @param onProgress Receives human-readable progress messages.
    */
   pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
-  /** Looks up a local image that can be verified against its digest. Null if there is none. */
-  findImage(name: string): Promise<HeldImage | null>;
-  /** Streams a local image in `docker save` format. Rejects with NOT_FOUND. */
-  packImage(name: string): Promise<Readable>;
+  /** Looks up an image in the container engine, and returns the digest of its config. */
+  findImage?(name: string): Promise<HeldImage | null>;
+  /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */
+  packImage?(name: string): Promise<Readable>;
   /**
    * Resolves once the launch has begun. Later failures are reported through `exited`, with a
    * reason.

@@ -16,6 +16,7 @@ import { networkModes } from '../domain/runtimes/network-mode.ts';
 import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
+import { Digest } from '../drivers/images/model/documents.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -31,7 +32,7 @@ import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts'
 import type { SharedPath } from '../nodes/inventory/ports.ts';
 import type { ConfigSources } from '../platform/config/model/config.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
-import type { HeldImage, SentImage } from '../platform/link/ports.ts';
+import type { HeldImage } from '../platform/link/ports.ts';
 import { evictionPressures } from '../storage/model/trees.ts';
 import type {
   ExitSummary,
@@ -157,7 +158,8 @@ export const privilegedOperations = {
   'node.approvedLendingRules': operation(Nothing).returns<LendingRules>(),
   /** Runs `worker.suspend_command`, if root has allowed the machine to sleep. */
   'node.suspend': operation(Nothing).returns<void>(),
-  'node.nameByDigest': operation(fields({ name: Text })).returns<string | null>(),
+  /** See `StartRegistryProcess`. */
+  'node.startRegistryProcess': operation(fields({ name: Text, isAnonymous: Flag, socket })).returns<void>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),
 
@@ -207,12 +209,10 @@ export const privilegedOperations = {
       pull: Count,
       name: matching('^[^\\u0000-][^\\u0000]*$'),
       isolationLevel,
-      hasPeers: Flag,
       ...optional({
-        isCapped: Flag,
-        isPublicOnly: Flag,
+        isOffline: Flag,
         archiveSha256: matching('^[0-9a-f]{64}$'),
-        account: Text,
+        content: fields({ digest: Digest, sender: Text, ...optional({ scope: fields({ repository: Text, holder: Text }) }) }),
         build: BuildOptions,
         confirmedProject: Name,
       }),
@@ -334,8 +334,6 @@ export const daemonOperations = {
   // `ImageSource`
   'image.progress': operation(trusted<{ pull: number; progress: string }>()).returns<void>(),
   'image.archive': operation(trusted<{ pull: number }>()).returns<WithBody>(),
-  'image.pace': operation(trusted<{ bytes: number }>()).returns<void>(),
-  'image.fromPeer': operation(trusted<{ pull: number }>()).returns<SentImage | string>(),
 };
 
 export type DaemonOperations = typeof daemonOperations;

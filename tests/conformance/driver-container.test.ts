@@ -13,6 +13,7 @@ import { after, before, describe, type TestContext, test } from 'node:test';
 import { driverLimits } from '../../src/domain/runtimes/limits.ts';
 import { ContainerDriver } from '../../src/drivers/container/container-driver.ts';
 import { ImageStore } from '../../src/drivers/images/image-store.ts';
+import { imageCacheFor } from '../../src/drivers/images/testing/image-cache.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import type { DriverCapabilities, Launch } from '../../src/drivers/ports.ts';
@@ -178,12 +179,12 @@ describe('a container image', { skip: missing ?? false }, () => {
   test('is transferred to nodes with or without an engine, and verified by digest', async (t) => {
     const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
-    const { driver } = world;
+    const images = imageCacheFor(world.driver, join(world.root, 'image-cache'));
     await docker('tag', String(base?.image), 'own/app:1');
-    const found = await driver.findImage('own/app:1');
+    const found = await images.find('own/app:1');
     assert.equal(found?.digest, base?.image);
-    assert.equal(await driver.findImage('own/app:2'), null);
-    const body = Buffer.concat(await (await driver.packImage('own/app:1')).toArray());
+    assert.equal(await images.find('own/app:2'), null);
+    const body = Buffer.concat(await (await images.pack('own/app:1')).toArray());
     // Remove all images, so that this one must be fetched from another node.
     for (const id of (await docker('images', '-q', '--no-trunc')).trim().split('\n')) {
       await docker('rmi', '--force', id);
@@ -196,7 +197,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     });
     const fetchFromPeerNode = async () => ({ ...(await sent()), body: Readable.from([body]) });
     const source = { name: '127.0.0.1:9/own/app:1', fetchFromPeerNode };
-    const image = await driver.pullImage(
+    const image = await images.pull(
       { ...source, isolationLevel: 'container' },
       () => undefined,
     );
@@ -209,14 +210,14 @@ describe('a container image', { skip: missing ?? false }, () => {
       isolationLevel: 'container' as const,
       fetchFromPeerNode: async () => 'nobody has it',
     };
-    assert.equal(await driver.pullImage(alone, () => undefined), image);
+    assert.equal(await images.pull(alone, () => undefined), image);
     const evil = Buffer.from(body).fill(7, 5000, 6000);
     const forged = async () => ({
       ...(await sent()),
       digest: `sha256:${'0'.repeat(64)}`,
       body: Readable.from([evil]),
     });
-    const forgedPull = driver.pullImage(
+    const forgedPull = images.pull(
       { ...source, isolationLevel: 'container', fetchFromPeerNode: forged },
       () => undefined,
     );
@@ -224,8 +225,9 @@ describe('a container image', { skip: missing ?? false }, () => {
 
     const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-own-'));
     t.after(() => rm(attemptsDirectory, { recursive: true, force: true }));
-    const store = new ImageStore(attemptsDirectory, createSystemClock());
-    await store.pullImage({ ...source, isolationLevel: 'sandbox' }, () => undefined);
+    const unpacked = new ImageStore(join(attemptsDirectory, 'images'), createSystemClock());
+ const store = imageCacheFor(unpacked, join(attemptsDirectory, 'image-cache'));
+    await store.pull({ ...source, isolationLevel: 'sandbox' }, () => undefined);
     assert.equal((await store.find(`${source.name}@${base?.image}`))?.digest, base?.image);
     // Another node resolved this name for one account, so the store must not serve the image by
     // name.
@@ -684,10 +686,15 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   await world.driver.signal(served.key, 'SIGKILL');
   await served.exited;
 
+  let pacedBytes = 0;
+  const transferCap = { pace: async (bytes: number) => void (pacedBytes += bytes) };
+  const images = imageCacheFor(world.driver, join(world.root, 'image-cache'));
+  const withCap = imageCacheFor(world.driver, join(world.root, 'image-cache'), { transferCap });
+
   // As with Docker, registries on localhost are accessed without TLS.
   const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
   const bring = (name: string) =>
-    world.driver.pullImage(
+    images.pull(
       { name, isolationLevel: 'container', fetchFromPeerNode: async () => '' },
       () => undefined,
     );
@@ -699,12 +706,11 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     await makeImage(t, { isOci: true, files: { owned: 'yes' } }),
   );
   const pullPublic = (name: string) =>
-    world.driver.pullImage(
+    images.pull(
       { name, isolationLevel: 'container', isPublicOnly: true },
       () => undefined,
     );
-  const withCap = { name: owned.name, isolationLevel: 'container', pace: async () => {} } as const;
-  await world.driver.pullImage(withCap, () => undefined);
+  await withCap.pull({ name: owned.name, isolationLevel: 'container' }, () => undefined);
   owned.fault = 'empty';
   for (const name of [owned.name, `${owned.name}@${owned.digest}`])
     await assert.rejects(pullPublic(name), { code: 'NOT_FOUND' });
@@ -713,16 +719,14 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   owned.fault = 'busy';
   assert.equal(await pullPublic(owned.name), publicImage);
 
-  // With a transfer cap, the driver downloads the image itself, and only once.
-  let pacedBytes = 0;
-  const pace = async (bytes: number) => void (pacedBytes += bytes);
+  // With a transfer cap, the node downloads the image itself, and only once.
+  pacedBytes = 0;
   const capped = await startRegistry(
     t,
     await makeImage(t, { isOci: true, files: { capped: 'yes' } }),
   );
   const pullCapped = () =>
-    world.driver.pullImage(
-      { name: capped.name, isolationLevel: 'container', pace },
+    withCap.pull({ name: capped.name, isolationLevel: 'container' },
       () => undefined,
     );
   const cappedImage = await pullCapped();
@@ -739,10 +743,10 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   // A locally built image can be transferred to another node that uses Podman.
   const id = String(base?.image);
   execFileSync('podman', ['tag', id, 'localhost/own/app:1'], { env });
-  const found = await world.driver.findImage('own/app:1');
+  const found = await images.find('own/app:1');
   const digest = String(found?.digest);
   const sizeBytes = found?.sizeBytes ?? 0;
-  const body = Buffer.concat(await (await world.driver.packImage('own/app:1')).toArray());
+  const body = Buffer.concat(await (await images.pack('own/app:1')).toArray());
   execFileSync('podman', ['rmi', '--force', id], { env });
   const fetchFromPeerNode = async () => ({
     digest,
@@ -755,7 +759,7 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     isolationLevel: 'container' as const,
     fetchFromPeerNode,
   };
-  const image = await world.driver.pullImage(source, () => undefined);
+  const image = await images.pull(source, () => undefined);
   assert.equal((await world.run([], { ...base, image })).stdout, 'its own\n');
 });
 

@@ -9,7 +9,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, describe, type TestContext, test } from 'node:test';
 import { ImageStore } from '../../src/drivers/images/image-store.ts';
-import type { Driver, ImageSource } from '../../src/drivers/ports.ts';
+import { imageCacheFor } from '../../src/drivers/images/testing/image-cache.ts';
+import type { Driver, ImageRequest, NodeImages } from '../../src/drivers/ports.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
@@ -39,14 +40,28 @@ function sourceOf(path: string): Source {
   return { name: './image.tar', archive: { sha256, fetch: async () => createReadStream(path) } };
 }
 
-type Source = Omit<ImageSource, 'isolationLevel'>;
+type Source = Omit<ImageRequest, 'isolationLevel'>;
+
+const caches = new WeakMap<Driver, NodeImages>();
+
+function imagesOf({ driver, root }: DriverWorld): NodeImages {
+  const images = caches.get(driver) ?? imageCacheFor(driver, join(root, 'image-cache'));
+  caches.set(driver, images);
+  return images;
+}
+
+/** Returns the images of another node. */
+function imagesIn(directory: string): NodeImages {
+  const store = new ImageStore(join(directory, 'images'), createSystemClock());
+  return imageCacheFor(store, join(directory, 'image-cache'));
+}
 
 function bring(
-  { driver }: DriverWorld,
+  world: DriverWorld,
   source: Source,
   onProgress: (progress: string) => void = () => {},
 ) {
-  return driver.pullImage({ ...source, isolationLevel: 'sandbox' }, onProgress);
+  return imagesOf(world).pull({ ...source, isolationLevel: 'sandbox' }, onProgress);
 }
 
 /** Starts a driver. A test that inspects the image store or its downloads must pass `makeWorld`. */
@@ -314,18 +329,16 @@ describe('an image in a sandbox', () => {
     if (!world) return;
     const directory = await mkdtemp(join(tmpdir(), 'muster-images-'));
     t.after(() => rm(directory, { recursive: true, force: true }));
-    const storeOf = (machine: string) =>
-      new ImageStore(join(directory, machine), createSystemClock());
-    const nas = storeOf('nas');
-    const other = storeOf('other');
+    const nas = imagesIn(join(directory, 'nas'));
+    const other = imagesIn(join(directory, 'other'));
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     const name = `${registry.name}@${registry.digest}`;
-    await nas.pullImage({ name, isolationLevel: 'sandbox' }, silent);
+    await nas.pull({ name, isolationLevel: 'sandbox' }, silent);
     registry.fault = 'busy';
     await assert.rejects(bring(world, { name, fetchFromPeerNode: async () => 'nobody has it' }), {
       details: /nobody has it$/,
     });
-    const from = async (store: Pick<ImageStore, 'find' | 'pack'>, change = (it: Buffer) => it) => {
+    const from = async (store: NodeImages, change = (it: Buffer) => it) => {
       const found = await store.find(name);
       assert.equal(found?.digest, registry.digest);
       const body = Buffer.concat(await (await store.pack(name)).toArray());
@@ -351,13 +364,8 @@ describe('an image in a sandbox', () => {
     assert.equal(stdout, 'its own\n');
     assert.match(updates[0] ?? '', /^fetching 127.*: \d+ % of .* from nas$/);
     // A node that fetched the image from a peer can serve it to other nodes.
-    const { driver } = world;
-    const second = {
-      find: (it: string) => driver.findImage(it),
-      pack: (it: string) => driver.packImage(it),
-    };
-    await other.pullImage(
-      { name, isolationLevel: 'sandbox', fetchFromPeerNode: () => from(second) },
+    await other.pull(
+      { name, isolationLevel: 'sandbox', fetchFromPeerNode: () => from(imagesOf(world)) },
       silent,
     );
     assert.equal(await other.find(name.replace(/\w{4}$/, '0000')), null);
@@ -395,9 +403,9 @@ describe('an image in a sandbox', () => {
     if (!world) return;
     const directory = await mkdtemp(join(tmpdir(), 'muster-images-'));
     t.after(() => rm(directory, { recursive: true, force: true }));
-    const machine = new ImageStore(directory, createSystemClock());
+    const machine = imagesIn(directory);
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
-    await machine.pullImage({ name: registry.name, isolationLevel: 'sandbox' }, silent);
+    await machine.pull({ name: registry.name, isolationLevel: 'sandbox' }, silent);
     const found = await machine.find(registry.name);
     assert.equal(found?.digest, registry.digest);
     const fetchFromPeerNode = async () => ({
@@ -413,7 +421,7 @@ describe('an image in a sandbox', () => {
     await assert.rejects(bring(world, { name, account: 'bob', fetchFromPeerNode: noPeer }));
     // The name must not be served to other nodes: they would trust this node, which may be the
     // controller.
-    assert.equal(await world.driver.findImage(name), null);
+    assert.equal(await imagesOf(world).find(name), null);
   });
 
   test('can be pulled while another registry stalls a pull of the same image', async (t) => {

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { attemptHooks, type HookDeps } from '../../src/daemon/node/attempt-hooks.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
+import { imageCacheFor } from '../../src/drivers/images/testing/image-cache.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
@@ -69,6 +70,7 @@ class Rig {
       driver: remote?.driver ?? withWorkDirectories(driver, directories),
       directories: remote?.directories ?? directories,
       readLog: logReader(remote?.directories ?? directories, clock),
+      images: imageCacheFor(driver, join(root, 'image-cache')),
       imageIds: { save: async () => {}, find: async () => undefined },
       workFiles: new ProcessWorkFiles({ directories: remote?.directories ?? directories, clock }),
       // No task in these tests transfers files to or from a controller.

@@ -31,6 +31,7 @@ export interface HookDeps
       | 'directories'
       | 'workFiles'
       | 'readLog'
+      | 'images'
       | 'imageIds'
       | 'transferCap'
       | 'regionFiles'

@@ -20,6 +20,7 @@ import {
 import type { HeldImage } from '../../platform/link/ports.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
+import { throwImageNotFound } from '../images/model/image-errors.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
 import { stagesDirectory } from '../mounts/mount-stage.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';
@@ -56,7 +57,6 @@ import {
 } from './create-arguments.ts';
 import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
-import { throwImageNotFound } from './engine-images.ts';
 import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 import { engineTraits } from './model/traits.ts';

@@ -73,9 +73,8 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     adopt: (key, directory) => (isContainer(directory) ? container : exec).adopt(key, directory),
     pullImage: (image, onProgress) =>
       driverForLevel(image.isolationLevel).pullImage(image, onProgress),
-    findImage: async (name) => (await container.findImage(name)) ?? (await exec.findImage(name)),
-    packImage: async (name) =>
-      await ((await container.findImage(name)) === null ? exec : container).packImage(name),
+    findImage: (name) => container.findImage(name),
+    packImage: (name) => container.packImage(name),
     launch: launchOnce,
     stdin: (key) => driverOf(key).stdin(key),
     signal: (key, signal) => driverOf(key).signal(key, signal),

@@ -20,6 +20,7 @@ import { checkCopies } from './attempt-image.ts';
 import { ImageStore } from './image-store.ts';
 import { imageMountPoints, imageNetworkFiles } from './model/image-paths.ts';
 import type { imageOperations } from './protocol.ts';
+import { imageCacheFor } from './testing/image-cache.ts';
 import { rawEntry, rawLink } from './testing/raw-tar.ts';
 import { sealImageRoot } from './unpack-image.ts';
 import { digestOf } from './write-archive.ts';
@@ -101,17 +102,8 @@ function assertUser(status: string, serviceUid: number): void {
 
 test('the unpacking process is unprivileged and confined, and its crash fails only its pull', async (t) => {
   const { path, store, pull } = setUp(t);
-  const sent = {
-    digest: bomb.digest,
-    node: 'nas',
-    sizeBytes: 1,
-    body: Readable.from([bomb.bytes]),
-  };
-  const source = {
-    name: '127.0.0.1:9/bomb',
-    isolationLevel: 'sandbox' as const,
-    fetchFromPeerNode: async () => sent,
-  };
+  const content = { digest: bomb.digest, sender: 'nas', fetch: async () => Readable.from([bomb.bytes]) };
+  const source = { name: '127.0.0.1:9/bomb', isolationLevel: 'sandbox', content } as const;
   const failure = store.pullImage(source, silent).catch((error: unknown) => error);
   const { pid, status } = await findSubprocess('__image');
   assertUser(status, serviceUids.files);
@@ -123,27 +115,23 @@ test('the unpacking process is unprivileged and confined, and its crash fails on
   process.kill(pid, 'SIGKILL');
   assert.match(String(await failure), /the process that unpacks the image exited unexpectedly/);
   const id = await other;
-  assert.deepEqual(fs.readdirSync(path).toSorted(), [id, 'names']);
+  assert.deepEqual(fs.readdirSync(path), [id]);
 });
 
-test('the registry client is unprivileged, and its crash fails only its pull', async (t) => {
+test('the registry client is unprivileged, and a pull survives its crash', async (t) => {
   if (!needsBusybox(t)) return;
-  const { path, store } = setUp(t);
+  const { home, path, store } = setUp(t);
   const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
-  const pull = () => store.pullImage({ name: registry.name, isolationLevel: 'sandbox' }, silent);
+  const images = imageCacheFor(store, join(home, 'image-cache'));
   registry.fault = 'endless';
-  const failed = assert.rejects(pull(), {
-    code: 'UNAVAILABLE',
-    message: /process that downloads the image/,
-  });
+  const pulled = images.pull({ name: registry.name, isolationLevel: 'sandbox' }, silent);
   await until('the download has started', () => registry.endless > 0);
   const { pid, status } = await findSubprocess('__registry');
   assertUser(status, serviceUids.registry);
   process.kill(pid, 'SIGKILL');
-  await failed;
-  assert.deepEqual(fs.readdirSync(path), ['names']);
   registry.fault = 'none';
-  await pull();
+  const id = await pulled;
+  assert.deepEqual(fs.readdirSync(path), [id]);
 });
 
 test('a decompression bomb ends at the time limit, at the memory limit or on cancellation', async (t) => {

@@ -4,7 +4,9 @@ import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 
 /** Disk space that images must leave free for tasks. */
-export const keepFreeBytes = 512 << 20;
+const keepFreeBytes = 512 << 20;
+/** An unused image is deleted this long after its last use. */
+export const unusedRetentionMs = 7 * 24 * 3600 * 1000;
 /** Free disk space is checked each time this many bytes have been written. */
 const diskCheckBytes = 64 << 20;
 
@@ -34,6 +36,11 @@ export class ImageBounds {
   }
 }
 
-export function freeBytes({ bavail, frsize }: StatsFs): number {
+/** Whether unused images and downloads should be deleted early. */
+export function isNearlyFull(disk: StatsFs): boolean {
+  return freeBytes(disk) < 4 * keepFreeBytes;
+}
+
+function freeBytes({ bavail, frsize }: StatsFs): number {
   return bavail * frsize;
 }

@@ -6,12 +6,12 @@
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { operation, type WithBody } from '../../lib/rpc/operations.ts';
-import { type TSchema, Type, type Wire } from '../../lib/schema.ts';
+import { nullable, type TSchema, Type, type Wire } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { ImageAccounts } from './model/accounts.ts';
 import { Descriptor, Digest, ImageConfig, ImageUser } from './model/documents.ts';
 
-/** The downloaded archive, and the name prefix of downloaded layers. */
+/** The downloaded archive. */
 export const packedFile = 'packed';
 /** The only directory in which the unpacking process can write. */
 export const outputDirectory = 'unpacked';
@@ -43,7 +43,7 @@ export const ImageParts = Type.Object(
       Type.Object(
         {
           file: Type.String({
-            pattern: `^(${packedFile}(\\.\\d{1,5})?|${outputDirectory}/archive)$`,
+            pattern: `^(${packedFile}|${outputDirectory}/archive)$`,
           }),
           start: Bytes,
           size: Bytes,
@@ -91,8 +91,6 @@ export type AttemptFiles = Wire<typeof AttemptFiles>;
 export const imageOperations = {
   /** Reads the archive in `packedFile`. With a digest, also verifies the archive. */
   readArchive: operation(Type.Object({ digest: Type.Optional(Digest) })).returns<ImageParts>(),
-  /** Rejects unless the image's manifests, config and list of layers match the digest. */
-  verifyManifests: operation(Type.Object({ digest: Digest, image: RegistryImage })).returns<void>(),
   unpack: operation(ImageParts).returns<Wire<typeof UnpackResult>>(),
   /** Like `unpack`, but also writes `attributesFile` and leaves /etc/passwd unchanged. */
   unpackForContainer: operation(ImageParts).returns<ContainerDocuments>(),
@@ -111,18 +109,22 @@ export const imageOperations = {
   ).returns<AttemptFiles>(),
 };
 
-/** `login` is the Base64 `user:password` for the registry. */
-const repository = { name: Type.String(), login: Type.Optional(Type.String()) };
-const ByDigest = Type.Object({ ...repository, digest: Digest });
+/** The only call that the registry process receives from its parent. It selects the repository. */
+export const registrySetup = {
+  /** `login` is the Base64 `user:password` for the registry. Resolves when the daemon disconnects. */
+  serve: operation(
+    Type.Object({ name: Type.String(), login: Type.Optional(Type.String()), isPlainHttp: Type.Boolean() }),
+  ).returns<void>(),
+};
 
-/** Operations of the registry client process. One process serves one repository. */
+/** The operations that the registry process offers to the daemon. */
 export const registryOperations = {
-  resolve: operation(Type.Object(repository)).returns<string>(),
+  resolve: operation(
+    Type.Object({ tag: Type.String({ pattern: '^\\w[\\w.-]*$' }), digest: nullable(Digest) }),
+  ).returns<string>(),
   /** `checksPlatform` rejects an image that this machine cannot run without emulation. */
-  describe: operation(
-    Type.Object({ ...ByDigest.properties, checksPlatform: Type.Boolean() }),
-  ).returns<RegistryImage>(),
-  openBlob: operation(ByDigest).returns<WithBody>(),
+  describe: operation(Type.Object({ digest: Digest, checksPlatform: Type.Boolean() })).returns<RegistryImage>(),
+  openBlob: operation(Type.Object({ digest: Digest, offsetBytes: Bytes })).returns<WithBody>(),
 };
 
 /** Returns the result of an operation, or throws INVALID_ARGUMENT if it does not match the schema. */

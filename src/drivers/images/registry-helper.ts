@@ -1,31 +1,34 @@
 /** The unprivileged process that communicates with a registry about one repository. See README.md. */
+import { Socket } from 'node:net';
 import { PassThrough, pipeline } from 'node:stream';
-import { parseImageName } from '../../domain/runtimes/image-reference.ts';
-import { dispatchTo } from '../../lib/rpc/operations.ts';
+import { type ImageReference, parseImageName } from '../../domain/runtimes/image-reference.ts';
+import { RpcChannel } from '../../lib/rpc/channel.ts';
+import { dispatchTo, type Handlers } from '../../lib/rpc/operations.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { serveUnprivileged } from '../../lib/system/confine.ts';
 import { checkPlatform, findManifest, ImageConfig, parseDocument } from './model/documents.ts';
-import { registryOperations } from './protocol.ts';
+import { registryOperations, registrySetup } from './protocol.ts';
 import { type RegistrySession, Repository } from './registry.ts';
 
 const clock = createSystemClock();
-let session: RegistrySession | undefined;
-
-function repositoryOf(
-  { name, login }: { name: string; login?: string },
-  stop: AbortSignal,
-): Repository {
-  const reference = parseImageName(name);
-  if (!reference) throw new Error('invalid image name');
-  if (session === undefined || session.login !== login) session = { login };
-  return new Repository(reference, clock, session, stop);
-}
+const socket = new Socket({ fd: 3, readable: true, writable: true });
 
 serveUnprivileged(
-  dispatchTo(registryOperations, {
-    resolve: (request, stop) => repositoryOf(request, stop).digest(),
+  dispatchTo(registrySetup, {
+    serve({ name, login, isPlainHttp }) {
+      const reference = parseImageName(name);
+      if (!reference) throw new Error('invalid image name');
+      const dispatch = dispatchTo(registryOperations, handlersFor(reference, { login, isPlainHttp }));
+      return new RpcChannel({ input: socket, output: socket, peer: 'the daemon', dispatch }).closed;
+    },
+  }),
+);
+
+function handlersFor(reference: ImageReference, session: RegistrySession): Handlers<typeof registryOperations> {
+  return {
+    resolve: ({ tag, digest }, stop) => new Repository({ ...reference, tag, digest }, clock, session, stop).digest(),
     async describe(request, stop) {
-      const repository = repositoryOf(request, stop);
+      const repository = new Repository(reference, clock, session, stop);
       const documents: string[] = [];
       const read = async (digest: string) => {
         const text = await repository.manifest(digest);
@@ -42,15 +45,14 @@ serveUnprivileged(
         layers: manifest.layers.map(({ digest, size }) => ({ digest, size })),
       };
     },
-    async openBlob(request, stop) {
+    async openBlob({ digest, offsetBytes }, stop) {
       // `stop` applies only until this call returns. The body is streamed after that, so a second
       // signal aborts the HTTP request when the stream closes.
       const closed = new AbortController();
-      const chunks = await repositoryOf(request, AbortSignal.any([stop, closed.signal])).blob(
-        request.digest,
-      );
+      const signal = AbortSignal.any([stop, closed.signal]);
+      const chunks = await new Repository(reference, clock, session, signal).blob(digest, offsetBytes);
       const body = new PassThrough({ highWaterMark: 1 << 20 }).once('close', () => closed.abort());
       return { body: pipeline(chunks, body, () => undefined) };
     },
-  }),
-);
+  };
+}

@@ -13,8 +13,9 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { parseImageName } from '../../domain/runtimes/image-reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { RegistryClient } from './cache/registry-client.ts';
 import { Repository } from './registry.ts';
-import { nameByDigest } from './registry-client.ts';
+import { registryProcesses } from './registry-process.ts';
 
 async function listen(t: TestContext, handler: RequestListener): Promise<string> {
   const server = createServer(handler).listen(0, '127.0.0.1');
@@ -65,7 +66,7 @@ test('a registry response that never ends is aborted and its connection is close
     response.writeHead(200, { 'content-length': 1000 }).write(' ');
   });
   const clock = new ManualClock();
-  const resolving = nameByDigest(`${registry}/some/image:1`, clock);
+  const resolving = new RegistryClient(registryProcesses(clock), clock).nameByDigest(`${registry}/some/image:1`);
   await until('the response has started', () => open > 0);
   clock.advance(5000);
   assert.equal(await resolving, null);

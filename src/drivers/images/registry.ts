@@ -20,7 +20,15 @@ const manifestTypes = [
   'application/vnd.docker.distribution.manifest.v2+json',
 ].join(', ');
 
+interface RegistryRequest {
+  readonly method: string;
+  readonly accept: string;
+  readonly range?: string;
+}
+
 interface RegistryResponse {
+  /** The URL that responded, after any redirects. */
+  readonly url: URL;
   readonly status: number;
   readonly headers: Headers;
   body(): AsyncGenerator<Uint8Array>;
@@ -32,7 +40,10 @@ interface RegistryResponse {
 export interface RegistrySession {
   /** The Base64 `user:password`. Undefined: access is anonymous. */
   readonly login: string | undefined;
-  authorization?: string | null;
+  /** Set if the machine's owner has allowed this registry without TLS. */
+  readonly isPlainHttp?: boolean;
+  /** The Authorization header for each origin that has demanded one. */
+  authorizations?: Map<string, string | null>;
 }
 
 /**
@@ -86,27 +97,34 @@ export class Repository {
     return verified(await this.#document(`blobs/${digest}`, '*/*'), digest);
   }
 
-  /** Streams a layer. The caller must verify its digest. */
-  async blob(digest: string): Promise<AsyncIterable<Uint8Array>> {
-    return (await this.#get(`blobs/${digest}`, { method: 'GET', accept: '*/*' })).body();
+  /** Streams a layer from an offset. The caller must verify its digest. */
+  async blob(digest: string, offsetBytes: number): Promise<AsyncIterable<Uint8Array>> {
+    const range = offsetBytes > 0 && { range: `bytes=${offsetBytes}-` };
+    const response = await this.#get(`blobs/${digest}`, { method: 'GET', accept: '*/*', ...range });
+    // Support for ranges is optional.
+    return skipBytes(response.body(), response.status === 206 ? 0 : offsetBytes);
   }
 
   async #document(path: string, accept: string): Promise<Buffer> {
     return await readBody(await this.#get(path, { method: 'GET', accept }));
   }
 
-  async #get(path: string, options: { method: string; accept: string }): Promise<RegistryResponse> {
+  async #get(path: string, options: RegistryRequest): Promise<RegistryResponse> {
     const { registry, repository } = this.#reference;
-    const scheme = isLoopbackRegistry(this.#reference) ? 'http' : 'https';
+    const scheme = this.#session.isPlainHttp || isLoopbackRegistry(this.#reference) ? 'http' : 'https';
     const url = new URL(`${scheme}://${registry}/v2/${repository}/${path}`);
     let response = await this.#send(url, options);
     if (response.status === 401) {
       response.drop();
       const challenge = response.headers.get('www-authenticate') ?? '';
-      this.#session.authorization = await this.#authorize(challenge, url);
+      // A registry may redirect to another one, which issues its own token but never gets the login.
+      const { origin } = response.url;
+      const login = origin === url.origin ? this.#session.login : undefined;
+      const authorization = await this.#authorize(challenge, response.url, login);
+      (this.#session.authorizations ??= new Map()).set(origin, authorization);
       response = await this.#send(url, options);
     }
-    if (response.status === 200) return response;
+    if (response.status === 200 || (response.status === 206 && options.range)) return response;
     response.drop();
     throw this.#errorForStatus(response.status);
   }
@@ -114,21 +132,20 @@ export class Repository {
   /** Sends a request and follows redirects. Credentials are not forwarded to other hosts. */
   async #send(
     from: URL,
-    { method, accept }: { method: string; accept: string },
+    { method, ...fields }: RegistryRequest,
   ): Promise<RegistryResponse> {
     let url = from;
     for (let redirects = 0; redirects <= redirectsMax; redirects++) {
-      const isSameHost = url.host === from.host;
-      const { authorization = null } = this.#session;
-      const headers = { accept, ...(isSameHost && authorization !== null && { authorization }) };
+      const authorization = this.#session.authorizations?.get(url.origin);
+      const headers = { ...fields, ...(authorization && { authorization }) };
       const response = await this.#request(url, { method, headers });
       const next = response.headers.get('location');
       if (response.status < 300 || response.status > 399 || next === null) return response;
       response.drop();
       url = new URL(next, url);
       const isLoopback =
-        url.protocol === from.protocol && isLoopbackRegistry({ registry: url.host });
-      if (url.protocol !== 'https:' && !isLoopback) break;
+        url.protocol === from.protocol && [from, url].every(({ host }) => isLoopbackRegistry({ registry: host }));
+      if (url.protocol !== 'https:' && url.origin !== from.origin && !isLoopback) break;
     }
     throw new MusterError(
       'UNAVAILABLE',
@@ -142,8 +159,7 @@ export class Repository {
    * registry's own origin. Otherwise a malicious registry could read local files or internal HTTP
    * services.
    */
-  async #authorize(challenge: string, requestUrl: URL): Promise<string | null> {
-    const { login } = this.#session;
+  async #authorize(challenge: string, requestUrl: URL, login: string | undefined): Promise<string | null> {
     const basic = login === undefined ? null : `Basic ${login}`;
     const advertised = parseChallenge(challenge);
     if (!advertised) return basic;
@@ -180,9 +196,10 @@ export class Repository {
       const response = await fetch(url, options);
       const { status, headers, body } = response;
       return {
+        url,
         status,
         headers,
-        body: () => withIdleTimeout(body, wait, this.#stop),
+        body: () => withIdleTimeout(url, body, wait, this.#stop),
         drop: () => idle.abort(),
       };
     } catch (error) {
@@ -201,7 +218,6 @@ export class Repository {
 }
 
 /** Reads a whole response body. Throws if it exceeds the size limit for image documents. */
-
 async function readBody(response: RegistryResponse): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   let length = 0;
@@ -219,6 +235,7 @@ async function readBody(response: RegistryResponse): Promise<Buffer> {
  * hours.
  */
 async function* withIdleTimeout(
+  url: URL,
   body: ReadableStream<Uint8Array> | null,
   wait: () => () => void,
   stop?: AbortSignal,
@@ -231,8 +248,18 @@ async function* withIdleTimeout(
       yield chunk;
       cancel = wait();
     }
+  } catch (error) {
+    throw unreachable(url, error);
   } finally {
     cancel();
+  }
+}
+
+async function* skipBytes(chunks: AsyncIterable<Uint8Array>, count: number): AsyncGenerator<Uint8Array> {
+  let remaining = count;
+  for await (const chunk of chunks) {
+    if (chunk.length > remaining) yield chunk.subarray(remaining);
+    remaining = Math.max(0, remaining - chunk.length);
   }
 }
 

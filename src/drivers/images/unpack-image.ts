@@ -66,8 +66,7 @@ export async function unpackImage(
   await directory.rename(`${outputDirectory}/${rootDirectory}`, rootDirectory);
   await directory.removeTreeSafely(outputDirectory);
   await sealImageRoot(directory, attributes);
-  for (const name of await directory.list(''))
-    if (name.startsWith(packedFile)) await directory.chmod(name, 0o600);
+  await directory.remove(packedFile);
   return result;
 }
 

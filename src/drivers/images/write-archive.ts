@@ -26,7 +26,7 @@ export async function* archiveOf(
     // Check the size first. If the entry were shorter than its header states, the tar reader would
     // misread the next layer's data as headers.
     if ((await content.stat()).size <= end) throw new Error('a layer of the image is truncated');
-    yield* content.createReadStream({ start, end, highWaterMark: 64 << 10, autoClose: false });
+    yield* content.createReadStream({ start, end, highWaterMark: 256 << 10, autoClose: false });
     yield padding(size);
   }
   yield tarEnd;

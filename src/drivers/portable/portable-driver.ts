@@ -252,11 +252,9 @@ export class PortableDriver implements Driver {
   }
 
   pullImage = () => Promise.reject(needsLinux('a container image'));
-  packImage = () => Promise.reject(needsLinux('a container image'));
   enter = () => Promise.reject(needsLinux('a terminal'));
   check = async () => needsLinux('a health check').message;
   // This driver never has an image, a volume or a cache, and cannot attribute GPU processes.
-  findImage = async () => null;
   imageCheck = async () => null;
   removeVolume = async () => {};
   removeCache = async () => {};

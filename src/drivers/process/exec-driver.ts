@@ -1,7 +1,7 @@
 /** The exec driver, which runs the attempts of all runtimes except the container engine. */
 
 import { resolve } from 'node:path';
-import type { Readable, Writable } from 'node:stream';
+import type { Writable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -11,7 +11,6 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
-import type { HeldImage } from '../../platform/link/ports.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
@@ -417,24 +416,6 @@ export class ExecDriver implements Driver {
     const id = await (runtime.images ?? this.#parts.host.images).pullImage(...image);
     await runtime.ready?.();
     return id;
-  }
-
-  async findImage(name: string): Promise<HeldImage | null> {
-    return (await this.#locateImage(name))?.found ?? null;
-  }
-
-  async packImage(name: string): Promise<Readable> {
-    const { store = this.#parts.host.images } = (await this.#locateImage(name)) ?? {};
-    return await store.pack(name);
-  }
-
-  async #locateImage(name: string) {
-    const { host, runtimes } = this.#parts;
-    for (const store of [host.images, ...runtimes.flatMap(({ images }) => images ?? [])]) {
-      const found = await store.find(name);
-      if (found) return { store, found };
-    }
-    return undefined;
   }
 
   async launch(launch: Launch): Promise<void> {

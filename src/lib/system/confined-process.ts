@@ -109,14 +109,15 @@ export async function startConfinedHelper<Remote extends Operations>(
 export function startUnprivileged<Remote extends Operations>(
   subprocess: Subprocess,
   slot: Disposable,
-  settings: HelperSettings,
+  { socket, ...settings }: HelperSettings & { readonly socket: number },
 ): HelperProcess<Remote> {
   // oxlint-disable-next-line eslint/no-restricted-properties -- the runtime reads these, not Muster
   const variables = Object.entries(process.env);
-  const env = Object.fromEntries(variables.filter(([name]) => networkVariable.test(name)));
+  const inherited = Object.fromEntries(variables.filter(([name]) => networkVariable.test(name)));
+  const options = { env: { NODE_USE_SYSTEM_CA: '1', ...inherited }, descriptors: [socket] };
   return holdSlot(
     slot,
-    () => new HelperProcess(spawnHelper(subprocess, settings.uid, { env }), settings),
+    () => new HelperProcess(spawnHelper(subprocess, settings.uid, options), settings),
   );
 }
 
@@ -257,7 +258,7 @@ export class HelperProcess<Remote extends Operations> implements AsyncDisposable
  * Keeps only the string fields of a subprocess's error and truncates them, because a compromised
  * subprocess can put any JSON value there.
  */
-function boundedError(error: unknown): MusterError {
+export function boundedError(error: unknown): MusterError {
   const { code, message, details, suggestion } = toMusterError(error);
   const bounded = (text: unknown) =>
     typeof text === 'string' ? text.slice(0, errorLengthMax) : undefined;

@@ -121,7 +121,8 @@ export async function freeSpaceForStartup(
     if ((await readdir(join(directory, 'active')).catch(() => [])).length === 0)
       attempts.push(join(directory, 'accounts'));
   const reserves = [store, join(home, 'start')].map(ballastPath);
-  for (const path of [join(home, 'cache'), ...attempts, ...oldLogs, ...reserves]) {
+  const caches = [join(home, 'cache'), join(home, 'image-cache')];
+  for (const path of [...caches, ...attempts, ...oldLogs, ...reserves]) {
     if (!(await isFull(dirname(path)))) continue;
     if (basename(path) === 'accounts') await unmountBelow(path);
     // Root also runs this, on trees that the daemon controls.

@@ -54,8 +54,6 @@ export class RemoteDriver implements WorkerDriver {
   #events: DriverEvents | undefined;
   #projectRoutes: NodeRoutes | undefined;
   #lastPull = 0;
-  /** The node's transfer cap, which a shared download uses after the pull that started it has ended. */
-  #pace: ImageSource['pace'];
 
   /** @param summaries Receives the summary that comes with an exit, by the attempt's directory. */
   constructor(connection: PrivilegedConnection, clock: Clock, summaries: Map<string, ExitSummary>) {
@@ -77,12 +75,10 @@ export class RemoteDriver implements WorkerDriver {
       'driver.changed': (capabilities) =>
         void setImmediate(() => this.#events?.changed?.(capabilities)),
       'image.progress': ({ pull, progress }) => this.#pulls.get(pull)?.onProgress(progress),
-      'image.archive': async ({ pull }) => ({
-        body: await (this.#pulls.get(pull)?.image.archive?.fetch() ?? noPull()),
-      }),
-      'image.pace': async ({ bytes }) => await this.#pace?.(bytes),
-      'image.fromPeer': ({ pull }) =>
-        this.#pulls.get(pull)?.image.fetchFromPeerNode?.() ?? noPull(),
+      'image.archive': async ({ pull }) => {
+        const { archive, content } = this.#pulls.get(pull)?.image ?? {};
+        return { body: await ((archive ?? content)?.fetch() ?? noPull()) };
+      },
     });
   }
 
@@ -169,21 +165,18 @@ export class RemoteDriver implements WorkerDriver {
   }
 
   async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
-    const { name, isolationLevel, account, archive, build, abort } = image;
+    const { name, isolationLevel, content, archive, build, abort } = image;
     const pull = ++this.#lastPull;
     const request = {
       pull,
       name,
       isolationLevel,
-      hasPeers: image.fetchFromPeerNode !== undefined,
-      ...(account !== undefined && { account }),
       ...(build && { build }),
       ...(image.confirmedProject !== undefined && { confirmedProject: image.confirmedProject }),
-      ...(image.isPublicOnly && { isPublicOnly: true }),
-      ...(image.pace && { isCapped: true }),
+      ...(image.isOffline && { isOffline: true }),
+      ...(content && { content: { digest: content.digest, sender: content.sender, ...(content.scope && { scope: content.scope }) } }),
       ...(archive && { archiveSha256: archive.sha256 }),
     };
-    this.#pace ??= image.pace;
     this.#pulls.set(pull, { image, onProgress });
     try {
       return await (await this.#connection.channel()).call('driver.pullImage', request, abort);

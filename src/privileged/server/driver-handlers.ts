@@ -2,37 +2,16 @@
 
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { Digest } from '../../drivers/images/model/documents.ts';
+import { throwImageNotFound } from '../../drivers/images/model/image-errors.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { AttemptKey, DriverEvents, ImageSource } from '../../drivers/ports.ts';
 import { attemptName } from '../../drivers/process/attempt.ts';
 import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { Count, Type } from '../../lib/schema.ts';
-import { matches } from '../../lib/validate.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { AttemptStart } from '../protocol.ts';
 import { assertLaunchAllowed, assertOwnDirectory, assertPrivilegesAllowed } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
-
-/**
- * Validates the daemon's description of an image from another node, because the digest becomes a
- * file name.
- */
-const SentImageFields = Type.Object({
-  digest: Digest,
-  node: Type.String({ maxLength: 256 }),
-  sizeBytes: Count,
-});
-
-function withBody<Output extends { readonly body: unknown }>(output: Output): Output {
-  if (output.body instanceof Readable) return output;
-  throw invalidImage();
-}
-
-function invalidImage(): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'the daemon sent an invalid description of an image');
-}
 
 /** Sends the driver's events to the daemon. A start and an exit that directly follows are one message. */
 function relayEvents({
@@ -127,31 +106,28 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
     },
     'driver.removeCache': ({ name }) => driver.removeCache(name),
-    async 'driver.pullImage'({ pull, hasPeers, isCapped, archiveSha256: sha256, ...image }, abort) {
+    async 'driver.pullImage'({ pull, content, archiveSha256: sha256, ...image }, abort) {
       if (image.build)
         assertPrivilegesAllowed(await readApprovedRules(home, config), {
           ...image,
           privileged: true,
         });
-      const fetch = async () => withBody(await daemon.call('image.archive', { pull })).body;
-      const fetchFromPeerNode = async () => {
-        const sent = await daemon.call('image.fromPeer', { pull });
-        if (typeof sent === 'string' || matches(SentImageFields, withBody(sent))) return sent;
-        sent.body.destroy();
-        throw invalidImage();
+      const fetch = async () => {
+        const { body } = await daemon.call('image.archive', { pull });
+        if (body instanceof Readable) return body;
+        throw new MusterError('INVALID_ARGUMENT', 'the daemon sent no archive for the image');
       };
       const source: ImageSource = {
         ...image,
         abort,
         ...(sha256 !== undefined && { archive: { sha256, fetch } }),
-        ...(hasPeers && { fetchFromPeerNode }),
-        ...(isCapped && { pace: (bytes: number) => daemon.call('image.pace', { bytes }) }),
+        ...(content && { content: { ...content, fetch } }),
       };
       return await driver.pullImage(source, (progress) =>
         notify('image.progress', { pull, progress }),
       );
     },
-    'driver.findImage': ({ name }) => driver.findImage(name),
-    'driver.packImage': async ({ name }) => ({ body: await driver.packImage(name) }),
+    'driver.findImage': ({ name }) => driver.findImage?.(name) ?? null,
+    'driver.packImage': async ({ name }) => ({ body: (await driver.packImage?.(name)) ?? throwImageNotFound(name) }),
   };
 }

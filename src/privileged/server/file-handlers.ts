@@ -4,7 +4,6 @@ import { closeSync } from 'node:fs';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { sendMessage } from '../../lib/system/descriptor-passing.ts';
-import { OfferedSockets } from '../socket-handover.ts';
 import { assertAttemptDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
@@ -23,13 +22,9 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     assertAttemptDirectory(context.attemptsDirectory, directory);
     return directory;
   };
-  const sockets = new OfferedSockets(context.home);
-  void context.daemon.closed.then(() => sockets.close());
+  const { sockets } = context;
   return {
-    async 'files.start'() {
-      await sockets.listen();
-      await directories.start();
-    },
+    'files.start': () => directories.start(),
     async 'files.reclaimSpace'() {
       const hasRoom = await directories.reclaimSpace();
       return { hasRoom, isWritable: directories.isWritable };

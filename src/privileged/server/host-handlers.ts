@@ -1,19 +1,19 @@
 /** The privileged process's handlers for settings, shared directories and host accounts. */
 import { PamAccounts } from '../../accounts/pam/pam-accounts.ts';
 import { readMachineIds } from '../../cluster/identity/read-machine-ids.ts';
-import { nameByDigest } from '../../drivers/images/registry-client.ts';
+import { registryProcesses } from '../../drivers/images/registry-process.ts';
 import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { readConfigFile } from '../../platform/config/config-file.ts';
-import { type ConfigSources, commandOf, textOf } from '../../platform/config/model/config.ts';
+import { type ConfigSources, commandOf, listOf, textOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import { runSuspendCommand } from '../../sleep/suspend.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 export function hostHandlers(
-  { home, config, attemptsDirectory, clock, log, workloads }: SessionContext,
+  { home, config, attemptsDirectory, clock, log, workloads, sockets }: SessionContext,
   configFile: ConfigSources['file'],
 ): HandlerGroup<'node' | 'shares' | 'accounts'> {
   const pam = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
@@ -26,12 +26,15 @@ export function hostHandlers(
     throw new MusterError('PERMISSION_DENIED', 'host accounts are disabled by pam.enabled');
   };
   return {
-    'node.describe': async () => ({
+    async 'node.describe'() {
+ // Every session begins with this call.
+ await sockets.listen();
+ return {
       configFile,
       machineIds: await readMachineIds(process.env),
       attemptsDirectory,
       taskPath: await taskSearchPath(process.env['PATH']),
-    }),
+    }; },
     'node.readConfigFile': () => readConfigFile(home, configFile?.path ?? null),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
     'node.approvedLendingRules': () => readApprovedRules(home, config),
@@ -40,7 +43,11 @@ export function hostHandlers(
         throw new MusterError('PERMISSION_DENIED', 'root has not allowed this machine to sleep');
       await runSuspendCommand(commandOf(config, 'worker.suspend_command'));
     },
-    'node.nameByDigest': ({ name }) => nameByDigest(name, clock),
+    async 'node.startRegistryProcess'({ socket, ...repository }, abort) {
+      using offered = sockets.take(socket);
+      const start = registryProcesses(clock, listOf(config, 'worker.insecure_registries'));
+      await start(repository, offered.fd, abort);
+    },
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
     'shares.shareable': ({ path, isWritable }) =>

@@ -7,6 +7,7 @@ import { dispatchTo } from '../../lib/rpc/operations.ts';
 import type { UnprivilegedServers } from '../../lib/system/unprivileged-servers.ts';
 import type { ConfigSources } from '../../platform/config/model/config.ts';
 import { type DaemonOperations, privilegedOperations } from '../protocol.ts';
+import { OfferedSockets } from '../socket-handover.ts';
 import { createWorkloads, type WorkloadSettings } from '../workloads.ts';
 import { Admission } from './admission.ts';
 import { driverHandlers } from './driver-handlers.ts';
@@ -52,7 +53,9 @@ export function startSession(socket: Socket, settings: SessionSettings): Session
   };
   const workloads = createWorkloads({ ...settings, log });
   const admission = new Admission(settings.attemptsDirectory);
-  const context = { ...settings, log, workloads, admission, daemon, notify };
+  const sockets = new OfferedSockets(settings.home);
+  void daemon.closed.then(() => sockets.close());
+  const context = { ...settings, log, workloads, admission, sockets, daemon, notify };
   const dispatch = dispatchTo(privilegedOperations, {
     ...hostHandlers(context, settings.configFile),
     'server.start': ({ kind }) => settings.servers.start(kind),

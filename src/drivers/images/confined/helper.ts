@@ -36,7 +36,7 @@ import { readDecompressed } from './decompress.ts';
 import { readArchive } from './image-archive.ts';
 import { ImageRoot, type RootFormat } from './image-root.ts';
 import { convertToMappedFiles } from './mapped-files.ts';
-import { verifyArchive, verifyManifests } from './verify-image.ts';
+import { verifyArchive } from './verify-image.ts';
 import { copyDirectory, copyWritableDirectories } from './writable-directories.ts';
 
 const volumesMax = 100;
@@ -67,7 +67,6 @@ function handlersFor(directory: string): Handlers<typeof imageOperations> {
   return {
     readArchive: ({ digest }) =>
       digest === undefined ? readArchive(directory, bounds) : verifyArchive(directory, digest),
-    verifyManifests: ({ digest, image }) => verifyManifests(digest, image),
     async unpack(parts) {
       const { root, path } = await extract(parts, 'sandbox');
       return { passwd: await addDefaultUser(root, path), ...finish(root) };

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { Directory } from '../../../lib/linux/directory.ts';
 import { archiveOf, digestOf } from '../write-archive.ts';
-import { verifyArchive, verifyManifests } from './verify-image.ts';
+import { verifyArchive } from './verify-image.ts';
 
 test('verification decompresses a peer’s image only once', async (context) => {
   const directory = await mkdtemp(join(tmpdir(), 'muster-member-image-'));
@@ -33,16 +33,27 @@ test('verification decompresses a peer’s image only once', async (context) => 
   );
 });
 
-test('a compromised registry client cannot substitute content for a digest', async () => {
-  const layers = [{ digest: digestOf('layer'), size: 5 }];
-  const manifest = JSON.stringify({ config: { digest: digestOf('{}'), size: 2 }, layers });
-  const image = { documents: [manifest], config: '{}', layers };
-  await verifyManifests(digestOf(manifest), image);
+test('a compromised registry client cannot substitute content for a digest', async (context) => {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-registry-image-'));
+  context.after(() => rm(directory, { recursive: true, force: true }));
+  using handle = Directory.open(directory);
+  await writeFile(join(directory, 'blobs'), 'layerother');
+  const config = JSON.stringify({ rootfs: { diff_ids: [digestOf('decompressed')] } });
+  const manifest = JSON.stringify({
+    config: { digest: digestOf(config), size: config.length },
+    layers: [{ digest: digestOf('layer'), size: 5 }],
+  });
+  const image = { documents: [manifest], config, layers: [{ file: 'blobs', start: 0, size: 5 }] };
+  const verify = async (parts: typeof image) => {
+    await writeFile(join(directory, 'packed'), archiveOf(parts, handle));
+    await verifyArchive(directory, digestOf(manifest));
+  };
+  await verify(image);
   for (const change of [
     { documents: [`${manifest} `] },
-    { config: '{ }' },
-    { layers: [{ digest: digestOf('other'), size: 5 }] },
+    { config: `${config} ` },
+    { layers: [{ file: 'blobs', start: 5, size: 5 }] },
     { layers: [] },
   ])
-    await assert.rejects(verifyManifests(digestOf(manifest), { ...image, ...change }), /match/);
+    await assert.rejects(verify({ ...image, ...change }), /match|lacks/);
 });

@@ -1,5 +1,7 @@
 /** Verifies images from other nodes and from registries against their digests. */
 import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import {
@@ -8,7 +10,7 @@ import {
   type ImageManifest,
   parseDocument,
 } from '../model/documents.ts';
-import { type ImageParts, packedFile, type RegistryImage } from '../protocol.ts';
+import { type ImageParts, packedFile } from '../protocol.ts';
 import { blobName, digestOf } from '../write-archive.ts';
 import { openArchive } from './image-archive.ts';
 
@@ -18,43 +20,47 @@ export async function verifyArchive(directory: string, digest: string): Promise<
   const named = await archive.manifest();
   const config = await archive.text(named.config);
   const documents: string[] = [];
-  if (digestOf(config) !== digest) {
-    await verifiedManifest(digest, config, async (expected) => {
-      const text = await archive.text(blobName(expected));
-      documents.push(text);
-      return text;
-    });
-  }
-  const { diff_ids: expected } = parseDocument(ImageLayers, config).rootfs;
-  if (expected.length !== named.layers.length)
-    throw new Error('the layer count does not match the config');
+  const read = async (expected: string) => {
+    const text = await archive.text(blobName(expected));
+    documents.push(text);
+    return text;
+  };
+  const manifest = digestOf(config) === digest ? undefined : await verifiedManifest(digest, config, read);
+  const layers = named.layers.map((name) => archive.byteRangeOf(name));
   let remaining = driverLimits.imageBytesMax;
   const count = (bytes: number) => {
     remaining -= bytes;
     if (remaining < 0) throw new Error('the image is too large');
   };
+  if (manifest && (await matchManifest(directory, layers, manifest, count)))
+    return { documents, config, layers };
+  // An engine exports layers in another compression, so only the digests of their content still apply.
+  const { diff_ids: expected } = parseDocument(ImageLayers, config).rootfs;
+  if (expected.length !== layers.length) throw new Error('the layer count does not match the config');
   for (const [index, name] of named.layers.entries()) {
     const found = await digestOfStream(await archive.open(name), count);
     if (found !== expected[index])
       throw new Error(`layer ${index + 1} does not match ${expected[index]}`);
   }
-  return { documents, config, layers: named.layers.map((name) => archive.byteRangeOf(name)) };
+  return { documents, config, layers };
 }
 
-/**
- * Throws unless the image's manifests, config and list of layers match the digest. The registry
- * client process has checked this too, but a hostile registry may have compromised that process.
- */
-export async function verifyManifests(
-  digest: string,
-  { documents, config, layers }: RegistryImage,
-): Promise<void> {
-  const read = async (expected: string) =>
-    documents.find((text) => digestOf(text) === expected) ?? '';
-  const manifest = await verifiedManifest(digest, config, read);
-  const digests = (all: RegistryImage['layers']) => all.map((layer) => layer.digest).join();
-  if (digests(manifest.layers) !== digests(layers))
-    throw new Error('the layers do not match the manifest');
+/** Whether the layers are exactly those that a registry serves. This check needs no decompression. */
+async function matchManifest(
+  directory: string,
+  layers: ImageParts['layers'],
+  manifest: ImageManifest,
+  count: (bytes: number) => void,
+): Promise<boolean> {
+  if (layers.length !== manifest.layers.length) return false;
+  for (const [index, { file, start, size }] of layers.entries()) {
+    const expected = manifest.layers[index];
+    if (size === 0 || size !== expected?.size) return false;
+    const range = { start, end: start + size - 1, highWaterMark: 1 << 20 };
+    const content = createReadStream(join(directory, file), range);
+    if ((await digestOfStream(content, count)) !== expected.digest) return false;
+  }
+  return true;
 }
 
 async function verifiedManifest(

@@ -1,5 +1,5 @@
 /** Errors about images, as they are reported to the submitter of a task. */
-import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
 
 /**
  * The message of a failed file system call contains its arguments, which are host paths. This
@@ -36,12 +36,7 @@ export function unusableImageError(name: string, thrown: unknown): MusterError {
   });
 }
 
-/** Adds to a registry error the reason why no other node could supply the image. */
-export function withPeerFailure(problem: unknown, why: string): MusterError {
-  const { details } = toMusterError(problem);
-  return reworded(problem, { details: [details, why].filter(Boolean).join('; ') });
+/** Throws NOT_FOUND for an image that is absent, or was removed after it was found or pulled. */
+export function throwImageNotFound(name: string): never {
+  throw new MusterError('NOT_FOUND', 'the image is no longer on this node', { details: name });
 }
-
-/** Explains why a task of a submitter did not get an image that the node may have. */
-export const publicOnlyHint =
-  'the docker login and the local images of a node require the operator role, unless its owner sets worker.private_images = "everyone" and runs muster restart';

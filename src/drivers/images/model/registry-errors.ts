@@ -34,7 +34,8 @@ export function busyRegistry(
 export function unreachableRegistry(host: string, details: string, cause?: unknown): MusterError {
   return new MusterError('UNAVAILABLE', `the registry ${host} cannot be reached`, {
     details,
-    suggestion: 'without internet access, use an archive: muster run --image ./image.tar',
+    suggestion: /certificate|x509|tls|ssl|HTTP response|EPROTO/i.test(details)
+ ? `add the registry's CA to the node's system; if it has no TLS, add ${host} to worker.insecure_registries` : 'without internet access, use an archive: muster run --image ./image.tar',
     cause,
   });
 }

@@ -422,6 +422,12 @@ const table = [
       'whose tasks may use the `docker login` and the local images of this machine, in addition to those of its local user',
   },
   {
+    key: 'worker.insecure_registries',
+    kind: 'list',
+    default: '',
+    description: 'image registries that are accessed without TLS, as written in image names, such as `nas.local:5000`',
+  },
+  {
     key: 'worker.opt_directories',
     kind: 'list',
     default: '',

@@ -3,10 +3,9 @@
 import { hasRole } from '../../../domain/roles.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { omittedPrefix } from '../../../drivers/images/model/image-paths.ts';
-import type { Driver, ImageSource } from '../../../drivers/ports.ts';
+import type { ImageRequest, NodeImages } from '../../../drivers/ports.ts';
 import { errorText, toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
-import type { TransferCap } from '../../../lib/transfer-cap.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
 import { unlessAborted } from '../waiting.ts';
@@ -14,24 +13,20 @@ import { isImageArchive } from './inputs.ts';
 
 interface Deps {
   readonly log: Log;
-  readonly driver: Pick<Driver, 'pullImage'>;
+  readonly images: Pick<NodeImages, 'pull'>;
   readonly files: Pick<ControllerFiles, 'openBlob' | 'openImage'>;
   readonly identity: { readonly nodeId: string };
   /** Whether `worker.private_images` is `everyone`. */
   readonly sharesPrivateImages: boolean;
-  /** Limits downloads from registries. `files` applies the same cap itself. */
-  readonly transferCap?: TransferCap | undefined;
 }
 
 export function imageHook({
-  driver,
+  images,
   files,
-  transferCap,
   identity,
   sharesPrivateImages,
   log,
 }: Deps): AttemptHook {
-  const capped = transferCap && { pace: (bytes: number) => transferCap.pace(bytes) };
   return {
     name: 'image',
     async prepare({ assignment, isolationLevel, abort, timer, reportProgress }, prepared) {
@@ -47,7 +42,6 @@ export function imageHook({
         account,
         isPublicOnly,
         ...origin,
-        ...capped,
       };
       const onProgress = (message: string) => {
         // The next status of the task replaces this message.
@@ -55,7 +49,7 @@ export function imageHook({
           log.warn('an image was unpacked with omissions', { taskId: assignment.taskId, message });
         reportProgress(message);
       };
-      const pull = () => unlessAborted(abort, driver.pullImage(source, onProgress));
+      const pull = () => unlessAborted(abort, images.pull(source, onProgress));
       return { image: await timer.measure('image', pull) };
     },
   };
@@ -64,7 +58,7 @@ export function imageHook({
 function originOf(
   files: Deps['files'],
   { taskId, attempt, spec }: Assignment,
-): Pick<ImageSource, 'archive' | 'build' | 'confirmedProject' | 'fetchFromPeerNode'> {
+): Pick<ImageRequest, 'archive' | 'build' | 'confirmedProject' | 'fetchFromPeerNode'> {
   const input = spec.inputs?.findLast((file) => isImageArchive(spec, file));
   if (input) {
     const fetch = () => files.openBlob(input.sha256, input.size_bytes);
