@@ -194,6 +194,8 @@ export interface Launch {
   readonly existingVolumes?: readonly string[];
   /** Refuse to start unless every `VOLUME` of the image has a mount. See `checkDeclaredVolumes`. */
   readonly keepsImageVolumes?: boolean;
+  /** The command may expect its checkpoint below the directory in which it starts. */
+  readonly hasRelativeCheckpoint?: boolean;
   /** Host directories and files, as mount path → host path without links. Requires a sandbox. */
   readonly mounts?: Readonly<Record<string, string>>;
   /** Options for `volumes` and `mounts`, by mount path. */

@@ -89,7 +89,8 @@ const launch = fields({
     ),
     volumes: Type.Record(AbsolutePath, Name),
     existingVolumes: Type.Array(Name),
-    keepsImageVolumes: Type.Boolean(),
+    keepsImageVolumes: Flag,
+    hasRelativeCheckpoint: Flag,
     mounts: Type.Record(AbsolutePath, AbsolutePath),
     mountOptions: Type.Record(
       AbsolutePath,

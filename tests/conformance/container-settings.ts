@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { createReadStream, readFileSync, readlinkSync } from 'node:fs';
+import { createReadStream, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { ContainerOptions } from '../../src/domain/runtimes/container-options.ts';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
@@ -40,6 +40,31 @@ export function settingsImage(): Promise<string> {
   return (archive ??= makeImage({ after: addSharedCleanup }, image));
 }
 
+/** Checks which files reach the work directory from a WORKDIR, which is writable in every runtime. */
+export async function assertKeepsWorkdirFiles(t: TestContext, world: DriverWorld, level: IsolationLevel) {
+  const files = { 'var/app/code': '', 'var/app/lib/same': '', 'var/app/lib/edited': '', 'var/app/data/seed': '' };
+  const base = await loadImage(world, await makeImage(t, { config: { WorkingDir: '/var/app' }, files }), level);
+  const kept = async (script: string, extra?: Partial<Launch>) => {
+    const { directory, stderr, exit } = await world.run(['sh', '-c', script], { ...base, ...extra });
+    assert.deepEqual([stderr, exit.reason], ['', undefined]);
+    const work = join(directory, 'work');
+    return readdirSync(work, { recursive: true, withFileTypes: true })
+      .filter((entry) => !entry.isDirectory())
+      .map(({ parentPath, name }) => relative(work, join(parentPath, name)))
+      .toSorted();
+  };
+  const script = 'mkdir out /work/out; echo >out/model; echo >lib/edited; echo >data/new; rm code';
+  const volumes = { '/var/app/data': `workdir-${level}` };
+  assert.deepEqual(await kept(script, { volumes }), ['lib/edited', 'out/model']);
+  assert.equal((await kept('for n in $(busybox seq 20); do echo >$n; done')).length, 20);
+  const bait = await mkdtemp(join(tmpdir(), 'bait-'));
+  t.after(() => rm(bait, { recursive: true }));
+  await writeFile(join(bait, 'secret'), '');
+  assert.deepEqual(await kept(`cd ..; rm -r app; busybox ln -s ${bait} app`), []);
+  await assert.rejects(kept('true', { hasRelativeCheckpoint: true }), /add --workdir \/work/);
+  return kept;
+}
+
 /** @param worldOf Returns the driver, or skips the test. */
 export function defineContainerTests(
   isolationLevel: IsolationLevel,
@@ -71,6 +96,14 @@ export function defineContainerTests(
       };
       await body(shell, world, base, t);
     };
+
+  test(
+    'keeps the files that a batch task wrote in its working directory',
+    withShell(async (_shell, world, _base, t) => {
+      const kept = await assertKeepsWorkdirFiles(t, world, isolationLevel);
+      assert.deepEqual(await kept('echo >model; echo >/etc/other', { workdir: '/' }), ['model']);
+    }),
+  );
 
   test(
     'runs as PID 1 on a disposable root with the owners of the image',

@@ -26,7 +26,7 @@ import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { engineSkipReason, startEngine, type TestEngine } from '../support/test-engine.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { timeoutMs, until } from '../support/until.ts';
-import { defineContainerTests } from './container-settings.ts';
+import { assertKeepsWorkdirFiles, defineContainerTests } from './container-settings.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
 import { assertPipesWork } from './piped-commands.ts';
@@ -685,6 +685,8 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   assert.equal(neighbour.stdout, 'nobody\n');
   await world.driver.signal(served.key, 'SIGKILL');
   await served.exited;
+
+  await assertKeepsWorkdirFiles(t, world, 'container');
 
   let pacedBytes = 0;
   const transferCap = { pace: async (bytes: number) => void (pacedBytes += bytes) };

@@ -17,6 +17,7 @@ import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { until } from '../support/until.ts';
+import { assertKeepsWorkdirFiles } from './container-settings.ts';
 import {
   type DriverWorld,
   endSharedWorlds,
@@ -244,6 +245,11 @@ describe('an image in a sandbox', () => {
       const run = world.run(['true'], { ...launch, volumes: { [mountPoint]: 'linked' } });
       await assert.rejects(run, { code: 'INVALID_ARGUMENT', details: /link/ });
     }
+  });
+
+  test('keeps the files that a batch task wrote in its working directory', async (t) => {
+    const world = await start(t);
+    if (world) await assertKeepsWorkdirFiles(t, world, 'sandbox');
   });
 
   test('reports file system errors without host paths', async (t) => {

@@ -109,25 +109,6 @@ describe('an image in an OCI container', () => {
   );
 
   test(
-    'keeps the files that a batch task wrote in the WORKDIR of its image',
-    withImage(async (world, _, t) => {
-      const kept = async (WorkingDir: string, script: string) => {
-        const base = await load(t, world, { config: { WorkingDir }, files: { 'app/code': '' } });
-        const { directory, stderr } = await world.run(['sh', '-c', script], base);
-        assert.equal(stderr, '');
-        return readdirSync(join(directory, 'work'), { recursive: true }).map(String).toSorted();
-      };
-      const write = 'mkdir out; echo >out/model; echo >/etc/other';
-      assert.deepEqual(await kept('/app', `${write}; rm code`), ['out', 'out/model']);
-      assert.deepEqual(await kept('/', write), ['out', 'out/model']);
-      const bait = await mkdtemp(join(tmpdir(), 'bait-'));
-      t.after(() => rm(bait, { recursive: true }));
-      await writeFile(join(bait, 'secret'), '');
-      assert.deepEqual(await kept('/app', `cd /; rm -r app; busybox ln -s ${bait} app`), []);
-    }),
-  );
-
-  test(
     'leaves no setuid file or mount that a host user can reach',
     withImage(async (world, _, t) => {
       const base = await load(t, world, { attributes: { 'bin/busybox': [0, 0, 0o4755] } });

@@ -90,10 +90,10 @@ describe('microVMs', { skip }, () => {
     const stdin = randomBytes(300_000);
     const flags = [
       ...['--input', 'in.txt', '-o', 'out.txt', '--volume', 'data:/linked', '-e', 'a.b=c d'],
-      ...['--secret', 'TOKEN'],
+      ...['--secret', 'TOKEN', '--workdir', '/www'],
     ];
     const script = `uname -r; id -u; stat -c '%u %g %a' /private; cat /data/seed; echo "$TOKEN"
-      grep -ao 'a.b=c d' /proc/$$/environ; touch /etc/new && cat in.txt >out.txt; echo kept >/data/new; md5sum
+      grep -ao 'a.b=c d' /proc/$$/environ; touch /etc/new && cat /work/in.txt >out.txt; echo kept >/data/new; md5sum
       echo error >/dev/stderr; head -c 1000000 /dev/zero; exit 7`;
     const { exitCode, stdout, stderr } = await run(flags, script, stdin);
     const release = testKernel()?.split('vmlinuz-')[1];

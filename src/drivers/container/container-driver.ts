@@ -6,7 +6,7 @@ import type { Readable, Writable } from 'node:stream';
 import { imageCheckOf } from '../../domain/runtimes/image-check.ts';
 import { isAtLeast } from '../../domain/runtimes/isolation.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { usageOfGroupOf } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -20,7 +20,8 @@ import {
 import type { HeldImage } from '../../platform/link/ports.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
-import { throwImageNotFound } from '../images/model/image-errors.ts';
+import { redactHostPaths, throwImageNotFound } from '../images/model/image-errors.ts';
+import { workdirToKeep } from '../images/workdir-files.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
 import { stagesDirectory } from '../mounts/mount-stage.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';
@@ -61,6 +62,7 @@ import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 import { engineTraits } from './model/traits.ts';
 import { startNetworkContainer } from './network-container.ts';
+import { keepWorkdirChanges } from './workdir-changes.ts';
 
 /** Limit on the size of `container.json`. */
 const recordBytesMax = 1 << 20;
@@ -130,6 +132,8 @@ interface ContainerRecord
    * The image's architecture, if it differs from the host's. Some hosts can run it under emulation.
    */
   readonly madeFor?: string;
+  /** See `workdirToKeep`. */
+  readonly workdir?: string;
   /** Names of volumes. */
   readonly volumes?: readonly string[];
   /** See `PreparedMounts`. */
@@ -261,13 +265,14 @@ export class ContainerDriver implements Driver {
   ): Promise<
     Pick<
       ContainerRecord,
-      'name' | 'secretsFolder' | 'volumes' | 'writable' | 'stopSignal' | 'imageCheck' | 'madeFor'
+      'name' | 'secretsFolder' | 'volumes' | 'writable' | 'stopSignal' | 'imageCheck' | 'madeFor' | 'workdir'
     >
   > {
     const { directory, image, secrets, volumes = {} } = launch;
     const inspected = (await engine.inspect('image', image)) ?? throwImageNotFound(image);
     const { Architecture: architecture, Config: config } = inspected;
     checkDeclaredVolumes(launch, Object.keys(config.Volumes ?? {}), true);
+    const workdir = workdirToKeep(launch, config.WorkingDir);
     const imageCheck = imageCheckOf(
       (await engine.storedConfig(inspected.Id)) ?? {
         Healthcheck: inspected.Healthcheck,
@@ -337,6 +342,7 @@ export class ContainerDriver implements Driver {
       writable,
       stopSignal: stopSignalOf(launch.container?.stop_signal ?? config.StopSignal),
       imageCheck,
+      ...(workdir && { workdir }),
       ...(!isForMachine({ architecture }, process.arch) && { madeFor: architecture }),
       ...(secretsFolder !== undefined && { secretsFolder }),
     };
@@ -488,6 +494,11 @@ export class ContainerDriver implements Driver {
     using files = Directory.open(directory);
     const isLeaseExpired = files.stat('expired') !== undefined;
     await files.remove('lease');
+    const { name, workdir } = record;
+    if (workdir && state && state.Status !== 'created' && this.#host.engine)
+      await keepWorkdirChanges(this.#host.engine, name, directory, workdir).catch((error: unknown) => {
+        attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
+      });
     const removed = this.#removeWithRetry(record.name);
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);

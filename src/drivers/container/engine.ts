@@ -53,6 +53,8 @@ interface InspectResults {
     readonly Healthcheck?: unknown;
   };
   readonly container: {
+    readonly GraphDriver?: { readonly Data?: { readonly UpperDir?: string } | null };
+    readonly Mounts?: readonly { readonly Destination: string }[] | null;
     readonly State: {
       readonly Status: string;
       readonly ExitCode: number;

@@ -120,6 +120,31 @@ counter() {
   while read -r name value; do [ "$name" = "$2" ] && echo "$value"; done <"$group/$1"
 }
 
+# Copies the entries of $1 that are missing in $2. See ../images/workdir-files.ts.
+keep_files() {
+  local from="$1" to="$2" path name
+  set --
+  for path in "$from"/* "$from"/.[!.]* "$from"/..?*; do
+    name=${path##*/}
+    [ -e "$path" ] || [ -L "$path" ] || continue
+    [ "$from" = /upper/files ] && case " $system_directories " in *" $name "*) continue ;; esac
+    if [ -L "$to/$name" ]; then continue
+    elif [ ! -e "$to/$name" ]; then set -- "$@" "$path"
+    elif [ -d "$to/$name" ] && [ ! -L "$path" ]; then keep_files "$path" "$to/$name" || return
+    fi
+  done
+  [ $# = 0 ] || cp -a "$@" "$to"
+}
+
+keep_workdir() {
+  resolve "$workdir"
+  set -- "/upper/files${resolved#"$root"}"
+  [ -d "$1" ] || return 0
+# The overlay records a deleted file as a character device.
+  find "$1" ! -type d ! -type f ! -type l -exec rm {} +
+  keep_files "$1" /host/work
+}
+
 run_main() {
 # A port can be opened only once, and a command may open /dev/stdout again, so it gets FIFOs.
   mkfifo -m 666 /run/stdin /run/stdout /run/stderr
@@ -147,6 +172,10 @@ run_main() {
   for pid in $(cat $group/cgroup.procs); do kill -KILL "$pid"; done
   echo 1 >$group/cgroup.kill
   wait $copiers
+  if [ "$keeps_workdir" ] && ! keep_workdir; then
+    echo "muster: the files in $workdir could not be saved" >"${port_prefix}3"
+    [ $status = 0 ] && status=125
+  fi
   sync
   oom_kills=$(counter memory.events oom_kill)
   [ -e /run/thrashed ] && oom_kills=$((oom_kills + 1))

@@ -2,6 +2,7 @@
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { guestMemoryBytes } from '../../domain/runtimes/microvm.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
+import { systemDirectories } from '../images/workdir-files.ts';
 import type { Launch } from '../ports.ts';
 import { shellQuote } from '../process/runner.ts';
 
@@ -17,6 +18,8 @@ export interface Guest {
   readonly command: readonly string[];
   readonly env: Readonly<Record<string, string>>;
   readonly workdir: string;
+  /** See `workdirToKeep`. */
+  readonly keepsWorkdir: boolean;
   readonly stopSignal: number;
   /** Entry N is shared as `mounts/N`. `takesImageFiles` applies if it is an empty directory. */
   readonly mounts: readonly { readonly target: string; readonly takesImageFiles: boolean }[];
@@ -153,6 +156,8 @@ export function renderTaskSettings(guest: Guest): string {
     uid: guest.user.uid,
     gid: guest.user.gid,
     workdir: guest.workdir,
+    keeps_workdir: guest.keepsWorkdir,
+    system_directories: systemDirectories.join(' '),
     search_path: env['PATH'] ?? '',
     host_name: hostName,
     hosts: `127.0.0.1 localhost\n::1 localhost\n127.0.1.1 ${hostName}\n${links.join('')}`,

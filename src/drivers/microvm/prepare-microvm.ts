@@ -12,6 +12,7 @@ import type { ContainerImage } from '../images/image-store.ts';
 import { resolveUser } from '../images/model/accounts.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, signalNumber, stopSignalOf } from '../images/model/documents.ts';
+import { workdirToKeep } from '../images/workdir-files.ts';
 import { type BindMount, prepareBindMounts, seedVolumes } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName } from '../process/attempt.ts';
@@ -58,6 +59,7 @@ export async function prepareMicrovm(
       suggestion: 'specify a command: muster run --image IMAGE -- COMMAND',
     });
   }
+  const keepsWorkdir = workdirToKeep(launch, settings.WorkingDir) !== undefined;
   const user = resolveUser(accounts, launch.container?.user ?? settings.User ?? '');
   const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
   await seedVolumes(volumes, launch, mounter);
@@ -81,6 +83,7 @@ export async function prepareMicrovm(
       [attemptVariable]: attemptName(launch.key),
     },
     workdir,
+    keepsWorkdir,
     stopSignal: signalNumber(stopSignalOf(launch.container?.stop_signal ?? settings.StopSignal)),
     mounts: binds.map((each) => ({ ...each, takesImageFiles: takesImageFiles(launch, each) })),
   };

@@ -22,6 +22,7 @@ import {
   type StopSignal,
   stopSignalOf,
 } from '../images/model/documents.ts';
+import { workdirToKeep } from '../images/workdir-files.ts';
 import { writableCopiesDirectory } from '../images/model/image-paths.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
 import { mountWork } from '../mounts/work-overlay.ts';
@@ -67,7 +68,7 @@ export interface PreparedContainer {
   readonly writable: readonly string[];
   /** The host id of root in the container. */
   readonly rootId: number;
-  /** The image's WORKDIR, if a batch task starts there. */
+  /** See `workdirToKeep`. */
   readonly workdir?: string;
   /** The process that runs a privileged container. */
   readonly launcher?: ProcessIdentity;
@@ -97,6 +98,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   const image = await host.images.useInContainer(launch.image, directory);
   checkDeclaredVolumes(launch, Object.keys(image.config.config?.Volumes ?? {}));
   const { User: imageUser = '', WorkingDir: imageWorkdir, StopSignal } = image.config.config ?? {};
+  const workdir = workdirToKeep(launch, imageWorkdir);
   const user = resolveUser(image.accounts, options.user ?? imageUser, options.group_add);
   if (!hasHostRoot) assertMapped(user);
   if (!['disable', undefined].includes(securityOption(options, 'label')))
@@ -179,9 +181,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     imageCheck: imageCheckOf(image.config.config ?? {}),
     writable: mounts.writable,
     rootId,
-    ...(imageWorkdir &&
-      launch.workdir === undefined &&
-      !launch.keepsImageVolumes && { workdir: join('/', imageWorkdir) }),
+    ...(workdir && { workdir }),
   };
   const runc = runCommand(request, programs, hasHostRoot);
   if (hasHostRoot) {

@@ -1,8 +1,11 @@
 /** The runtime that runs an image as an OCI container, with runc. */
 
+import { join } from 'node:path';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
+import { writableCopiesDirectory } from '../images/model/image-paths.ts';
+import { keepWorkdirFiles } from '../images/workdir-files.ts';
 import type { Launch } from '../ports.ts';
 import { type Attempt, supervisorPid } from '../process/attempt.ts';
 import { scanProcesses } from '../process/attempt-processes.ts';
@@ -20,7 +23,6 @@ import {
   wasCreated,
 } from './running-container.ts';
 import { availableOciFeatures } from './support.ts';
-import { keepWorkdirFiles } from './workdir-files.ts';
 
 export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
   async function processes(attempt: Attempt) {
@@ -53,7 +55,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
           ...(writable.length > 0 && { writable }),
           stopSignal,
           imageCheck,
-          container: launcher ? { launcher } : { rootId, ...(workdir && { workdir }) },
+          container: { ...(launcher ? { launcher } : { rootId }), ...(workdir && { workdir }) },
         },
         abandon: () => holder[Symbol.dispose](),
       };
@@ -67,7 +69,8 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
     enter: (attempt, command, mode) =>
       enterContainer(host, clock, attempt, command, mode === 'terminal'),
     async settle(files, { container }) {
-      if (container?.workdir) await keepWorkdirFiles(files, container.workdir);
+      const { workdir } = container ?? {};
+ if (workdir) await keepWorkdirFiles(files, join(writableCopiesDirectory, 'upper', workdir), workdir);
       // Give all work files to root, whichever users of the container created them.
       await files.chownTree('work', 0);
     },

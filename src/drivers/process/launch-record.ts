@@ -39,6 +39,8 @@ export interface LaunchRecord {
     /** See `keepWorkdirFiles`. */
     readonly workdir?: string;
   };
+  /** The sandbox's writable copy of its working directory, relative to the attempt directory. */
+  readonly workdirCopy?: string;
   /** The stop signal that the image or the task specifies. */
   readonly stopSignal?: StopSignal;
   /** See `Driver.imageCheck`. */

@@ -7,6 +7,7 @@ import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, stopSignalOf } from '../images/model/documents.ts';
 import { isWithin, normalise } from '../images/model/image-paths.ts';
 import { rootDirectory } from '../images/protocol.ts';
+import { workdirToKeep } from '../images/workdir-files.ts';
 import type { Launch } from '../ports.ts';
 import { imagesDirectory } from '../process/host.ts';
 import type { ExecHost } from '../process/host-types.ts';
@@ -52,7 +53,12 @@ export async function prepareImage(
   );
   const writable = [...copied.map(([, mountPath]) => mountPath), ...mountPaths];
   const { WorkingDir: workingDirectory = '', StopSignal: stopSignal } = config.config ?? {};
+  const workdir = workdirToKeep(launch, workingDirectory) ?? '';
+  const [workdirCopy] = writableCopies.copied
+    .filter(([, place]) => isWithin(workdir, place))
+    .map(([copy, place]) => join(copy, workdir.slice(place.length)));
   return {
+    workdirCopy,
     root: join(host.visibleDirectory, imagesDirectory, image, rootDirectory),
     user,
     writableCopies: { ...writableCopies, copied },

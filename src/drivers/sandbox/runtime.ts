@@ -2,6 +2,9 @@
 
 import { join } from 'node:path';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import { succeeds } from '../../lib/errors.ts';
+import { writableCopiesDirectory } from '../images/model/image-paths.ts';
+import { keepWorkdirFiles } from '../images/workdir-files.ts';
 import { fileMountPoints, prepareBindMounts, seedVolumes } from '../mounts/bind-mounts.ts';
 import type { Attempt } from '../process/attempt.ts';
 import { sandboxProcesses } from '../process/attempt-processes.ts';
@@ -70,6 +73,7 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
         secretsFile: secretsFolder && join(secretsFolder, secretFiles.variables),
         record: {
           ...(writable.length > 0 && { writable }),
+          ...(image?.workdirCopy && { workdirCopy: image.workdirCopy }),
           ...(image && { stopSignal: image.stopSignal, imageCheck: image.imageCheck }),
         },
       };
@@ -77,6 +81,10 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
     processes,
     signal: (attempt, signal) => signalGracefully(host, clock, attempt, signal, processes),
     enter: (attempt, command, mode) => enterAttempt(host, attempt, command, mode, clock),
+    async settle(files, { workdirCopy: path }) {
+      // Without root, a task can make its files inaccessible, which must not hide its exit.
+      if (path) await succeeds(keepWorkdirFiles(files, path, path, files.stat(writableCopiesDirectory)?.ctimeMs));
+    },
     startProblem: sandboxStartProblem,
   };
 }

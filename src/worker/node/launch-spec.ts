@@ -201,6 +201,7 @@ function processSpecOf(
     network,
     devices: access.devices,
     ...(existingVolumes && { existingVolumes }),
+    ...(image !== undefined && workdir === undefined && hasRelativeCheckpoint(spec) && { hasRelativeCheckpoint: true }),
     ...(image !== undefined && spec.lifetime === 'service' && { keepsImageVolumes: true }),
     ...(spec.caches && { caches: cachesOf(request.assignment) }),
     ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),
@@ -219,4 +220,11 @@ function processSpecOf(
     leased: spec.on_disconnect === 'exclusive',
     ...(Number.isFinite(leaseMs) ? { leaseMs } : {}),
   };
+}
+
+/** Whether the task has a checkpoint, and neither its command nor its variables name the absolute path. */
+function hasRelativeCheckpoint({ checkpoint, command, env }: Assignment['spec']): boolean {
+  if (!checkpoint) return false;
+  const text = JSON.stringify([command, env]);
+  return !text.includes('MUSTER_CHECKPOINT') && !text.includes(`/work/${checkpoint.path}`);
 }

@@ -1,0 +1,77 @@
+/**
+ * Saves the files that a batch task wrote in a working directory that is deleted with its container. They are
+ * moved to `work/`, where they count as outputs or as undeclared files.
+ */
+import { posix } from 'node:path';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Directory } from '../../lib/linux/directory.ts';
+import type { Launch } from '../ports.ts';
+import { isWithin } from './model/image-paths.ts';
+
+/** If the working directory is `/`, changes in these directories are not results. */
+export const systemDirectories = 'bin dev etc home lib lib32 lib64 opt proc root run sbin sys tmp usr var work'.split(' ');
+/** Bounds the descriptors that a hostile tree can occupy. */
+const depthMax = 64;
+
+/**
+ * Returns the normalised path of the working directory, if its files need to be saved.
+ * @throws INVALID_ARGUMENT if the task would write its checkpoint there, where it is not saved while it runs.
+ */
+export function workdirToKeep(launch: Launch, imageWorkdir: string | undefined): string | undefined {
+  const workdir = posix.resolve('/', launch.workdir ?? (imageWorkdir || '/work'));
+  if (launch.hasRelativeCheckpoint && workdir !== '/work') {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `the checkpoint is in /work, but the image starts in ${workdir}: add --workdir /work, or --workdir ${workdir} if the program saves to $MUSTER_CHECKPOINT`,
+    );
+  }
+  const isMounted = ['/work', ...Object.keys({ ...launch.volumes, ...launch.mounts })].some((path) => isWithin(workdir, path));
+  return isMounted || launch.keepsImageVolumes ? undefined : workdir;
+}
+
+/**
+ * Moves the files, without replacing any in `work/`. The container must have exited.
+ * @param path The directory in the attempt directory that holds the files written in `workdir`.
+ * @param copiedAtMs Set if `path` began as a copy of the image's files. It is the ctime of that copy.
+ */
+export async function keepWorkdirFiles(attempt: Directory, path: string, workdir: string, copiedAtMs?: number): Promise<void> {
+  if (!attempt.stat(path)?.isDirectory()) return;
+  using written = attempt.openDirectory(path);
+  using work = attempt.openDirectory('work');
+  if (copiedAtMs !== undefined) await removeUnchanged(written, copiedAtMs);
+  await merge(written, work, workdir === '/' ? systemDirectories : []);
+}
+
+async function merge(from: Directory, to: Directory, omitted: readonly string[], depth = 0): Promise<void> {
+  for await (const { name, stats } of entriesOf(from, depth)) {
+    // An overlay records a deleted file as a character device.
+    if (stats.isCharacterDevice() || omitted.includes(Buffer.from(name).toString())) continue;
+    const existing = to.stat(name);
+    if (!existing) await from.rename(name, name, to);
+    if (!existing?.isDirectory() || !stats.isDirectory()) continue;
+    using source = from.openDirectory(name);
+    using target = to.openDirectory(name);
+    await merge(source, target, [], depth + 1);
+  }
+}
+
+/** Returns whether any entry remains. */
+async function removeUnchanged(directory: Directory, sinceMs: number, depth = 0): Promise<boolean> {
+  let hasChanges = false;
+  for await (const { name, stats } of entriesOf(directory, depth)) {
+    using copied = stats.isDirectory() && stats.birthtimeMs <= sinceMs ? directory.openDirectory(name) : null;
+    if ((copied && (await removeUnchanged(copied, sinceMs, depth + 1))) || stats.ctimeMs > sinceMs) hasChanges = true;
+    else await directory.removeTree(name);
+  }
+  return hasChanges;
+}
+
+async function* entriesOf(directory: Directory, depth: number) {
+  if (depth > depthMax || (directory.stat()?.size ?? 0) > taskLimits.outputDirectoryBytesMax) return;
+  for (const name of directory.listBytes()) {
+    await new Promise(setImmediate);
+    const stats = directory.stat(name);
+    if (stats) yield { name, stats };
+  }
+}
