@@ -539,14 +539,16 @@ describe('a container image', { skip: missing ?? false }, () => {
     assert.equal(await adopted.stdout(), '1\n2\n');
   });
 
-  test('survives an engine restart with live restore', async (t) => {
+  test('survives an engine restart with live restore, unless a gap would corrupt its result', async (t) => {
     const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const command = 'until [ -e go ]; do echo on; sleep 0.1; done; echo over; exit 5';
-    const attempt = await world.launch(['sh', '-c', command], base);
+    const attempt = await world.launch(['sh', '-c', command], { ...base, losesOldest: true });
+    const batch = await world.launch(['sh', '-c', command], base);
     const fed = await world.launch(['cat'], { ...base, stdin: true });
-    await Promise.all([attempt.started, fed.started]);
+    await Promise.all([attempt.started, batch.started, fed.started]);
     await engine.restart('live on');
+    assert.equal((await batch.exited).interrupted, true);
     assert.equal((await fed.exited).reason, 'standard input was disconnected by a restart');
     const { length } = await attempt.stdout();
     await until('output resumes', async () => (await attempt.stdout()).length > length);

@@ -447,6 +447,8 @@ export class ContainerDriver implements Driver {
     const { record, directory } = attempt;
     if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
     if (record.stdin) attempt.interruptReason ??= stdinDisconnected;
+    // The output of a batch task is its result, and must not have a gap.
+    if (!record.losesOldest) attempt.interruptReason ??= 'output was lost in a restart of the engine';
     if (attempt.isKilled || attempt.interruptReason !== undefined) return false;
     // Docker and Podman cannot attach to a paused container.
     if (state.Status === 'running') {
