@@ -94,12 +94,12 @@ export function memoryModule(
       for (const server of servers) server.stop();
     },
     linkHandlers: {
-      async memory_access_request({ principal, is_gpu: isGpu = false, gpu_buses: buses, handle }) {
+      async memory_access_request({ principal, key_id: keyId, is_gpu: isGpu = false, gpu_buses: buses, handle }) {
         const memory = isGpu ? vram : ram;
         if (isGpu) await memory.ready(buses);
         const { port, use } = memory;
         if (port === 0) throw memory.isLending ? notRunning() : notLent();
-        const ticket = memory.ticketFor(principal);
+        const ticket = memory.ticketFor(principal, keyId);
         const holding = handle === undefined ? {} : { holding: await memory.roleOf(handle) };
         const { raw } = new X509Certificate(credentials('memory').certificatePem);
         const pin = createHash('sha256').update(raw).digest('hex');
@@ -201,7 +201,8 @@ function authRequest(
   request: Extract<MemoryClusterRequest, { readonly kind: 'key' | 'node' | 'still' }>,
 ): DataOf<'auth_request'> {
   if (request.kind === 'node') return { node_id: request.nodeId };
-  return request.kind === 'key' ? { key: request.key } : { name: request.name };
+  if (request.kind === 'key') return { key: request.key };
+  return { name: request.name, ...(request.keyId && { key_id: request.keyId }) };
 }
 
 function notRunning(): MusterError {

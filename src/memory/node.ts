@@ -19,7 +19,7 @@ import {
   type MemoryUsage,
   type RegionRole,
   type ToMemory,
-  ticketPrefix,
+  ticketKeySeparator, ticketPrefix,
 } from './ports.ts';
 
 /** Delay between attempts to start the memory process. */
@@ -195,14 +195,14 @@ export class NodeMemory {
   }
 
   /** Issues a ticket that authenticates `name` to this node's memory server for one minute. */
-  ticketFor(name: string): string {
+  ticketFor(name: string, keyId?: string): string {
     const { clock, newTicket } = this.#deps;
     const nowMs = clock.now();
     for (const [ticket, { untilMs }] of this.#tickets) {
       if (untilMs > nowMs && this.#tickets.size < memoryLimits.memoryTicketsMax) break;
       this.#tickets.delete(ticket);
     }
-    const ticket = `${ticketPrefix}${newTicket()}`;
+    const ticket = `${ticketPrefix}${newTicket()}${keyId ? ticketKeySeparator + keyId : ''}`;
     this.#tickets.set(ticket, { name, untilMs: nowMs + ticketMs });
     return ticket;
   }

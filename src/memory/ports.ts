@@ -21,6 +21,8 @@ export const defaultMemoryPort = 9999;
  * API key.
  */
 export const ticketPrefix = 'ticket:';
+/** Precedes the id of the API key for which a ticket was issued, if there is one. */
+export const ticketKeySeparator = '/';
 
 /** The address that a node's memory server listens on. */
 export interface MemoryListenAddress {
@@ -41,7 +43,7 @@ export type MemoryClusterRequest =
    */
   | { readonly kind: 'node'; readonly nodeId: string }
   /** Checks that an authenticated name is still authorised. Returns the same name. */
-  | { readonly kind: 'still'; readonly name: string }
+  | { readonly kind: 'still'; readonly name: string; readonly keyId?: string | undefined }
   /**
    * Finds the server for a handle prefix or, if `node` is 0, a server with `size` bytes free.
    * Returns `host:port`.

@@ -6,7 +6,7 @@ import { readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { memoryErrors } from '../../src/memory/model/frames.ts';
+import { commands, memoryErrors } from '../../src/memory/model/frames.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
@@ -255,6 +255,27 @@ describe('remote memory', () => {
     assert.match((await ben('free', handle)).stderr, /PERMISSION_DENIED/);
     const listed = await ben('list', '--format', 'json');
     assert.ok(!listed.stdout.includes(handle) && listed.stdout.includes('key:anna'));
+  });
+
+  test('removing a personal key closes the connection that its ticket opened', async () => {
+    const key = await first.expect('keys', 'create', '--role=admin', '--name=own', '--personal', '-q');
+    const code = `import json, socket, ssl, sys, urllib.request as http
+tls = ssl._create_unverified_context()
+headers = {"authorization": "Bearer " + sys.argv[1], "content-type": "application/json"}
+request = http.Request("https://127.0.0.1:7443/api/v1/memory/access", b'{"size_bytes":1}', headers)
+access = json.load(http.build_opener(http.ProxyHandler({}), http.HTTPSHandler(context=tls)).open(request))["data"]
+s = tls.wrap_socket(socket.create_connection((access["host"], access["port"]), 30))
+ticket = access["ticket"].encode()
+s.sendall(bytes.fromhex("e7e7e7e702") + bytes([${commands.AUTH}]) + bytes(10) + len(ticket).to_bytes(4, "big") + bytes(4) + ticket)
+print(s.recv(100)[24:].decode(), flush=True)
+try: s.recv(1)
+except (ConnectionError, ssl.SSLError): pass
+print("closed")`;
+    const program = first.machine.start('python3', ['-c', code, key.trim()]);
+    await until('the client has authenticated', () => program.stdout || program.stderr);
+    await first.expect('keys', 'remove', 'own');
+    const { stdout, stderr } = await program.ended;
+    assert.equal(stdout, 'local\nclosed\n', stderr);
   });
 
   test('allocations above the lent amount are rejected, and used memory is withheld from tasks', async () => {

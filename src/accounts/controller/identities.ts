@@ -93,19 +93,26 @@ export class Identities implements IdentitySource {
   }
 
   /**
-   * Returns the name under which memory servers know a principal. They compare only names, so a user or
-   * key that succeeds a removed one of the same name is known by id.
+   * Returns the name under which memory servers know a principal. They compare only names, so a user,
+   * key or node that succeeds a removed one of the same name is known by id.
    */
   memoryNameOf(actor: string): string {
+    const [, nodeName, suffix] = /^node:([^/]+)(.*)$/.exec(actor) ?? [];
+    const node = nodeName === undefined ? undefined : this.#nodeKnownAs(nodeName);
+    if (node?.isSuccessor) return `${principalId(`node:${nodeName}`, node.joinedAt)}${suffix}`;
     const holder = actor.startsWith('key:')
       ? this.#keys.findByName(actor.slice('key:'.length))
       : this.#users.find(userOfActor(actor) ?? '');
     return holder?.isSuccessor ? principalId(actor, holder.createdAt) : actor;
   }
 
-  /** Returns the role of the principal that memory servers know by this name, or null if it is gone. */
-  roleOfMemoryName(name: string): ApiRole | null {
-    const [actor = ''] = /^(user|key):/.test(name) ? name.split('/') : [name];
+  /**
+   * Returns the role of the principal that memory servers know by this name, or null if it is gone.
+   * @param keyId The API key with which the principal got its ticket.
+   */
+  roleOfMemoryName(name: string, keyId?: string): ApiRole | null {
+    if (keyId !== undefined && !this.#keys.byId(keyId)) return null;
+    const actor = /^(user|key|node):/.test(name) ? name.replace(/\/[\d.]+/, '') : name;
     return this.memoryNameOf(actor) === name ? this.roleOfAnyOwner(actor) : null;
   }
 

@@ -344,6 +344,11 @@ test('the work of a removed node gains nothing from a new node of its name', asy
   await rename(409, 'box-2', 'box');
   await admin(200, 'POST services/of-box/stop', {});
   await rename(200, 'box-2', 'box');
+  const { identities } = cluster.modules.accounts;
+  for (const actor of ['node:box', 'node:box/group']) {
+    assert.equal(identities.roleOfMemoryName(actor), null, 'the regions of the removed node');
+    assert.ok(identities.roleOfMemoryName(identities.memoryNameOf(actor)));
+  }
   await admin(409, 'POST services/of-box/start', {});
   await rename(200, 'box', 'crate');
   await admin(409, 'POST services/of-box/start', {});

@@ -24,6 +24,8 @@ export interface NodeRecord {
    * `joinedAt`. A reference to the name from before this time does not mean this node.
    */
   readonly namedAt?: number;
+  /** Set if the node has taken a name that another node had before. */
+  readonly isSuccessor?: boolean;
   readonly roles: readonly NodeRole[];
   /** Removal is permanent: every endpoint rejects a removed node's certificates. */
   readonly state: 'active' | 'removed';

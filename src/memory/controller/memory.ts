@@ -58,6 +58,10 @@ interface MemoryDeps {
 
 type NodeGpu = NodeStatus['gpus'][number];
 
+type TicketHolder = Pick<DataOf<'memory_access_request'>, 'principal' | 'key_id'>;
+/** For a query whose ticket is not used. */
+const nobody: TicketHolder = { principal: '' };
+
 interface FindOptions {
   readonly isGpu: boolean;
   /** Whether a new region may be placed on an untrusted node. */
@@ -95,7 +99,7 @@ export class Memory {
    * @param at Id of the node that sent the request.
    */
   callerOf(
-    { key, node_id: nodeId, name }: DataOf<'auth_request'>,
+    { key, node_id: nodeId, name, key_id: keyId }: DataOf<'auth_request'>,
     at: string,
   ): LinkResponse<'auth_request'> {
     const { identities } = this.#deps;
@@ -105,7 +109,7 @@ export class Memory {
     const primary = name?.startsWith(replicaPrefix) ? name.slice(replicaPrefix.length) : '';
     const source = this.#deps.record(primary);
     if (name !== undefined && source?.state === 'active' && !source.isUntrusted) return { name };
-    if (name !== undefined && hasRole(identities.roleOfMemoryName(name), 'submitter'))
+    if (name !== undefined && hasRole(identities.roleOfMemoryName(name, keyId), 'submitter'))
       return { name };
     const identity = key === undefined ? undefined : identities.findByKey(key);
     const isInScope = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
@@ -116,7 +120,7 @@ export class Memory {
     }
     const node = nodeId === undefined ? undefined : this.#deps.record(nodeId);
     const isEnrolled = node?.state === 'active' && node.localRole !== 'none';
-    if (isEnrolled && hasRole(node.localRole, 'submitter')) return { name: `node:${node.name}` };
+    if (isEnrolled && hasRole(node.localRole, 'submitter')) return { name: identities.memoryNameOf(`node:${node.name}`) };
     throw new MusterError('PERMISSION_DENIED', 'the caller is not allowed to use remote memory', {
       suggestion:
         'an admin can create an API key with: muster keys create --role submitter --name NAME',
@@ -143,7 +147,7 @@ export class Memory {
     is_gpu: isGpu = false,
   }: DataOf<'memory_route_request'>) {
     const region = handle ?? (node === 0 ? null : digitsOf(node));
-    const { node: found, host, access } = await this.find(region, size, null, '', { isGpu });
+    const { node: found, host, access } = await this.find(region, size, null, nobody, { isGpu });
     // Never return the address of an untrusted node, because the client would send its API key there.
     if (found.isUntrusted) throw untrustedNode(found);
     return { address: `${host.includes(':') ? `[${host}]` : host}:${access.port}` };
@@ -167,7 +171,7 @@ export class Memory {
       throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
     const principal = `${this.#deps.identities.memoryNameOf(task.owner)}\n${handle ?? ''}`;
     return this.#accessTo(
-      await this.find(handle ?? null, size, null, principal, { isGpu: isOnGpu(handle) }),
+      await this.find(handle ?? null, size, null, { principal }, { isGpu: isOnGpu(handle) }),
     );
   }
 
@@ -183,7 +187,7 @@ export class Memory {
     const { name } = this.callerOf({ node_id: nodeId }, nodeId);
     const options = { isGpu: false, allowUntrusted: request.allow_untrusted };
     const only = this.#matching(selector);
-    return this.#accessTo(await this.find(handle, size, only, `${name}/loopback`, options));
+    return this.#accessTo(await this.find(handle, size, only, { principal: `${name}/loopback` }, options));
   }
 
   /** Returns the nodes that match a selector, or null without one. Throws if none match. */
@@ -240,13 +244,13 @@ export class Memory {
   async #placeReplicated(
     size: number,
     only: readonly NodeStatus[] | null,
-    principal: string,
+    holder: TicketHolder,
   ): Promise<MemoryAccessView> {
-    const found = await this.#byFreeCapacity(mostFree(this.#nodes(), freeBytes), { principal });
+    const found = await this.#byFreeCapacity(mostFree(this.#nodes(), freeBytes), holder);
     const holders = this.#replicaHolders(found, size);
     const primary =
       (only === null ? holders[0] : undefined) ??
-      (await this.find(null, size, only, principal, { isGpu: false }));
+      (await this.find(null, size, only, holder, { isGpu: false }));
     const backup = holders.find(({ node }) => node.id !== primary.node.id);
     const controllerId = this.#deps.soleController();
     const controller = [primary, backup].find((each) => each?.node.id === controllerId);
@@ -306,20 +310,20 @@ export class Memory {
    * Finds the node for a region and obtains a ticket from it.
    * @param handle A handle or its prefix. Null to place a new region of `size` bytes.
    * @param only The nodes to consider, or null for all.
-   * @param principal The account that will access the region.
+   * @param holder The account that will access the region.
    */
   async find(
     handle: string | null,
     size: number,
     only: readonly NodeStatus[] | null,
-    principal: string,
+    holder: TicketHolder,
     { isGpu, allowUntrusted = false, gpuTest }: FindOptions,
   ): Promise<Found> {
     if (handle !== null && this.#deps.replicas.get(handle) !== null)
-      return await this.#findPrimary(handle, principal);
+      return await this.#findPrimary(handle, holder);
     const ids = only && new Set(only.map(({ id }) => id));
     const isCandidate = ({ id }: NodeStatus) => ids?.has(id) !== false;
-    const query = { principal, ...(isGpu && { is_gpu: true }) };
+    const query = { ...holder, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
       const named = addressableNodes(this.#deps.nodeDirectory.list()).filter(isCandidate);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
@@ -363,8 +367,8 @@ export class Memory {
   }
 
   /** Finds the primary of a replicated region. Waits for a failover if necessary. */
-  async #findPrimary(handle: string, principal: string): Promise<Found> {
-    const found = await this.#primaryOf(handle, principal);
+  async #findPrimary(handle: string, holder: TicketHolder): Promise<Found> {
+    const found = await this.#primaryOf(handle, holder);
     if (found !== null) return found;
     // All callers that wait for the same region share one polling loop.
     const failover =
@@ -372,7 +376,7 @@ export class Memory {
       this.#waitForPrimary(handle).finally(() => this.#failovers.delete(handle));
     this.#failovers.set(handle, failover);
     await failover;
-    const late = await this.#primaryOf(handle, principal);
+    const late = await this.#primaryOf(handle, holder);
     if (late !== null) return late;
     throw regionLost(this.#holdersOf(handle), false);
   }
@@ -380,7 +384,7 @@ export class Memory {
   async #waitForPrimary(handle: string): Promise<void> {
     const { clock } = this.#deps;
     const endMs = clock.now() + failoverTimeoutMs;
-    while ((await this.#primaryOf(handle, '')) === null) {
+    while ((await this.#primaryOf(handle, nobody)) === null) {
       if (clock.now() >= endMs) throw regionLost(this.#holdersOf(handle), false);
       await new Promise<void>((resolve) => void clock.after(failoverPollMs, resolve));
     }
@@ -390,13 +394,13 @@ export class Memory {
    * Returns null if no primary is serving the region. Rejects with NOT_FOUND if the region was freed, and
    * with DATA_LOSS if it is lost.
    */
-  async #primaryOf(handle: string, principal: string): Promise<Found | null> {
+  async #primaryOf(handle: string, holder: TicketHolder): Promise<Found | null> {
     const { replicas } = this.#deps;
     const record = replicas.get(handle);
     if (record === null) throw regionNotFound();
     const nodes = this.#holdersOf(handle);
     const responses = await Promise.all(
-      nodes.map((node) => this.#queryWithTimeout(node, principal, handle)),
+      nodes.map((node) => this.#queryWithTimeout(node, holder, handle)),
     );
     const primary = responses.find(
       (each) => each?.node.id === record.primary && each.access.holding === 'primary',
@@ -415,13 +419,13 @@ export class Memory {
 
   async #queryWithTimeout(
     node: NodeStatus,
-    principal: string,
+    holder: TicketHolder,
     handle: string,
   ): Promise<Found | null> {
     if (node.state !== 'online' || node.isUntrusted) return null;
     const { promise, resolve } = Promise.withResolvers<null>();
     const cancel = this.#deps.clock.after(nodeTimeoutMs, () => resolve(null));
-    return await Promise.race([this.#query(node, { principal, handle }), promise]).finally(cancel);
+    return await Promise.race([this.#query(node, { ...holder, handle }), promise]).finally(cancel);
   }
 
   /**
@@ -529,13 +533,14 @@ export class Memory {
         const region = handle?.toLowerCase() ?? null;
         const only = this.#matching(selector);
         const actor = this.#deps.identities.memoryNameOf(caller.principal.actor);
+        const holder = { principal: actor, ...(caller.principal.kind === 'key' && { key_id: caller.principal.keyId }) };
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
         const gpuTest = gpuTestOf(selector, input.gpu_id);
         const options = { isGpu, allowUntrusted: input.allow_untrusted, gpuTest };
         const access =
           region === null && input.replicas === 2 && !isGpu
-            ? await this.#placeReplicated(size, only, actor)
-            : this.#accessTo(await this.find(region, size, only, actor, options));
+            ? await this.#placeReplicated(size, only, holder)
+            : this.#accessTo(await this.find(region, size, only, holder, options));
         this.#admit(actor, access.node_id);
         return access;
       },

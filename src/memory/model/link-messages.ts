@@ -32,6 +32,8 @@ export const memoryMessages = defineMessages({
   memory_access_request: {
     data: {
       principal: text(512),
+      /** The caller's API key. Its removal closes the connections that used the ticket. */
+      key_id: Type.Optional(text(64)),
       /** Selects GPU memory. Absent means main memory. */
       is_gpu: Type.Optional(Type.Boolean()),
       /** If set, the GPU must have one of these PCI bus ids. */
@@ -173,6 +175,8 @@ export const memoryMessages = defineMessages({
       key: Type.Optional(text(512)),
       node_id: Type.Optional(Id),
       name: Type.Optional(text(256)),
+      /** With `name`: the key for which the ticket was issued. */
+      key_id: Type.Optional(text(64)),
     },
     /** The name of the authenticated principal. */
     response: Type.Object({ name: Type.String() }),

@@ -12,7 +12,7 @@ import type { Regions } from '../model/regions.ts';
 import { RequestStats } from '../model/request-stats.ts';
 import { MemorySession } from '../model/session.ts';
 import type { MemoryClusterClient } from '../model/session-state.ts';
-import { type MemoryClusterRequest, ticketPrefix } from '../ports.ts';
+import { type MemoryClusterRequest, ticketKeySeparator, ticketPrefix } from '../ports.ts';
 import type { RegionRelays } from './region-relays.ts';
 import { TlsConnection } from './tls-connection.ts';
 
@@ -279,7 +279,7 @@ export class MemoryServer {
           // Revalidate with the API key if there is one, rather than the name. The key also lets
           // a restarted controller record again that this client has access to this node.
           const question: MemoryClusterRequest =
-            apiKey === null ? { kind: 'still', name } : { kind: 'key', key: apiKey };
+            apiKey === null ? { kind: 'still', name, keyId: key.split(ticketKeySeparator)[1] } : { kind: 'key', key: apiKey };
           this.#callers.set(socket, JSON.stringify(question));
           this.#unauthenticated.delete(socket);
           this.#handshakes.succeeded(socket);
