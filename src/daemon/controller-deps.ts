@@ -107,7 +107,8 @@ export async function openControllerDeps(
       filesBytesMax: sizeSetting(config, 'backups.files_max'),
     }),
     backupSettings: backupSettings(home, config, membership().cluster.id),
-    imageByDigest: async (name) => (name === undefined ? null : await host.registries.nameByDigest(name)),
+    imageByDigest: async (name) =>
+      name === undefined ? null : await host.registries.nameByDigest(name),
     lanProbe: {
       domain: localAddresses.domain,
       isNodeAt: async (nodeId, to) =>

@@ -160,7 +160,10 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
     suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
-    registries: new RegistryClient(registryProcesses(clock, listOf(config, 'worker.insecure_registries')), clock),
+    registries: new RegistryClient(
+      registryProcesses(clock, listOf(config, 'worker.insecure_registries')),
+      clock,
+    ),
     upgrades: {
       obstacle: async () => remoteUpgradeObstacle(textOf(config, 'upgrade.remote')),
       install: (executable) =>

@@ -24,7 +24,12 @@ import { withMountCheck } from '../nodes/lending/mounted-shares.ts';
 import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
 import { InputPresence } from '../nodes/lending/user-activity.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
-import { listOf, redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
+import {
+  listOf,
+  redirectsToConsole,
+  textOf,
+  transferRateOf,
+} from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import type { OwnController } from '../platform/link/ports.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';

@@ -94,7 +94,13 @@ export function memoryModule(
       for (const server of servers) server.stop();
     },
     linkHandlers: {
-      async memory_access_request({ principal, key_id: keyId, is_gpu: isGpu = false, gpu_buses: buses, handle }) {
+      async memory_access_request({
+        principal,
+        key_id: keyId,
+        is_gpu: isGpu = false,
+        gpu_buses: buses,
+        handle,
+      }) {
         const memory = isGpu ? vram : ram;
         if (isGpu) await memory.ready(buses);
         const { port, use } = memory;

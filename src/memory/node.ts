@@ -19,7 +19,8 @@ import {
   type MemoryUsage,
   type RegionRole,
   type ToMemory,
-  ticketKeySeparator, ticketPrefix,
+  ticketKeySeparator,
+  ticketPrefix,
 } from './ports.ts';
 
 /** Delay between attempts to start the memory process. */

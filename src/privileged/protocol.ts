@@ -160,7 +160,9 @@ export const privilegedOperations = {
   /** Runs `worker.suspend_command`, if root has allowed the machine to sleep. */
   'node.suspend': operation(Nothing).returns<void>(),
   /** See `StartRegistryProcess`. */
-  'node.startRegistryProcess': operation(fields({ name: Text, isAnonymous: Flag, socket })).returns<void>(),
+  'node.startRegistryProcess': operation(
+    fields({ name: Text, isAnonymous: Flag, socket }),
+  ).returns<void>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),
 
@@ -213,7 +215,11 @@ export const privilegedOperations = {
       ...optional({
         isOffline: Flag,
         archiveSha256: matching('^[0-9a-f]{64}$'),
-        content: fields({ digest: Digest, sender: Text, ...optional({ scope: fields({ repository: Text, holder: Text }) }) }),
+        content: fields({
+          digest: Digest,
+          sender: Text,
+          ...optional({ scope: fields({ repository: Text, holder: Text }) }),
+        }),
         build: BuildOptions,
         confirmedProject: Name,
       }),

@@ -41,11 +41,27 @@ export function settingsImage(): Promise<string> {
 }
 
 /** Checks which files reach the work directory from a WORKDIR, which is writable in every runtime. */
-export async function assertKeepsWorkdirFiles(t: TestContext, world: DriverWorld, level: IsolationLevel) {
-  const files = { 'var/app/code': '', 'var/app/lib/same': '', 'var/app/lib/edited': '', 'var/app/data/seed': '' };
-  const base = await loadImage(world, await makeImage(t, { config: { WorkingDir: '/var/app' }, files }), level);
+export async function assertKeepsWorkdirFiles(
+  t: TestContext,
+  world: DriverWorld,
+  level: IsolationLevel,
+) {
+  const files = {
+    'var/app/code': '',
+    'var/app/lib/same': '',
+    'var/app/lib/edited': '',
+    'var/app/data/seed': '',
+  };
+  const base = await loadImage(
+    world,
+    await makeImage(t, { config: { WorkingDir: '/var/app' }, files }),
+    level,
+  );
   const kept = async (script: string, extra?: Partial<Launch>) => {
-    const { directory, stderr, exit } = await world.run(['sh', '-c', script], { ...base, ...extra });
+    const { directory, stderr, exit } = await world.run(['sh', '-c', script], {
+      ...base,
+      ...extra,
+    });
     assert.deepEqual([stderr, exit.reason], ['', undefined]);
     const work = join(directory, 'work');
     return readdirSync(work, { recursive: true, withFileTypes: true })

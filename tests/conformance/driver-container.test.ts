@@ -197,10 +197,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     });
     const fetchFromPeerNode = async () => ({ ...(await sent()), body: Readable.from([body]) });
     const source = { name: '127.0.0.1:9/own/app:1', fetchFromPeerNode };
-    const image = await images.pull(
-      { ...source, isolationLevel: 'container' },
-      () => undefined,
-    );
+    const image = await images.pull({ ...source, isolationLevel: 'container' }, () => undefined);
     assert.equal(image, base?.image);
     const { stdout } = await world.run([], { ...base, image });
     assert.equal(stdout, 'its own\n');
@@ -226,7 +223,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-own-'));
     t.after(() => rm(attemptsDirectory, { recursive: true, force: true }));
     const unpacked = new ImageStore(join(attemptsDirectory, 'images'), createSystemClock());
- const store = imageCacheFor(unpacked, join(attemptsDirectory, 'image-cache'));
+    const store = imageCacheFor(unpacked, join(attemptsDirectory, 'image-cache'));
     await store.pull({ ...source, isolationLevel: 'sandbox' }, () => undefined);
     assert.equal((await store.find(`${source.name}@${base?.image}`))?.digest, base?.image);
     // Another node resolved this name for one account, so the store must not serve the image by
@@ -710,10 +707,7 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     await makeImage(t, { isOci: true, files: { owned: 'yes' } }),
   );
   const pullPublic = (name: string) =>
-    images.pull(
-      { name, isolationLevel: 'container', isPublicOnly: true },
-      () => undefined,
-    );
+    images.pull({ name, isolationLevel: 'container', isPublicOnly: true }, () => undefined);
   await withCap.pull({ name: owned.name, isolationLevel: 'container' }, () => undefined);
   owned.fault = 'empty';
   for (const name of [owned.name, `${owned.name}@${owned.digest}`])
@@ -730,9 +724,7 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     await makeImage(t, { isOci: true, files: { capped: 'yes' } }),
   );
   const pullCapped = () =>
-    withCap.pull({ name: capped.name, isolationLevel: 'container' },
-      () => undefined,
-    );
+    withCap.pull({ name: capped.name, isolationLevel: 'container' }, () => undefined);
   const cappedImage = await pullCapped();
   assert.ok(pacedBytes > 0);
   assert.equal(

@@ -258,7 +258,14 @@ describe('remote memory', () => {
   });
 
   test('removing a personal key closes the connection that its ticket opened', async () => {
-    const key = await first.expect('keys', 'create', '--role=admin', '--name=own', '--personal', '-q');
+    const key = await first.expect(
+      'keys',
+      'create',
+      '--role=admin',
+      '--name=own',
+      '--personal',
+      '-q',
+    );
     const code = `import json, socket, ssl, sys, urllib.request as http
 tls = ssl._create_unverified_context()
 headers = {"authorization": "Bearer " + sys.argv[1], "content-type": "application/json"}

@@ -31,6 +31,9 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/drivers/network/projects/records.ts':
     'records in a directory that only the driver can write',
   'src/drivers/container/engine.ts': "builds a test container in the driver's own directory",
+  'src/drivers/images/cache/cache-files.ts': 'runs in the daemon, which alone writes to the cache',
+  'src/drivers/images/cache/downloads.ts': 'runs in the daemon, which alone writes to the cache',
+  'src/drivers/images/cache/image-cache.ts': 'runs in the daemon, which alone writes to the cache',
   'src/drivers/images/registry-login.ts':
     "reads Docker's settings in the home directory of the node's owner",
   'src/drivers/network/socket-server.ts': 'creates sockets in directories that only root can write',

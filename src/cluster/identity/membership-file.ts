@@ -89,7 +89,15 @@ async function exists(path: string): Promise<boolean> {
  * remote memory regions that it hosts, and the backups and alert channels that it holds.
  */
 export async function forgetMembership(home: string): Promise<void> {
-  const names = ['backups', 'cache', 'controller-watch.json', 'image-cache', 'memory', 'replicas', 'services'];
+  const names = [
+    'backups',
+    'cache',
+    'controller-watch.json',
+    'image-cache',
+    'memory',
+    'replicas',
+    'services',
+  ];
   const dataPaths = names.map((name) => join(home, name));
   for (const path of [identityDirectory(home), snapshotPath(home), ...dataPaths]) {
     await rm(path, { recursive: true, force: true });

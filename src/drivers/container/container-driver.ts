@@ -265,7 +265,14 @@ export class ContainerDriver implements Driver {
   ): Promise<
     Pick<
       ContainerRecord,
-      'name' | 'secretsFolder' | 'volumes' | 'writable' | 'stopSignal' | 'imageCheck' | 'madeFor' | 'workdir'
+      | 'name'
+      | 'secretsFolder'
+      | 'volumes'
+      | 'writable'
+      | 'stopSignal'
+      | 'imageCheck'
+      | 'madeFor'
+      | 'workdir'
     >
   > {
     const { directory, image, secrets, volumes = {} } = launch;
@@ -448,7 +455,8 @@ export class ContainerDriver implements Driver {
     if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
     if (record.stdin) attempt.interruptReason ??= stdinDisconnected;
     // The output of a batch task is its result, and must not have a gap.
-    if (!record.losesOldest) attempt.interruptReason ??= 'output was lost in a restart of the engine';
+    if (!record.losesOldest)
+      attempt.interruptReason ??= 'output was lost in a restart of the engine';
     if (attempt.isKilled || attempt.interruptReason !== undefined) return false;
     // Docker and Podman cannot attach to a paused container.
     if (state.Status === 'running') {
@@ -498,9 +506,11 @@ export class ContainerDriver implements Driver {
     await files.remove('lease');
     const { name, workdir } = record;
     if (workdir && state && state.Status !== 'created' && this.#host.engine)
-      await keepWorkdirChanges(this.#host.engine, name, directory, workdir).catch((error: unknown) => {
-        attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
-      });
+      await keepWorkdirChanges(this.#host.engine, name, directory, workdir).catch(
+        (error: unknown) => {
+          attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
+        },
+      );
     const removed = this.#removeWithRetry(record.name);
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);

@@ -78,7 +78,11 @@ export class EngineImages {
     return (await idOf(engine, name)) ?? throwImageNotFound(name);
   }
 
-  async #loadOnce({ name, content, isOffline, abort }: ImageSource, tag: string, download: Download): Promise<string> {
+  async #loadOnce(
+    { name, content, isOffline, abort }: ImageSource,
+    tag: string,
+    download: Download,
+  ): Promise<string> {
     const engine = this.#engine;
     const reference = parseImageName(name);
     let known = await idOf(engine, tag);
@@ -100,17 +104,18 @@ export class EngineImages {
    * engine. Given the original archive, the engine would apply the tags in it, overwriting the
    * host's image names even if the load then failed.
    */
-  async #load(
-    name: string,
-    download: Download,
-    stop: AbortSignal | undefined,
-  ): Promise<string> {
+  async #load(name: string, download: Download, stop: AbortSignal | undefined): Promise<string> {
     using parent = Directory.open(this.#directory);
     const pending = `coming-${randomUUID()}`;
     try {
       await parent.makeDirectory(pending, 0o700);
       using directory = parent.openDirectory(pending);
-      const parts = await readImage(download, { directory, onProgress() {}, stop, clock: this.#clock });
+      const parts = await readImage(download, {
+        directory,
+        onProgress() {},
+        stop,
+        clock: this.#clock,
+      });
       const archive = Readable.from(archiveOf({ ...parts, documents: [] }, directory));
       const [id = ''] = await loadedNames(name, this.#engine.request(['load'], 0, archive));
       return id;

@@ -11,7 +11,12 @@ const separateCopiesMax = 16;
 const staging = 'workdir';
 
 /** Copies them from the exited container `name` to `work/` in the attempt's `directory`. */
-export async function keepWorkdirChanges(engine: Engine, name: string, directory: string, workdir: string): Promise<void> {
+export async function keepWorkdirChanges(
+  engine: Engine,
+  name: string,
+  directory: string,
+  workdir: string,
+): Promise<void> {
   const { GraphDriver, Mounts } = (await engine.inspect('container', name)) ?? {};
   // `diff` may walk the whole image, so first look at the upper layer, if the storage driver has one.
   using upper = GraphDriver?.Data?.UpperDir ? Directory.find(GraphDriver.Data.UpperDir) : undefined;
@@ -28,8 +33,11 @@ export async function keepWorkdirChanges(engine: Engine, name: string, directory
   await using _ = { [Symbol.asyncDispose]: () => attempt.removeTreeSafely(staging) };
   using files = attempt.openDirectory(staging);
   // The engine always writes to the same new path, so that no link of the container can redirect it.
-  const copy = (path: string) => engine.request(['cp', `${name}:${path}`, join(directory, staging, 'copy')]);
-  const isWhole = paths.length > separateCopiesMax && !omitted.some((path) => path.startsWith(join(workdir, '/')));
+  const copy = (path: string) =>
+    engine.request(['cp', `${name}:${path}`, join(directory, staging, 'copy')]);
+  const isWhole =
+    paths.length > separateCopiesMax &&
+    !omitted.some((path) => path.startsWith(join(workdir, '/')));
   if (isWhole) await copy(workdir);
   for (const path of paths) {
     if (!isWhole) await copy(path);
@@ -40,9 +48,10 @@ export async function keepWorkdirChanges(engine: Engine, name: string, directory
     if (files.stat(source)) await files.rename(source, target);
   }
   await files.changeTree('written', (stats) => {
- if (stats.isBlockDevice() || stats.isCharacterDevice()) throw new MusterError('INVALID_ARGUMENT', 'they include a device file');
- return {};
- });
+    if (stats.isBlockDevice() || stats.isCharacterDevice())
+      throw new MusterError('INVALID_ARGUMENT', 'they include a device file');
+    return {};
+  });
   await keepWorkdirFiles(attempt, join(staging, 'written'), workdir);
 }
 

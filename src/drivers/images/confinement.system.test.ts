@@ -102,7 +102,11 @@ function assertUser(status: string, serviceUid: number): void {
 
 test('the unpacking process is unprivileged and confined, and its crash fails only its pull', async (t) => {
   const { path, store, pull } = setUp(t);
-  const content = { digest: bomb.digest, sender: 'nas', fetch: async () => Readable.from([bomb.bytes]) };
+  const content = {
+    digest: bomb.digest,
+    sender: 'nas',
+    fetch: async () => Readable.from([bomb.bytes]),
+  };
   const source = { name: '127.0.0.1:9/bomb', isolationLevel: 'sandbox', content } as const;
   const failure = store.pullImage(source, silent).catch((error: unknown) => error);
   const { pid, status } = await findSubprocess('__image');

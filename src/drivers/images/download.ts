@@ -77,7 +77,11 @@ function downloadContent({ digest, sender, fetch }: NonNullable<ImageSource['con
   };
 }
 
-async function save(body: Readable, { directory, stop }: DownloadContext, hash?: Hash): Promise<void> {
+async function save(
+  body: Readable,
+  { directory, stop }: DownloadContext,
+  hash?: Hash,
+): Promise<void> {
   const chunks = abortable(body, stop);
   const bounds = new ImageBounds(() => directory.statfs());
   // The confined process must read the file. Its directory keeps other users out.

@@ -8,7 +8,12 @@ import { type AttemptImage, type AttemptRequest, prepareAttemptImage } from './a
 import { type Download, type DownloadContext, downloadOf } from './download.ts';
 import { isNearlyFull, unusedRetentionMs } from './image-bounds.ts';
 import { throwImageNotFound, unusableImageError } from './model/image-errors.ts';
-import { type ContainerDocuments, type ImageFormat, packedFile, rootDirectory } from './protocol.ts';
+import {
+  type ContainerDocuments,
+  type ImageFormat,
+  packedFile,
+  rootDirectory,
+} from './protocol.ts';
 import { unpackImage } from './unpack-image.ts';
 
 const configFile = 'config.json';
@@ -111,7 +116,11 @@ export class ImageStore {
     await image.writeFile(join('users', basename(attemptDirectory)), attemptDirectory, 0o600);
   }
 
-  async #unpack(id: string, download: Download, context: Omit<DownloadContext, 'directory'>): Promise<void> {
+  async #unpack(
+    id: string,
+    download: Download,
+    context: Omit<DownloadContext, 'directory'>,
+  ): Promise<void> {
     using store = await Directory.create(this.#directory, 0o711);
     await store.chmod('', 0o711);
     await this.#sweep(store);
@@ -141,7 +150,8 @@ export class ImageStore {
 
   /** Deletes unused images. */
   async #sweep(store: Directory): Promise<void> {
-    const before = this.#clock.wallNow() - (isNearlyFull(store.statfs()) ? 60_000 : unusedRetentionMs);
+    const before =
+      this.#clock.wallNow() - (isNearlyFull(store.statfs()) ? 60_000 : unusedRetentionMs);
     for (const id of await store.list('')) {
       if (this.#pending.has(id)) continue;
       const { mtimeMs = 0 } =

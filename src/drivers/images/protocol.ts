@@ -113,7 +113,11 @@ export const imageOperations = {
 export const registrySetup = {
   /** `login` is the Base64 `user:password` for the registry. Resolves when the daemon disconnects. */
   serve: operation(
-    Type.Object({ name: Type.String(), login: Type.Optional(Type.String()), isPlainHttp: Type.Boolean() }),
+    Type.Object({
+      name: Type.String(),
+      login: Type.Optional(Type.String()),
+      isPlainHttp: Type.Boolean(),
+    }),
   ).returns<void>(),
 };
 
@@ -123,7 +127,9 @@ export const registryOperations = {
     Type.Object({ tag: Type.String({ pattern: '^\\w[\\w.-]*$' }), digest: nullable(Digest) }),
   ).returns<string>(),
   /** `checksPlatform` rejects an image that this machine cannot run without emulation. */
-  describe: operation(Type.Object({ digest: Digest, checksPlatform: Type.Boolean() })).returns<RegistryImage>(),
+  describe: operation(
+    Type.Object({ digest: Digest, checksPlatform: Type.Boolean() }),
+  ).returns<RegistryImage>(),
   openBlob: operation(Type.Object({ digest: Digest, offsetBytes: Bytes })).returns<WithBody>(),
 };
 

@@ -18,15 +18,22 @@ serveUnprivileged(
     serve({ name, login, isPlainHttp }) {
       const reference = parseImageName(name);
       if (!reference) throw new Error('invalid image name');
-      const dispatch = dispatchTo(registryOperations, handlersFor(reference, { login, isPlainHttp }));
+      const dispatch = dispatchTo(
+        registryOperations,
+        handlersFor(reference, { login, isPlainHttp }),
+      );
       return new RpcChannel({ input: socket, output: socket, peer: 'the daemon', dispatch }).closed;
     },
   }),
 );
 
-function handlersFor(reference: ImageReference, session: RegistrySession): Handlers<typeof registryOperations> {
+function handlersFor(
+  reference: ImageReference,
+  session: RegistrySession,
+): Handlers<typeof registryOperations> {
   return {
-    resolve: ({ tag, digest }, stop) => new Repository({ ...reference, tag, digest }, clock, session, stop).digest(),
+    resolve: ({ tag, digest }, stop) =>
+      new Repository({ ...reference, tag, digest }, clock, session, stop).digest(),
     async describe(request, stop) {
       const repository = new Repository(reference, clock, session, stop);
       const documents: string[] = [];
@@ -50,7 +57,10 @@ function handlersFor(reference: ImageReference, session: RegistrySession): Handl
       // signal aborts the HTTP request when the stream closes.
       const closed = new AbortController();
       const signal = AbortSignal.any([stop, closed.signal]);
-      const chunks = await new Repository(reference, clock, session, signal).blob(digest, offsetBytes);
+      const chunks = await new Repository(reference, clock, session, signal).blob(
+        digest,
+        offsetBytes,
+      );
       const body = new PassThrough({ highWaterMark: 1 << 20 }).once('close', () => closed.abort());
       return { body: pipeline(chunks, body, () => undefined) };
     },

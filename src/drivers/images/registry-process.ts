@@ -16,7 +16,10 @@ const slots = new Slots(driverLimits.concurrentRepositoriesMax);
  * The login goes directly to the new process, so the daemon of a root node never sees it.
  * @param plainHttpRegistries The setting `worker.insecure_registries`.
  */
-export function registryProcesses(clock: Clock, plainHttpRegistries: readonly string[] = []): StartRegistryProcess {
+export function registryProcesses(
+  clock: Clock,
+  plainHttpRegistries: readonly string[] = [],
+): StartRegistryProcess {
   return async ({ name, isAnonymous }, socket, abort) => {
     const reference = parseImageName(name);
     if (!reference) throw new MusterError('INVALID_ARGUMENT', `invalid image name: ${name}`);
@@ -29,7 +32,11 @@ export function registryProcesses(clock: Clock, plainHttpRegistries: readonly st
       socket,
     });
     const isPlainHttp = plainHttpRegistries.includes(reference.registry);
-    const served = helper.call('serve', { name, isPlainHttp, ...(typeof login === 'string' && { login }) });
+    const served = helper.call('serve', {
+      name,
+      isPlainHttp,
+      ...(typeof login === 'string' && { login }),
+    });
     void succeeds(served).then(() => helper.kill());
   };
 }

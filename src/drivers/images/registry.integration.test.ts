@@ -66,7 +66,9 @@ test('a registry response that never ends is aborted and its connection is close
     response.writeHead(200, { 'content-length': 1000 }).write(' ');
   });
   const clock = new ManualClock();
-  const resolving = new RegistryClient(registryProcesses(clock), clock).nameByDigest(`${registry}/some/image:1`);
+  const resolving = new RegistryClient(registryProcesses(clock), clock).nameByDigest(
+    `${registry}/some/image:1`,
+  );
   await until('the response has started', () => open > 0);
   clock.advance(5000);
   assert.equal(await resolving, null);

@@ -111,7 +111,8 @@ export class Repository {
 
   async #get(path: string, options: RegistryRequest): Promise<RegistryResponse> {
     const { registry, repository } = this.#reference;
-    const scheme = this.#session.isPlainHttp || isLoopbackRegistry(this.#reference) ? 'http' : 'https';
+    const scheme =
+      this.#session.isPlainHttp || isLoopbackRegistry(this.#reference) ? 'http' : 'https';
     const url = new URL(`${scheme}://${registry}/v2/${repository}/${path}`);
     let response = await this.#send(url, options);
     if (response.status === 401) {
@@ -130,10 +131,7 @@ export class Repository {
   }
 
   /** Sends a request and follows redirects. Credentials are not forwarded to other hosts. */
-  async #send(
-    from: URL,
-    { method, ...fields }: RegistryRequest,
-  ): Promise<RegistryResponse> {
+  async #send(from: URL, { method, ...fields }: RegistryRequest): Promise<RegistryResponse> {
     let url = from;
     for (let redirects = 0; redirects <= redirectsMax; redirects++) {
       const authorization = this.#session.authorizations?.get(url.origin);
@@ -144,7 +142,8 @@ export class Repository {
       response.drop();
       url = new URL(next, url);
       const isLoopback =
-        url.protocol === from.protocol && [from, url].every(({ host }) => isLoopbackRegistry({ registry: host }));
+        url.protocol === from.protocol &&
+        [from, url].every(({ host }) => isLoopbackRegistry({ registry: host }));
       if (url.protocol !== 'https:' && url.origin !== from.origin && !isLoopback) break;
     }
     throw new MusterError(
@@ -159,7 +158,11 @@ export class Repository {
    * registry's own origin. Otherwise a malicious registry could read local files or internal HTTP
    * services.
    */
-  async #authorize(challenge: string, requestUrl: URL, login: string | undefined): Promise<string | null> {
+  async #authorize(
+    challenge: string,
+    requestUrl: URL,
+    login: string | undefined,
+  ): Promise<string | null> {
     const basic = login === undefined ? null : `Basic ${login}`;
     const advertised = parseChallenge(challenge);
     if (!advertised) return basic;
@@ -255,7 +258,10 @@ async function* withIdleTimeout(
   }
 }
 
-async function* skipBytes(chunks: AsyncIterable<Uint8Array>, count: number): AsyncGenerator<Uint8Array> {
+async function* skipBytes(
+  chunks: AsyncIterable<Uint8Array>,
+  count: number,
+): AsyncGenerator<Uint8Array> {
   let remaining = count;
   for await (const chunk of chunks) {
     if (chunk.length > remaining) yield chunk.subarray(remaining);

@@ -10,7 +10,8 @@ import type { Launch } from '../ports.ts';
 import { isWithin } from './model/image-paths.ts';
 
 /** If the working directory is `/`, changes in these directories are not results. */
-export const systemDirectories = 'bin dev etc home lib lib32 lib64 opt proc root run sbin sys tmp usr var work'.split(' ');
+export const systemDirectories =
+  'bin dev etc home lib lib32 lib64 opt proc root run sbin sys tmp usr var work'.split(' ');
 /** Bounds the descriptors that a hostile tree can occupy. */
 const depthMax = 64;
 
@@ -18,7 +19,10 @@ const depthMax = 64;
  * Returns the normalised path of the working directory, if its files need to be saved.
  * @throws INVALID_ARGUMENT if the task would write its checkpoint there, where it is not saved while it runs.
  */
-export function workdirToKeep(launch: Launch, imageWorkdir: string | undefined): string | undefined {
+export function workdirToKeep(
+  launch: Launch,
+  imageWorkdir: string | undefined,
+): string | undefined {
   const workdir = posix.resolve('/', launch.workdir ?? (imageWorkdir || '/work'));
   if (launch.hasRelativeCheckpoint && workdir !== '/work') {
     throw new MusterError(
@@ -26,7 +30,9 @@ export function workdirToKeep(launch: Launch, imageWorkdir: string | undefined):
       `the checkpoint is in /work, but the image starts in ${workdir}: add --workdir /work, or --workdir ${workdir} if the program saves to $MUSTER_CHECKPOINT`,
     );
   }
-  const isMounted = ['/work', ...Object.keys({ ...launch.volumes, ...launch.mounts })].some((path) => isWithin(workdir, path));
+  const isMounted = ['/work', ...Object.keys({ ...launch.volumes, ...launch.mounts })].some(
+    (path) => isWithin(workdir, path),
+  );
   return isMounted || launch.keepsImageVolumes ? undefined : workdir;
 }
 
@@ -35,7 +41,12 @@ export function workdirToKeep(launch: Launch, imageWorkdir: string | undefined):
  * @param path The directory in the attempt directory that holds the files written in `workdir`.
  * @param copiedAtMs Set if `path` began as a copy of the image's files. It is the ctime of that copy.
  */
-export async function keepWorkdirFiles(attempt: Directory, path: string, workdir: string, copiedAtMs?: number): Promise<void> {
+export async function keepWorkdirFiles(
+  attempt: Directory,
+  path: string,
+  workdir: string,
+  copiedAtMs?: number,
+): Promise<void> {
   if (!attempt.stat(path)?.isDirectory()) return;
   using written = attempt.openDirectory(path);
   using work = attempt.openDirectory('work');
@@ -43,7 +54,12 @@ export async function keepWorkdirFiles(attempt: Directory, path: string, workdir
   await merge(written, work, workdir === '/' ? systemDirectories : []);
 }
 
-async function merge(from: Directory, to: Directory, omitted: readonly string[], depth = 0): Promise<void> {
+async function merge(
+  from: Directory,
+  to: Directory,
+  omitted: readonly string[],
+  depth = 0,
+): Promise<void> {
   for await (const { name, stats } of entriesOf(from, depth)) {
     // An overlay records a deleted file as a character device.
     if (stats.isCharacterDevice() || omitted.includes(Buffer.from(name).toString())) continue;
@@ -60,15 +76,18 @@ async function merge(from: Directory, to: Directory, omitted: readonly string[],
 async function removeUnchanged(directory: Directory, sinceMs: number, depth = 0): Promise<boolean> {
   let hasChanges = false;
   for await (const { name, stats } of entriesOf(directory, depth)) {
-    using copied = stats.isDirectory() && stats.birthtimeMs <= sinceMs ? directory.openDirectory(name) : null;
-    if ((copied && (await removeUnchanged(copied, sinceMs, depth + 1))) || stats.ctimeMs > sinceMs) hasChanges = true;
+    using copied =
+      stats.isDirectory() && stats.birthtimeMs <= sinceMs ? directory.openDirectory(name) : null;
+    if ((copied && (await removeUnchanged(copied, sinceMs, depth + 1))) || stats.ctimeMs > sinceMs)
+      hasChanges = true;
     else await directory.removeTree(name);
   }
   return hasChanges;
 }
 
 async function* entriesOf(directory: Directory, depth: number) {
-  if (depth > depthMax || (directory.stat()?.size ?? 0) > taskLimits.outputDirectoryBytesMax) return;
+  if (depth > depthMax || (directory.stat()?.size ?? 0) > taskLimits.outputDirectoryBytesMax)
+    return;
   for (const name of directory.listBytes()) {
     await new Promise(setImmediate);
     const stats = directory.stat(name);

@@ -70,7 +70,8 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       enterContainer(host, clock, attempt, command, mode === 'terminal'),
     async settle(files, { container }) {
       const { workdir } = container ?? {};
- if (workdir) await keepWorkdirFiles(files, join(writableCopiesDirectory, 'upper', workdir), workdir);
+      if (workdir)
+        await keepWorkdirFiles(files, join(writableCopiesDirectory, 'upper', workdir), workdir);
       // Give all work files to root, whichever users of the container created them.
       await files.chownTree('work', 0);
     },

@@ -83,7 +83,10 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
     enter: (attempt, command, mode) => enterAttempt(host, attempt, command, mode, clock),
     async settle(files, { workdirCopy: path }) {
       // Without root, a task can make its files inaccessible, which must not hide its exit.
-      if (path) await succeeds(keepWorkdirFiles(files, path, path, files.stat(writableCopiesDirectory)?.ctimeMs));
+      if (path)
+        await succeeds(
+          keepWorkdirFiles(files, path, path, files.stat(writableCopiesDirectory)?.ctimeMs),
+        );
     },
     startProblem: sandboxStartProblem,
   };

@@ -109,12 +109,15 @@ export async function startConfinedHelper<Remote extends Operations>(
 export function startUnprivileged<Remote extends Operations>(
   subprocess: Subprocess,
   slot: Disposable,
-  { socket, ...settings }: HelperSettings & { readonly socket: number },
+  { socket, ...settings }: HelperSettings & Pick<Confinement, 'socket'>,
 ): HelperProcess<Remote> {
   // oxlint-disable-next-line eslint/no-restricted-properties -- the runtime reads these, not Muster
   const variables = Object.entries(process.env);
   const inherited = Object.fromEntries(variables.filter(([name]) => networkVariable.test(name)));
-  const options = { env: { NODE_USE_SYSTEM_CA: '1', ...inherited }, descriptors: [socket] };
+  const options = {
+    env: { NODE_USE_SYSTEM_CA: '1', ...inherited },
+    descriptors: socket === undefined ? [] : [socket],
+  };
   return holdSlot(
     slot,
     () => new HelperProcess(spawnHelper(subprocess, settings.uid, options), settings),

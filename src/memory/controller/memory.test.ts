@@ -84,9 +84,12 @@ test('an unresponsive node does not cause its regions to be reported as missing'
     };
     // The test uses no other dependency.
     const memory = new Memory(partialDeps as unknown as MemoryDeps);
-    await assert.rejects(memory.find('abcd000000000001', 0, null, { principal: 'local' }, { isGpu: false }), {
-      code,
-    });
+    await assert.rejects(
+      memory.find('abcd000000000001', 0, null, { principal: 'local' }, { isGpu: false }),
+      {
+        code,
+      },
+    );
   }
 });
 

@@ -120,7 +120,8 @@ export class Memory {
     }
     const node = nodeId === undefined ? undefined : this.#deps.record(nodeId);
     const isEnrolled = node?.state === 'active' && node.localRole !== 'none';
-    if (isEnrolled && hasRole(node.localRole, 'submitter')) return { name: identities.memoryNameOf(`node:${node.name}`) };
+    if (isEnrolled && hasRole(node.localRole, 'submitter'))
+      return { name: identities.memoryNameOf(`node:${node.name}`) };
     throw new MusterError('PERMISSION_DENIED', 'the caller is not allowed to use remote memory', {
       suggestion:
         'an admin can create an API key with: muster keys create --role submitter --name NAME',
@@ -187,7 +188,9 @@ export class Memory {
     const { name } = this.callerOf({ node_id: nodeId }, nodeId);
     const options = { isGpu: false, allowUntrusted: request.allow_untrusted };
     const only = this.#matching(selector);
-    return this.#accessTo(await this.find(handle, size, only, { principal: `${name}/loopback` }, options));
+    return this.#accessTo(
+      await this.find(handle, size, only, { principal: `${name}/loopback` }, options),
+    );
   }
 
   /** Returns the nodes that match a selector, or null without one. Throws if none match. */
@@ -533,7 +536,10 @@ export class Memory {
         const region = handle?.toLowerCase() ?? null;
         const only = this.#matching(selector);
         const actor = this.#deps.identities.memoryNameOf(caller.principal.actor);
-        const holder = { principal: actor, ...(caller.principal.kind === 'key' && { key_id: caller.principal.keyId }) };
+        const holder = {
+          principal: actor,
+          ...(caller.principal.kind === 'key' && { key_id: caller.principal.keyId }),
+        };
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
         const gpuTest = gpuTestOf(selector, input.gpu_id);
         const options = { isGpu, allowUntrusted: input.allow_untrusted, gpuTest };

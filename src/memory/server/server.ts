@@ -279,7 +279,9 @@ export class MemoryServer {
           // Revalidate with the API key if there is one, rather than the name. The key also lets
           // a restarted controller record again that this client has access to this node.
           const question: MemoryClusterRequest =
-            apiKey === null ? { kind: 'still', name, keyId: key.split(ticketKeySeparator)[1] } : { kind: 'key', key: apiKey };
+            apiKey === null
+              ? { kind: 'still', name, keyId: key.split(ticketKeySeparator)[1] }
+              : { kind: 'key', key: apiKey };
           this.#callers.set(socket, JSON.stringify(question));
           this.#unauthenticated.delete(socket);
           this.#handshakes.succeeded(socket);

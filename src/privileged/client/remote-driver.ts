@@ -174,7 +174,13 @@ export class RemoteDriver implements WorkerDriver {
       ...(build && { build }),
       ...(image.confirmedProject !== undefined && { confirmedProject: image.confirmedProject }),
       ...(image.isOffline && { isOffline: true }),
-      ...(content && { content: { digest: content.digest, sender: content.sender, ...(content.scope && { scope: content.scope }) } }),
+      ...(content && {
+        content: {
+          digest: content.digest,
+          sender: content.sender,
+          ...(content.scope && { scope: content.scope }),
+        },
+      }),
       ...(archive && { archiveSha256: archive.sha256 }),
     };
     this.#pulls.set(pull, { image, onProgress });

@@ -128,6 +128,8 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       );
     },
     'driver.findImage': ({ name }) => driver.findImage?.(name) ?? null,
-    'driver.packImage': async ({ name }) => ({ body: (await driver.packImage?.(name)) ?? throwImageNotFound(name) }),
+    'driver.packImage': async ({ name }) => ({
+      body: (await driver.packImage?.(name)) ?? throwImageNotFound(name),
+    }),
   };
 }

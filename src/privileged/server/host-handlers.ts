@@ -6,7 +6,12 @@ import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { readConfigFile } from '../../platform/config/config-file.ts';
-import { type ConfigSources, commandOf, listOf, textOf } from '../../platform/config/model/config.ts';
+import {
+  type ConfigSources,
+  commandOf,
+  listOf,
+  textOf,
+} from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import { runSuspendCommand } from '../../sleep/suspend.ts';
 import { readApprovedRules } from '../approved-rules.ts';
@@ -27,14 +32,15 @@ export function hostHandlers(
   };
   return {
     async 'node.describe'() {
- // Every session begins with this call.
- await sockets.listen();
- return {
-      configFile,
-      machineIds: await readMachineIds(process.env),
-      attemptsDirectory,
-      taskPath: await taskSearchPath(process.env['PATH']),
-    }; },
+      // Every session begins with this call.
+      await sockets.listen();
+      return {
+        configFile,
+        machineIds: await readMachineIds(process.env),
+        attemptsDirectory,
+        taskPath: await taskSearchPath(process.env['PATH']),
+      };
+    },
     'node.readConfigFile': () => readConfigFile(home, configFile?.path ?? null),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
     'node.approvedLendingRules': () => readApprovedRules(home, config),

@@ -201,7 +201,9 @@ function processSpecOf(
     network,
     devices: access.devices,
     ...(existingVolumes && { existingVolumes }),
-    ...(image !== undefined && workdir === undefined && hasRelativeCheckpoint(spec) && { hasRelativeCheckpoint: true }),
+    ...(image !== undefined &&
+      workdir === undefined &&
+      hasRelativeCheckpoint(spec) && { hasRelativeCheckpoint: true }),
     ...(image !== undefined && spec.lifetime === 'service' && { keepsImageVolumes: true }),
     ...(spec.caches && { caches: cachesOf(request.assignment) }),
     ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),

@@ -59,13 +59,20 @@ export class CacheFiles {
     return new ImageBounds(() => statfsSync(this.directory));
   }
 
-  async read<Kind extends keyof Records>(kind: Kind, key: string): Promise<Records[Kind] | undefined> {
+  async read<Kind extends keyof Records>(
+    kind: Kind,
+    key: string,
+  ): Promise<Records[Kind] | undefined> {
     const text = await readPrivateFile(this.pathOf(`${kind}-${key}`));
     // `write` creates these files atomically.
     return text === undefined ? undefined : (JSON.parse(text) as Records[Kind]);
   }
 
-  async write<Kind extends keyof Records>(kind: Kind, key: string, record: Records[Kind]): Promise<void> {
+  async write<Kind extends keyof Records>(
+    kind: Kind,
+    key: string,
+    record: Records[Kind],
+  ): Promise<void> {
     const text = JSON.stringify(record);
     const path = this.pathOf(`${kind}-${key}`);
     if ((await readPrivateFile(path)) === text) return;
@@ -79,7 +86,8 @@ export class CacheFiles {
   }
 
   async remove(files: readonly string[]): Promise<void> {
-    for (const file of files) if (!this.#pins.isInUse(file)) await rm(this.pathOf(file), { force: true });
+    for (const file of files)
+      if (!this.#pins.isInUse(file)) await rm(this.pathOf(file), { force: true });
   }
 
   /**

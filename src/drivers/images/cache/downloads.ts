@@ -50,12 +50,17 @@ export class Downloads {
   }
 
   /** Saves an archive from another node, and returns the name of its file. */
-  async fromPeer({ node, sizeBytes, body }: SentImage, { stop, onProgress, pins }: Transfer): Promise<string> {
+  async fromPeer(
+    { node, sizeBytes, body }: SentImage,
+    { stop, onProgress, pins }: Transfer,
+  ): Promise<string> {
     async function* received() {
       try {
         yield* abortable(body, stop);
       } catch (cause) {
-        throw new MusterError('UNAVAILABLE', `image transfer from ${node} was incomplete`, { cause });
+        throw new MusterError('UNAVAILABLE', `image transfer from ${node} was incomplete`, {
+          cause,
+        });
       }
     }
     const count = this.#counter(sizeBytes, (percent) =>
@@ -87,18 +92,29 @@ export class Downloads {
     { onProgress, pins }: Transfer,
   ): Promise<ImageParts> {
     const { registries } = this.#deps;
-    const image = await this.#retry(access, () => registries.describe(access, digest, { checksPlatform }));
+    const image = await this.#retry(access, () =>
+      registries.describe(access, digest, { checksPlatform }),
+    );
     const totalBytes = image.layers.reduce((sum, { size }) => sum + size, 0);
     const count = this.#counter(totalBytes, (percent) =>
       onProgress(`${percent} % of ${Math.ceil(totalBytes / 2 ** 20)} MiB`),
     );
     const layers: ImageParts['layers'][number][] = [];
     for (const layer of image.layers)
-      layers.push({ file: await this.#layerFile(access, layer, pins, count), start: 0, size: layer.size });
+      layers.push({
+        file: await this.#layerFile(access, layer, pins, count),
+        start: 0,
+        size: layer.size,
+      });
     return { ...image, layers };
   }
 
-  async #layerFile(access: RegistryAccess, layer: Layer, pins: DisposableStack, count: (bytes: number) => void): Promise<string> {
+  async #layerFile(
+    access: RegistryAccess,
+    layer: Layer,
+    pins: DisposableStack,
+    count: (bytes: number) => void,
+  ): Promise<string> {
     const files = this.#files;
     // Any manifest can name any digest, so an anonymous pull must not find the layers that needed a login.
     const publicFile = `layer-${hashOf(layer.digest)}`;
@@ -126,7 +142,12 @@ export class Downloads {
   }
 
   /** Appends the rest of a layer to a file, and returns whether the file then has the layer's digest. */
-  async #complete(access: RegistryAccess, { digest, size }: Layer, path: string, count: (bytes: number) => void): Promise<boolean> {
+  async #complete(
+    access: RegistryAccess,
+    { digest, size }: Layer,
+    path: string,
+    count: (bytes: number) => void,
+  ): Promise<boolean> {
     const { registries, transferCap } = this.#deps;
     await using file = await open(path, 'a', 0o600);
     const hash = await hashFile(path);
@@ -142,7 +163,8 @@ export class Downloads {
         offsetBytes += chunk.length;
         if (offsetBytes > size) return;
       }
-      if (offsetBytes < size) throw unreachableRegistry(access.reference.registry, 'a layer ended early');
+      if (offsetBytes < size)
+        throw unreachableRegistry(access.reference.registry, 'a layer ended early');
     };
     await this.#retry(access, request, () => offsetBytes);
     await file.sync();
@@ -150,14 +172,19 @@ export class Downloads {
   }
 
   /** Repeats a request after a temporary failure. A change of `position` resets the count of failures. */
-  async #retry<Result>({ stop }: RegistryAccess, request: () => Promise<Result>, position = () => 0): Promise<Result> {
+  async #retry<Result>(
+    { stop }: RegistryAccess,
+    request: () => Promise<Result>,
+    position = () => 0,
+  ): Promise<Result> {
     for (let failures = 0; ; failures++) {
       const before = position();
       try {
         return await request();
       } catch (error) {
         if (position() !== before) failures = 0;
-        if (toMusterError(error).code !== 'UNAVAILABLE' || failures + 1 === requestsMax) throw error;
+        if (toMusterError(error).code !== 'UNAVAILABLE' || failures + 1 === requestsMax)
+          throw error;
         await pause(this.#deps.clock, backoffMs(retryBackoff, failures), stop);
         if (stop?.aborted) throw error;
       }

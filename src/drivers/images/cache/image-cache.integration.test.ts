@@ -34,7 +34,8 @@ async function startRegistry(t: TestContext, intercept: Interceptor = () => fals
     const key = request.url?.split('/').at(-1) ?? '';
     const body = blobs.get(key);
     requested.push(key);
-    if (!intercept(request, response, body ?? Buffer.alloc(0))) response.writeHead(body ? 200 : 404).end(body);
+    if (!intercept(request, response, body ?? Buffer.alloc(0)))
+      response.writeHead(body ? 200 : 404).end(body);
   }).listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.after(() => server.close());
@@ -50,7 +51,9 @@ async function startRegistry(t: TestContext, intercept: Interceptor = () => fals
     downloadsOf: (layer: Buffer) => requested.filter((key) => key === digestOf(layer)).length,
     /** Returns the image's name. */
     push(tag: string, ...layers: Buffer[]): string {
-      const config = add(Buffer.from(JSON.stringify({ rootfs: { diff_ids: layers.map(digestOf) } })));
+      const config = add(
+        Buffer.from(JSON.stringify({ rootfs: { diff_ids: layers.map(digestOf) } })),
+      );
       const manifest = Buffer.from(JSON.stringify({ config, layers: layers.map(add) }));
       add(manifest);
       blobs.set(tag, manifest);
@@ -73,17 +76,27 @@ function startNode(t: TestContext, plainHttpRegistries: string[] = []) {
   const images = imageCacheFor(store, cache, { clock, plainHttpRegistries });
   return {
     time,
-    files: (kind: string) => readdirSync(cache).filter((file) => file.startsWith(kind)).map((file) => join(cache, file)),
+    files: (kind: string) =>
+      readdirSync(cache)
+        .filter((file) => file.startsWith(kind))
+        .map((file) => join(cache, file)),
     /** Returns the directory of the unpacked image. */
     pull: async (name: string, isPublicOnly = false) =>
-      join(home, 'images', await images.pull({ name, isolationLevel: 'sandbox', isPublicOnly }, () => {})),
+      join(
+        home,
+        'images',
+        await images.pull({ name, isolationLevel: 'sandbox', isPublicOnly }, () => {}),
+      ),
   };
 }
 
 test('images share the download of a layer for as long as the node has one of them', async (t) => {
   const [registry, node] = [await startRegistry(t), startNode(t)];
   const [base, first, second] = [layerWith('base'), layerWith('first'), layerWith('second')];
-  const [removed] = await Promise.all([node.pull(registry.push('1', base, first)), node.pull(registry.push('2', base, second))]);
+  const [removed] = await Promise.all([
+    node.pull(registry.push('1', base, first)),
+    node.pull(registry.push('2', base, second)),
+  ]);
   rmSync(removed, { recursive: true });
   node.time.aheadMs = 2 * unusedRetentionMs;
   const image = await node.pull(registry.push('3', base, first, second));
@@ -112,7 +125,10 @@ for (const hasRanges of [true, false]) {
 test('damaged files in the cache are downloaded again', async (t) => {
   const layer = layerWith('file');
   let isCut = true;
-  const registry = await startRegistry(t, (_, response, body) => isCut && body === layer && response.end(layer.subarray(0, 1000)));
+  const registry = await startRegistry(
+    t,
+    (_, response, body) => isCut && body === layer && response.end(layer.subarray(0, 1000)),
+  );
   const node = startNode(t);
   const damage = (kind: string) => {
     const [path = ''] = node.files(kind);
@@ -145,10 +161,14 @@ test('a registry behind a redirect gets its own token, and never the login', asy
     const challenge = { 'www-authenticate': `Bearer realm="http://${headers.host}/token"` };
     return headers.authorization !== 'Bearer t' && response.writeHead(401, challenge).end();
   });
-  const front = await startRegistry(t, ({ url }, response) => response.writeHead(307, { location: `http://${target.host}${url}` }).end());
+  const front = await startRegistry(t, ({ url }, response) =>
+    response.writeHead(307, { location: `http://${target.host}${url}` }).end(),
+  );
   const name = target.push('1', layerWith('file')).replace(target.host, front.host);
   await startNode(t).pull(name);
-  await new Repository(parseImageName(name) ?? assert.fail(), systemClock, { login: 'c2VjcmV0' }).digest();
+  await new Repository(parseImageName(name) ?? assert.fail(), systemClock, {
+    login: 'c2VjcmV0',
+  }).digest();
   assert.deepEqual(seen, new Set([undefined, 'Bearer t']));
 });
 

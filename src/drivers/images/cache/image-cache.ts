@@ -1,7 +1,11 @@
 /** Decides where an image comes from, for every runtime. It runs in the daemon; see ../README.md. */
 import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
-import { canonicalImageName, type ImageReference, parseImageName } from '../../../domain/runtimes/image-reference.ts';
+import {
+  canonicalImageName,
+  type ImageReference,
+  parseImageName,
+} from '../../../domain/runtimes/image-reference.ts';
 import { MusterError, reworded, succeeds, toMusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { HeldImage } from '../../../platform/link/ports.ts';
@@ -56,16 +60,25 @@ export class ImageCache implements NodeImages {
     const { driver, transferCap, plainHttpRegistries } = this.#deps;
     const { name, isolationLevel, archive, build } = request;
     if (build) return await driver.pullImage(request, onProgress);
-    const waiter = { ...request, onProgress: (progress: string) => onProgress(`fetching ${name}: ${progress}`) };
+    const waiter = {
+      ...request,
+      onProgress: (progress: string) => onProgress(`fetching ${name}: ${progress}`),
+    };
     if (archive)
-      return await this.#pulls.join(`${isolationLevel} ${archive.sha256}`, waiter, (abort, report) =>
-        driver.pullImage({ ...request, abort }, report),
+      return await this.#pulls.join(
+        `${isolationLevel} ${archive.sha256}`,
+        waiter,
+        (abort, report) => driver.pullImage({ ...request, abort }, report),
       );
     const reference = parseImageName(name);
     if (!reference) throw new MusterError('INVALID_ARGUMENT', `invalid image name: ${name}`);
     const named = { ...waiter, reference };
-    // An engine can neither limit the rate of a pull, nor be told to omit TLS for one.
-    if (!mayUseEngineImages(request) || transferCap || plainHttpRegistries?.includes(reference.registry))
+    // An engine can neither limit the rate of a pull, nor omit TLS for one.
+    if (
+      !mayUseEngineImages(request) ||
+      transferCap ||
+      plainHttpRegistries?.includes(reference.registry)
+    )
       return await this.#fromRegistry(named);
     try {
       const id = await driver.pullImage(request, onProgress);
@@ -139,7 +152,9 @@ export class ImageCache implements NodeImages {
   #supply(request: NamedRequest, origin: Origin): Promise<string> {
     const key = `${request.isolationLevel} ${contentId(origin.content)} ${origin.sender}`;
     if (this.#pulls.isRunning(key)) origin.drop?.();
-    return this.#pulls.join(key, request, (stop, onProgress) => this.#import(request, origin, { stop, onProgress }));
+    return this.#pulls.join(key, request, (stop, onProgress) =>
+      this.#import(request, origin, { stop, onProgress }),
+    );
   }
 
   /** Gives an image to the driver. It is downloaded only if the driver asks for it. */
@@ -163,7 +178,13 @@ export class ImageCache implements NodeImages {
     try {
       const source = { name, isolationLevel, content: { ...content, sender, fetch }, abort: stop };
       const id = await this.#deps.driver.pullImage(source, onProgress);
-      if (downloaded) await this.#files.write('image', contentId(content), { name, isolationLevel, content, downloaded });
+      if (downloaded)
+        await this.#files.write('image', contentId(content), {
+          name,
+          isolationLevel,
+          content,
+          downloaded,
+        });
       return id;
     } catch (error) {
       pins.dispose();
@@ -177,7 +198,9 @@ export class ImageCache implements NodeImages {
   }
 
   #sweep(): Promise<void> {
-    return this.#files.sweep(async (image) => (await this.#held(image, image.content)) !== undefined);
+    return this.#files.sweep(
+      async (image) => (await this.#held(image, image.content)) !== undefined,
+    );
   }
 
   async #heldDigest(request: NamedRequest, digest: string | null | undefined, holder: string) {
@@ -185,9 +208,17 @@ export class ImageCache implements NodeImages {
   }
 
   /** Returns the id of an image that the driver already has. */
-  async #held({ name, isolationLevel }: Pick<ImageSource, 'name' | 'isolationLevel'>, content?: ImageContent): Promise<string | undefined> {
+  async #held(
+    { name, isolationLevel }: Pick<ImageSource, 'name' | 'isolationLevel'>,
+    content?: ImageContent,
+  ): Promise<string | undefined> {
     const unused = { sender: '', fetch: async () => throwImageNotFound(name) };
-    const source = { name, isolationLevel, isOffline: true, ...(content && { content: { ...content, ...unused } }) };
+    const source = {
+      name,
+      isolationLevel,
+      isOffline: true,
+      ...(content && { content: { ...content, ...unused } }),
+    };
     // If the driver has a fault, the pull that follows reports it.
     return await this.#deps.driver.pullImage(source, () => {}).catch(() => undefined);
   }
@@ -207,14 +238,18 @@ export class ImageCache implements NodeImages {
     const inEngine = () => this.#inEngine(name, reference);
     // A tag may have been rebuilt in the engine. For a digest, the cache needs no help from the registry.
     return reference.digest === null
-      ? ((await inEngine()) ?? (await this.#inCache(await this.#files.read('name', nameKey(reference)))))
+      ? ((await inEngine()) ??
+          (await this.#inCache(await this.#files.read('name', nameKey(reference)))))
       : ((await this.#inCache(reference.digest)) ?? (await inEngine()));
   }
 
   async #inCache(digest: string | undefined) {
-    const image = digest === undefined ? undefined : await this.#files.read('image', contentId({ digest }));
+    const image =
+      digest === undefined ? undefined : await this.#files.read('image', contentId({ digest }));
     if (!image || image.content.scope) return undefined;
-    const sizes = await Promise.all(filesOf(image.downloaded).map((file) => this.#files.sizeOf(file)));
+    const sizes = await Promise.all(
+      filesOf(image.downloaded).map((file) => this.#files.sizeOf(file)),
+    );
     if (!sizes.every((size) => size !== undefined)) return undefined;
     const sizeBytes = sizes.reduce((sum, size) => sum + size, 0);
     return { digest: image.content.digest, sizeBytes, open: () => this.#open(image.downloaded) };
@@ -225,12 +260,21 @@ export class ImageCache implements NodeImages {
     const found = await driver.findImage?.(name);
     if (!found) return undefined;
     const digest = reference.digest ?? found.digest;
-    const manifests = digest === found.digest ? [] : await this.#manifestsOf(reference, digest).catch(() => undefined);
+    const manifests =
+      digest === found.digest
+        ? []
+        : await this.#manifestsOf(reference, digest).catch(() => undefined);
     async function* chunks(documents: readonly string[]) {
       yield* entriesOf(documents);
       yield* (await driver.packImage?.(name)) ?? throwImageNotFound(name);
     }
-    return manifests && { ...found, digest, open: () => Readable.from(chunks(manifests), { objectMode: false }) };
+    return (
+      manifests && {
+        ...found,
+        digest,
+        open: () => Readable.from(chunks(manifests), { objectMode: false }),
+      }
+    );
   }
 
   async #manifestsOf(reference: ImageReference, digest: string): Promise<readonly string[]> {
@@ -248,7 +292,9 @@ export class ImageCache implements NodeImages {
     const files = this.#files;
     async function* chunks() {
       using directory = Directory.open(files.directory);
-      yield* typeof downloaded === 'string' ? createReadStream(files.pathOf(downloaded)) : archiveOf(downloaded, directory);
+      yield* typeof downloaded === 'string'
+        ? createReadStream(files.pathOf(downloaded))
+        : archiveOf(downloaded, directory);
     }
     return Readable.from(chunks());
   }
@@ -263,8 +309,15 @@ function mayUseEngineImages({ isolationLevel, isPublicOnly }: ImageRequest): boo
  * A digest is not a permission. A task that is limited to public images therefore uses a copy that is tied to
  * where it came from: an anonymous download, or another node on behalf of the same account.
  */
-function contentOf({ reference, isPublicOnly }: NamedRequest, digest: string, holder: string): ImageContent {
-  return { digest, ...(isPublicOnly && { scope: { repository: repositoryName(reference), holder } }) };
+function contentOf(
+  { reference, isPublicOnly }: NamedRequest,
+  digest: string,
+  holder: string,
+): ImageContent {
+  return {
+    digest,
+    ...(isPublicOnly && { scope: { repository: repositoryName(reference), holder } }),
+  };
 }
 
 /** @param holder Absent if the registry resolved the name with the machine's credentials. */

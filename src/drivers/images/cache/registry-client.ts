@@ -2,7 +2,11 @@
 import { closeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Readable } from 'node:stream';
-import { canonicalImageName, type ImageReference, parseImageName } from '../../../domain/runtimes/image-reference.ts';
+import {
+  canonicalImageName,
+  type ImageReference,
+  parseImageName,
+} from '../../../domain/runtimes/image-reference.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { RpcChannel } from '../../../lib/rpc/channel.ts';
 import { KeyedSlots } from '../../../lib/slots.ts';
@@ -57,14 +61,22 @@ export class RegistryClient {
   }
 
   /** Fetches the image's manifests, config and list of layers for this machine's platform. */
-  async describe(access: RegistryAccess, digest: string, { checksPlatform = false } = {}): Promise<RegistryImage> {
+  async describe(
+    access: RegistryAccess,
+    digest: string,
+    { checksPlatform = false } = {},
+  ): Promise<RegistryImage> {
     using lease = await this.#lease(access);
     const described = lease.channel.call('describe', { digest, checksPlatform }, access.stop);
     return validResult(RegistryImage, await described.catch(rethrow));
   }
 
   /** Streams a layer from an offset. The caller must verify its digest. */
-  async *readBlob(access: RegistryAccess, digest: string, offsetBytes: number): AsyncGenerator<Buffer> {
+  async *readBlob(
+    access: RegistryAccess,
+    digest: string,
+    offsetBytes: number,
+  ): AsyncGenerator<Buffer> {
     using lease = await this.#lease(access);
     try {
       const { body } = await lease.channel.call('openBlob', { digest, offsetBytes }, access.stop);
@@ -106,7 +118,10 @@ export class RegistryClient {
     return { channel, [Symbol.dispose]: release };
   }
 
-  async #connect(key: string, { reference, isAnonymous, stop }: RegistryAccess): Promise<SharedProcess> {
+  async #connect(
+    key: string,
+    { reference, isAnonymous, stop }: RegistryAccess,
+  ): Promise<SharedProcess> {
     const pair = createSocketPair();
     if (pair === undefined) throw tooManyFiles();
     const socket = new Socket({ fd: pair[0], readable: true, writable: true });

@@ -21,7 +21,11 @@ export class SharedPulls {
   }
 
   /** Resolves with the result of the pull with this key, which `start` begins unless it is in progress. */
-  async join(key: string, waiter: Waiter, start: (stop: AbortSignal, onProgress: OnProgress) => Promise<string>): Promise<string> {
+  async join(
+    key: string,
+    waiter: Waiter,
+    start: (stop: AbortSignal, onProgress: OnProgress) => Promise<string>,
+  ): Promise<string> {
     waiter.abort?.throwIfAborted();
     let pull = this.#pulls.get(key);
     if (!pull || pull.stop.signal.aborted) {

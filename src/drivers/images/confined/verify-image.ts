@@ -25,7 +25,8 @@ export async function verifyArchive(directory: string, digest: string): Promise<
     documents.push(text);
     return text;
   };
-  const manifest = digestOf(config) === digest ? undefined : await verifiedManifest(digest, config, read);
+  const manifest =
+    digestOf(config) === digest ? undefined : await verifiedManifest(digest, config, read);
   const layers = named.layers.map((name) => archive.byteRangeOf(name));
   let remaining = driverLimits.imageBytesMax;
   const count = (bytes: number) => {
@@ -36,7 +37,8 @@ export async function verifyArchive(directory: string, digest: string): Promise<
     return { documents, config, layers };
   // An engine exports layers in another compression, so only the digests of their content still apply.
   const { diff_ids: expected } = parseDocument(ImageLayers, config).rootfs;
-  if (expected.length !== layers.length) throw new Error('the layer count does not match the config');
+  if (expected.length !== layers.length)
+    throw new Error('the layer count does not match the config');
   for (const [index, name] of named.layers.entries()) {
     const found = await digestOfStream(await archive.open(name), count);
     if (found !== expected[index])

@@ -35,7 +35,8 @@ export function unreachableRegistry(host: string, details: string, cause?: unkno
   return new MusterError('UNAVAILABLE', `the registry ${host} cannot be reached`, {
     details,
     suggestion: /certificate|x509|tls|ssl|HTTP response|EPROTO/i.test(details)
- ? `add the registry's CA to the node's system; if it has no TLS, add ${host} to worker.insecure_registries` : 'without internet access, use an archive: muster run --image ./image.tar',
+      ? `add the registry's CA to the node's system; if it has no TLS, add ${host} to worker.insecure_registries`
+      : 'without internet access, use an archive: muster run --image ./image.tar',
     cause,
   });
 }

@@ -425,7 +425,8 @@ const table = [
     key: 'worker.insecure_registries',
     kind: 'list',
     default: '',
-    description: 'image registries that are accessed without TLS, as written in image names, such as `nas.local:5000`',
+    description:
+      'image registries that are accessed without TLS, as written in image names, such as `nas.local:5000`',
   },
   {
     key: 'worker.opt_directories',
