@@ -130,6 +130,7 @@ async function enrol(home: string, count: number): Promise<LightweightWorkers> {
       ...model,
       ...own,
       isCertificateUsed: true,
+      hasProcessKeys: false,
       outbound: 'configured',
       hasNoGossipKey: true,
     };
