@@ -90,25 +90,6 @@ describe('an image in an OCI container', () => {
   );
 
   test(
-    'the items of a job array get new containers from one mount helper',
-    withImage(async (world, base) => {
-      // Concurrent tests start helpers too, but those end after one container.
-      const sightings = new Map<number, number>();
-      for (const _ of [1, 2, 3]) {
-        const script = 'mkdir /new /work/new && echo clean';
-        assert.equal(
-          (await world.run(['sh', '-c', script], { ...base, series: 'g1' })).stdout,
-          'clean\n',
-        );
-        for (const pid of await pidsWith('__mounts'))
-          if (readProcessStat(pid)?.parentPid === process.pid)
-            sightings.set(pid, (sightings.get(pid) ?? 0) + 1);
-      }
-      assert.equal([...sightings.values()].filter((count) => count > 1).length, 1);
-    }),
-  );
-
-  test(
     'leaves no setuid file or mount that a host user can reach',
     withImage(async (world, _, t) => {
       const base = await load(t, world, { attributes: { 'bin/busybox': [0, 0, 0o4755] } });
@@ -188,7 +169,7 @@ describe('an image in an OCI container', () => {
     'entering a container runs none of its files with privileges',
     withImage(async (world, _, t) => {
       const report =
-        '#!/bin/sh\ncat /proc/self/uid_map /proc/self/status | grep -e 65536 -e ^Seccomp: -e ^NoNew -e CapEff | xargs; ls /proc/$$/fd | xargs\n';
+        '#!/bin/sh\ncat /proc/self/uid_map /proc/self/status | grep -e 65536 -e ^Seccomp: -e ^NoNew -e CapEff | xargs; ls /proc/$$/fd; true\n';
       const trap = '#!/bin/sh\ntouch /trapped\n';
       const traps = ['nsenter', 'setpriv', 'setsid', 'runc'].map(
         (name) => [`bin/${name}`, trap] as const,
@@ -376,3 +357,22 @@ describe('an image in an OCI container', () => {
     });
   });
 });
+
+// This test runs alone, because it would also see the helpers of concurrent tests.
+test(
+  'the items of a job array get new containers from one mount helper',
+  withImage(async (world, base) => {
+    const sightings = new Map<number, number>();
+    for (const _ of [1, 2, 3]) {
+      const script = 'mkdir /new /work/new && echo clean';
+      assert.equal(
+        (await world.run(['sh', '-c', script], { ...base, series: 'g1' })).stdout,
+        'clean\n',
+      );
+      for (const pid of await pidsWith('__mounts'))
+        if (readProcessStat(pid)?.parentPid === process.pid)
+          sightings.set(pid, (sightings.get(pid) ?? 0) + 1);
+    }
+    assert.equal([...sightings.values()].filter((count) => count > 1).length, 1);
+  }),
+);

@@ -279,7 +279,7 @@ try: s.recv(1)
 except (ConnectionError, ssl.SSLError): pass
 print("closed")`;
     const program = first.machine.start('python3', ['-c', code, key.trim()]);
-    await until('the client has authenticated', () => program.stdout || program.stderr);
+    await until('the client has authenticated', () => program.stdout + program.stderr !== '');
     await first.expect('keys', 'remove', 'own');
     const { stdout, stderr } = await program.ended;
     assert.equal(stdout, 'local\nclosed\n', stderr);
