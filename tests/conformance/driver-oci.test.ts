@@ -25,6 +25,8 @@ import {
 import { assertPipesWork } from './piped-commands.ts';
 import { openScreen } from './screen.ts';
 
+after(endSharedWorlds);
+
 async function worldOf(t: TestContext, createWorld = sharedWorld) {
   if (!needsBusybox(t)) return undefined;
   const world = await createWorld(t, subject);
@@ -56,8 +58,6 @@ async function sleeper(seconds: string): Promise<number> {
 const modes = [{}, { container: { cap_add: ['NET_ADMIN'] } }];
 
 describe('an image in an OCI container', () => {
-  after(endSharedWorlds);
-
   defineContainerTests('sandbox', worldOf);
 
   test(
