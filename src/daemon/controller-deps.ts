@@ -107,8 +107,8 @@ export async function openControllerDeps(
       filesBytesMax: sizeSetting(config, 'backups.files_max'),
     }),
     backupSettings: backupSettings(home, config, membership().cluster.id),
-    imageByDigest: async (name) =>
-      name === undefined ? null : await host.registries.nameByDigest(name),
+    imageByDigest: async (name, login) =>
+      name === undefined ? null : await host.registries.nameByDigest(name, login),
     lanProbe: {
       domain: localAddresses.domain,
       isNodeAt: async (nodeId, to) =>

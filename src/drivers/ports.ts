@@ -91,6 +91,8 @@ export interface ImageRequest extends Omit<ImageSource, 'content' | 'isOffline'>
    * another reason, even if the task names its digest.
    */
   readonly isPublicOnly?: boolean;
+  /** The account's own `USER:PASSWORD`. What it downloads is available only to that account. */
+  readonly login?: string | undefined;
   /**
    * Requests the image from another node after the registry has failed. A string result explains
    * why no node can supply it.
@@ -112,10 +114,11 @@ export interface NodeImages {
 
 /**
  * Starts the process that communicates with the registry of an image's repository. It serves
- * `registryOperations` on the socket until that closes. `isAnonymous` withholds the machine's login.
+ * `registryOperations` on the socket until that closes. `login` is a Base64 `USER:PASSWORD`.
+ * Null means none, and absent means the machine's.
  */
 export type StartRegistryProcess = (
-  repository: { readonly name: string; readonly isAnonymous: boolean },
+  repository: { readonly name: string; readonly login?: string | null },
   socket: number,
   abort: AbortSignal | undefined,
 ) => Promise<void>;

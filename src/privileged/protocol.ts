@@ -161,7 +161,7 @@ export const privilegedOperations = {
   'node.suspend': operation(Nothing).returns<void>(),
   /** See `StartRegistryProcess`. */
   'node.startRegistryProcess': operation(
-    fields({ name: Text, isAnonymous: Flag, socket }),
+    fields({ name: Text, login: Type.Optional(nullable(Text)), socket }),
   ).returns<void>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),

@@ -129,6 +129,7 @@ export function servicesModule(
         volumes,
         clock,
         imageByDigest,
+        openSecret: (name) => later().secrets.open(name),
         stableName: context.stableName,
       });
       endpoints.add(serviceEndpoints, operations.endpoints);

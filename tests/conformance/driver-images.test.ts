@@ -394,6 +394,18 @@ describe('an image in a sandbox', () => {
     assert.equal(await bring(world, { name, isPublicOnly: true }), image);
   });
 
+  test('is available only to the account whose login pulled it', async (t) => {
+    const world = await start(t, makeWorld);
+    if (!world) return;
+    const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
+    registry.login = 'ann:secret';
+    const name = `${registry.name}@${registry.digest}`;
+    await bring(world, { name, account: 'ann', login: 'ann:secret\n' });
+    for (const other of [{}, { isPublicOnly: true }, { login: 'bob:guess' }])
+      await assert.rejects(bring(world, { name, account: 'bob', ...other }), { code: 'NOT_FOUND' });
+    assert.equal(await imagesOf(world).find(name), null);
+  });
+
   test('is not available under a name with the hash of its archive', async (t) => {
     const world = await start(t, makeWorld);
     if (!world) return;

@@ -1,5 +1,6 @@
 /** End-to-end tests of running container images from archives, registries and other nodes. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { request } from 'node:https';
@@ -57,6 +58,44 @@ describe('container images', () => {
       await home.muster('services', 'list', '--format', 'json'),
     );
     assert.deepEqual([state, ready], ['running', 1]);
+  });
+
+  test('a secret pulls and pins a private image, and does not reach the container', async (t) => {
+    if (!needsBusybox(t)) return;
+    const archive = await makeImage(t, { isOci: true, files: { private: '' } });
+    const registry = await startRegistry(t, archive);
+    registry.login = 'ann:hunter2';
+    const {
+      argv: [program, ...args],
+      env,
+    } = home.terminalCommand('secrets', 'set', 'login');
+    execFileSync(program, args, { env, input: registry.login });
+    const run = (host = '') =>
+      home.muster(
+        'run',
+        '--image',
+        registry.name,
+        '--secret',
+        `login=registry:${host}`,
+        '--',
+        'sh',
+        '-c',
+        'env; cat /run/secrets/*; true',
+      );
+    await assert.rejects(run('other.example'), /is not the image's registry/);
+    assert.doesNotMatch(await run(registry.name.split('/')[0]), /hunter2/);
+    const service = {
+      image: registry.name,
+      command: 'sleep 600',
+      stop_grace_period: '1s',
+      'x-muster': { name: 'private', registry_secret: 'login' },
+    };
+    await writeFile(`${archive}.yaml`, JSON.stringify({ name: 'closed', services: { service } }));
+    await home.muster('deploy', '-f', `${archive}.yaml`);
+    registry.requests.length = 0;
+    await home.muster('services', 'restart', 'private');
+    assert.deepEqual(registry.requests, [], 'a replica with a pinned image resolves no tag');
+    await home.muster('projects', 'remove', 'closed');
   });
 
   test("a container's users can change a cached input and environment, and return outputs", async (t) => {

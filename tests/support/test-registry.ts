@@ -17,6 +17,8 @@ export interface TestRegistry {
   readonly requests: string[];
   /** The fault to inject. */
   fault: 'none' | 'empty' | 'other bytes' | 'busy' | 'endless';
+  /** The `USER:PASSWORD` that a token requires. */
+  login?: string;
   /** Number of never-ending layer downloads in progress. */
   endless: number;
 }
@@ -41,6 +43,8 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
     if (registry.fault === 'empty') return respond(404, {});
     // Podman requests more scopes than the challenge names.
     const isTokenRequest = /^\/token\?(?=.*service=test).*scope=(pull|repository)/.test(url);
+    const isDenied = registry.login && headers.authorization !== `Basic ${btoa(registry.login)}`;
+    if (isTokenRequest && isDenied) return respond(401, {});
     if (isTokenRequest) return respond(200, {}, '{"token":"t"}');
     const [, sha256 = ''] = /sha256:([0-9a-f]{64})$/.exec(url) ?? [];
     const content = () => {

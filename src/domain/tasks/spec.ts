@@ -222,12 +222,13 @@ export const TaskSpec = Type.Object(
         SecretName,
         Type.String({
           maxLength: 256,
-          pattern: '^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$',
+          pattern:
+            '^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*|registry:[A-Za-z0-9._:-]+)$',
         }),
         {
           maxProperties: taskLimits.secretsPerTaskMax,
           description:
-            'maps a secret name to the environment variable, or the file under /run/secrets, that receives its value',
+            'maps a secret name to the environment variable, or the file under /run/secrets, that receives its value; with `registry:HOST`, it is the `USER:PASSWORD` for pulling the image',
         },
       ),
       volumes: Type.Union(

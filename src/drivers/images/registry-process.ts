@@ -13,17 +13,17 @@ import { loginOf } from './registry-login.ts';
 const slots = new Slots(driverLimits.concurrentRepositoriesMax);
 
 /**
- * The login goes directly to the new process, so the daemon of a root node never sees it.
+ * The machine's login goes directly to the new process, so the daemon of a root node never sees it.
  * @param plainHttpRegistries The setting `worker.insecure_registries`.
  */
 export function registryProcesses(
   clock: Clock,
   plainHttpRegistries: readonly string[] = [],
 ): StartRegistryProcess {
-  return async ({ name, isAnonymous }, socket, abort) => {
+  return async ({ name, login: given }, socket, abort) => {
     const reference = parseImageName(name);
     if (!reference) throw new MusterError('INVALID_ARGUMENT', `invalid image name: ${name}`);
-    const login = isAnonymous ? undefined : await loginOf(reference);
+    const login = given === undefined ? await loginOf(reference) : given;
     const helper = startUnprivileged<typeof registrySetup>('__registry', await slots.take(abort), {
       name: 'the process that downloads the image',
       uid: serviceUids.registry,

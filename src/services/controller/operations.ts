@@ -15,6 +15,7 @@ import { gatewayLimits } from '../../gateway/limits.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
 import { compareNames } from '../../lib/compare-names.ts';
+import { registrySecretOf } from '../../domain/tasks/registry-secret.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ownedBy } from '../../lib/principals.ts';
@@ -78,7 +79,7 @@ import { serviceSummary } from './summary.ts';
  * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
  * is no image, or if the registry does not respond within a few seconds.
  */
-export type ImageByDigest = (name: string | undefined) => Promise<string | null>;
+export type ImageByDigest = (name: string | undefined, login?: string) => Promise<string | null>;
 
 export type DeployRequest = Input<typeof endpoints.deploy>;
 
@@ -107,6 +108,7 @@ export interface ServiceOperationsDeps extends TaskCreators {
   readonly identities: Pick<Identities, 'hasUser'>;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
+  openSecret(name: string): string;
   stableName(): string | null;
   readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
   readonly queue: {
@@ -246,7 +248,9 @@ export class ServiceOperations {
     // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
     const own = structuredClone(requested as TaskSpec);
     const spec = await this.#admit(caller, name, own, find(), batch);
-    const image = batch?.isPlanOnly ? null : await this.#deps.imageByDigest(spec.image);
+    const image = batch?.isPlanOnly
+      ? null
+      : await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()));
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
       // Check the references again, because a secret may have changed owner during the registry
@@ -364,9 +368,17 @@ export class ServiceOperations {
     name: string | undefined,
     known: ServiceRecord | undefined,
   ) {
-    const image = await this.#deps.imageByDigest(name);
+    const image = await this.#deps.imageByDigest(name, this.#loginFor(caller, spec, known));
     this.#checkReferences(caller, spec, known);
     return image;
+  }
+
+  /** The value goes to a registry of the caller's choice, so access is checked at the moment it is read. */
+  #loginFor(caller: AuthenticatedCaller, spec: TaskSpec, known: ServiceRecord | undefined) {
+    const name = registrySecretOf(spec);
+    if (name === undefined) return undefined;
+    this.#checkReferences(caller, { command: [], secrets: { [name]: 'login' } }, known);
+    return this.#deps.openSecret(name);
   }
 
   /**

@@ -1,4 +1,5 @@
 /** Fetches the values of an attempt's secrets from the controller. */
+import { registryTargetPrefix } from '../../domain/tasks/registry-secret.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { AttemptHook } from '../../worker/node/attempt-hook.ts';
 
@@ -6,10 +7,13 @@ export function secretsHook({ link }: { readonly link: Pick<LinkClient, 'request
   return {
     name: 'secrets',
     async prepare({ assignment: { taskId, attempt, spec } }, prepared) {
-      if (spec.secrets === undefined || prepared.secrets !== undefined) return undefined;
+      const targets = Object.entries(spec.secrets ?? {}).filter(
+        ([, target]) => !target.startsWith(registryTargetPrefix),
+      );
+      if (targets.length === 0 || prepared.secrets !== undefined) return undefined;
       const { values } = await link.request('secrets_request', { task_id: taskId, attempt });
       const encoded = new Map(Object.entries(values));
-      const secrets = Object.entries(spec.secrets).map(
+      const secrets = targets.map(
         ([name, target]) =>
           [target, Buffer.from(encoded.get(name) ?? '', 'base64').toString()] as const,
       );

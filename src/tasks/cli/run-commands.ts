@@ -281,7 +281,7 @@ export function defineInputs(command: MusterCommand): void {
     .repeated('--env-from <file>', 'read environment variables from a file of NAME=VALUE lines')
     .repeated(
       '--secret <name[=target]>',
-      'pass a secret as an environment variable (NAME or NAME=VAR) or file (NAME=/run/secrets/FILE)',
+      'pass a secret as an environment variable (NAME or NAME=VAR), file (NAME=/run/secrets/FILE) or login for the image (NAME=registry:HOST)',
     )
     .repeated('--link <name:port>', 'make a service reachable by name, e.g. db:5432')
     .repeated(

@@ -6,6 +6,7 @@ import { invalidFlagValue } from '../../cli/command.ts';
 import type { Environment } from '../../cli/environment.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import { parseMount, parseVolume } from '../../domain/tasks/mount-options.ts';
+import { registryTargetPrefix } from '../../domain/tasks/registry-secret.ts';
 import type {
   DependencyCondition,
   PriorityName,
@@ -208,6 +209,7 @@ function recordOf<Value>(
 function secretsOf(flags: readonly string[]): Record<string, string> {
   return recordOf('--secret', flags, (flag) => {
     const [, name = '', target = name] = /^([^=]*)(?:=(.*))?$/s.exec(flag) ?? [];
+    if (target.startsWith(registryTargetPrefix)) return [name, target];
     if (/^[A-Za-z_]\w*$/.test(target) || target.startsWith('/')) return [name, target];
     return [name, `/run/secrets/${target}`];
   });

@@ -14,6 +14,7 @@ import {
   uploadsDirectory,
 } from '../../domain/tasks/mount-points.ts';
 import { checkMultiNode } from '../../domain/tasks/multi-node.ts';
+import { registryTargetOf, registryTargetPrefix } from '../../domain/tasks/registry-secret.ts';
 import { inputOfImage, type TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf, writesToShare } from '../../domain/tasks/storage-spec.ts';
 import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
@@ -357,13 +358,21 @@ function checkEnvironment(spec: TaskSpec): Violation | undefined {
   return undefined;
 }
 
-function checkSecrets({ secrets, env = {} }: TaskSpec): Violation | undefined {
+function checkSecrets({ secrets, image, env = {} }: TaskSpec): Violation | undefined {
   if (secrets === undefined) return undefined;
   const targets = Object.values(secrets);
   for (const [index, target] of targets.entries()) {
     const isTaken = targets.indexOf(target) !== index || Object.hasOwn(env, target);
     if (isTaken)
       return violation('secrets', `${quote(target)} is already set by env or another secret`);
+    if (target.startsWith(registryTargetPrefix)) {
+      const expected = registryTargetOf(image);
+      if (target === expected) continue;
+      return violation(
+        'secrets',
+        `${quote(target)} is not the image's registry; ${expected ? `use ${expected}` : 'remove it'}`,
+      );
+    }
     if (!target.startsWith('/') && !environmentName.test(target)) {
       return violation('secrets', `${quote(target)} is not a valid environment variable name`);
     }

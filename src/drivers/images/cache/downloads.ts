@@ -24,6 +24,9 @@ const retryBackoff = { firstMs: 1000, maxMs: 8000 };
 
 type Layer = RegistryImage['layers'][number];
 
+/** `holder` names the owner of the login. */
+type LayerAccess = RegistryAccess & { readonly holder: string };
+
 export interface DownloadDeps {
   readonly registries: RegistryClient;
   readonly clock: Clock;
@@ -87,7 +90,7 @@ export class Downloads {
    * @param checksPlatform See `registryOperations.describe`.
    */
   async fromRegistry(
-    access: RegistryAccess,
+    access: LayerAccess,
     { digest, checksPlatform }: { readonly digest: string; readonly checksPlatform: boolean },
     { onProgress, pins }: Transfer,
   ): Promise<ImageParts> {
@@ -110,15 +113,15 @@ export class Downloads {
   }
 
   async #layerFile(
-    access: RegistryAccess,
+    access: LayerAccess,
     layer: Layer,
     pins: DisposableStack,
     count: (bytes: number) => void,
   ): Promise<string> {
     const files = this.#files;
-    // Any manifest can name any digest, so an anonymous pull must not find the layers that needed a login.
+    // Any manifest can name any digest, so a pull must not find the layers that needed another login.
     const publicFile = `layer-${hashOf(layer.digest)}`;
-    const target = access.isAnonymous ? publicFile : `${publicFile}-private`;
+    const target = access.login === null ? publicFile : `${publicFile}-${hashOf(access.holder)}`;
     // One registry must not be able to stall or corrupt a download from another.
     const partial = `partial-${hashOf(access.reference.registry, target)}`;
     using _ = await this.#writers.take(partial, access.stop);
@@ -143,7 +146,7 @@ export class Downloads {
 
   /** Appends the rest of a layer to a file, and returns whether the file then has the layer's digest. */
   async #complete(
-    access: RegistryAccess,
+    access: LayerAccess,
     { digest, size }: Layer,
     path: string,
     count: (bytes: number) => void,

@@ -91,21 +91,22 @@ export class ImageCache implements NodeImages {
 
   /** Resolves a tag every time, because it can move. If that fails, uses an earlier copy or another node. */
   async #fromRegistry(request: NamedRequest): Promise<string> {
-    const { reference, isPublicOnly: isAnonymous = false, account = '', abort } = request;
+    const { reference, account = '', abort } = request;
+    const { login, holder } = credentialsOf(request);
     // An image pinned by digest is immutable, so a local copy is always current.
-    for (const holder of isAnonymous ? [publicHolder, account] : [account]) {
-      const pinned = await this.#heldDigest(request, reference.digest, holder);
+    for (const each of isScoped(request) ? [holder, account] : [holder]) {
+      const pinned = await this.#heldDigest(request, reference.digest, each);
       if (pinned) return pinned;
     }
-    const key = nameKey(reference, isAnonymous ? publicHolder : undefined);
+    const key = nameKey(reference, isScoped(request) ? holder : undefined);
     let digest: string;
     try {
-      digest = await this.#deps.registries.resolve({ reference, isAnonymous, stop: abort });
+      digest = await this.#deps.registries.resolve({ reference, login, stop: abort });
     } catch (error) {
       const isOutage = toMusterError(error).code === 'UNAVAILABLE';
       const last = isOutage ? await this.#files.read('name', key) : undefined;
       return (
-        (await this.#heldDigest(request, last, publicHolder)) ??
+        (await this.#heldDigest(request, last, holder)) ??
         (mayUseEngineImages(request) ? await this.#held(request) : undefined) ??
         (await this.#fromPeer(request, unusableImageError(request.name, error)))
       );
@@ -113,10 +114,10 @@ export class ImageCache implements NodeImages {
     // An engine may be able to emulate another architecture.
     const checksPlatform = !runtimeFor(request.isolationLevel).isEngine;
     const id = await this.#supply(request, {
-      content: contentOf(request, digest, publicHolder),
+      content: contentOf(request, digest, holder),
       sender: repositoryName(reference),
       download: (transfer) => {
-        const access = { reference, isAnonymous, stop: transfer.stop };
+        const access = { reference, login, holder, stop: transfer.stop };
         return this.#downloads.fromRegistry(access, { digest, checksPlatform }, transfer);
       },
     });
@@ -280,7 +281,7 @@ export class ImageCache implements NodeImages {
   async #manifestsOf(reference: ImageReference, digest: string): Promise<readonly string[]> {
     const known = await this.#files.read('manifests', contentId({ digest }));
     if (known) return known;
-    const access = { reference, isAnonymous: false, stop: AbortSignal.timeout(manifestTimeoutMs) };
+    const access = { reference, stop: AbortSignal.timeout(manifestTimeoutMs) };
     const { documents } = await this.#deps.registries.describe(access, digest);
     await this.#files.write('manifests', contentId({ digest }), documents);
     await this.#sweep();
@@ -300,23 +301,35 @@ export class ImageCache implements NodeImages {
   }
 }
 
+/** Whether the pull uses neither the machine's login nor its images. */
+function isScoped({ isPublicOnly, login }: ImageRequest): boolean {
+  return isPublicOnly === true || login !== undefined;
+}
+
+/** Throws INVALID_ARGUMENT for a malformed login. */
+function credentialsOf({ isPublicOnly, login, account }: ImageRequest) {
+  if (login === undefined)
+    return isPublicOnly ? { login: null, holder: publicHolder } : { login, holder: 'machine' };
+  if (login.includes(':')) return { login, holder: `login of ${account}` };
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    'the secret for the registry must have the form USER:PASSWORD',
+  );
+}
+
 /** Whether the task runs in an engine, and may use that engine's images and credentials. */
-function mayUseEngineImages({ isolationLevel, isPublicOnly }: ImageRequest): boolean {
-  return Boolean(runtimeFor(isolationLevel).isEngine) && !isPublicOnly;
+function mayUseEngineImages(request: ImageRequest): boolean {
+  return Boolean(runtimeFor(request.isolationLevel).isEngine) && !isScoped(request);
 }
 
 /**
- * A digest is not a permission. A task that is limited to public images therefore uses a copy that is tied to
- * where it came from: an anonymous download, or another node on behalf of the same account.
+ * A digest is not a permission. A task without the machine's login therefore uses a copy that is tied to
+ * where it came from: an anonymous download, or one on behalf of the same account.
  */
-function contentOf(
-  { reference, isPublicOnly }: NamedRequest,
-  digest: string,
-  holder: string,
-): ImageContent {
+function contentOf(request: NamedRequest, digest: string, holder: string): ImageContent {
   return {
     digest,
-    ...(isPublicOnly && { scope: { repository: repositoryName(reference), holder } }),
+    ...(isScoped(request) && { scope: { repository: repositoryName(request.reference), holder } }),
   };
 }
 

@@ -31,8 +31,8 @@ interface SharedProcess {
 
 export interface RegistryAccess {
   readonly reference: ImageReference;
-  /** Whether to omit the machine's credentials. */
-  readonly isAnonymous: boolean;
+  /** `USER:PASSWORD`. Null: access is anonymous. Absent: the machine's login. */
+  readonly login?: string | null | undefined;
   /** Cancels the request. */
   readonly stop: AbortSignal | undefined;
 }
@@ -42,7 +42,7 @@ export class RegistryClient {
   readonly #clock: Clock;
   /**
    * Each repository has its own process, so that a hostile registry cannot reach the requests or credentials
-   * for another one. Anonymous access has another, which holds no token of the machine's account.
+   * for another one. So does each login, because a process keeps its tokens.
    */
   readonly #processes = new Map<string, SharedProcess>();
   readonly #starting = new KeyedSlots(1);
@@ -91,13 +91,13 @@ export class RegistryClient {
    * Pins a name to its current digest: `nginx:1` → `nginx@sha256:…`. Null if there is no such image or the
    * registry does not respond in time.
    */
-  async nameByDigest(name: string): Promise<string | null> {
+  async nameByDigest(name: string, login?: string): Promise<string | null> {
     const reference = parseImageName(name);
     if (reference === undefined) return null;
     if (reference.digest !== null) return name;
     const timeout = new AbortController();
     const cancel = this.#clock.after(digestTimeoutMs, () => timeout.abort());
-    const access = { reference, isAnonymous: false, stop: timeout.signal };
+    const access = { reference, login, stop: timeout.signal };
     const digest = await this.resolve(access).catch(() => null);
     cancel();
     // The tag follows the last slash. An earlier colon introduces a port.
@@ -105,7 +105,10 @@ export class RegistryClient {
   }
 
   async #lease(access: RegistryAccess): Promise<Disposable & { readonly channel: Channel }> {
-    const key = `${repositoryName(access.reference)} ${access.isAnonymous}`;
+    const key = JSON.stringify({
+      repository: repositoryName(access.reference),
+      login: access.login,
+    });
     using _ = await this.#starting.take(key, access.stop);
     const shared = this.#processes.get(key) ?? (await this.#connect(key, access));
     const { channel } = shared;
@@ -118,17 +121,23 @@ export class RegistryClient {
     return { channel, [Symbol.dispose]: release };
   }
 
-  async #connect(
-    key: string,
-    { reference, isAnonymous, stop }: RegistryAccess,
-  ): Promise<SharedProcess> {
+  async #connect(key: string, { reference, login, stop }: RegistryAccess): Promise<SharedProcess> {
     const pair = createSocketPair();
     if (pair === undefined) throw tooManyFiles();
     const socket = new Socket({ fd: pair[0], readable: true, writable: true });
     const peer = 'the process that downloads the image';
     const channel: Channel = new RpcChannel({ input: socket, output: socket, peer });
     try {
-      await this.#start({ name: canonicalImageName(reference), isAnonymous }, pair[1], stop);
+      await this.#start(
+        {
+          name: canonicalImageName(reference),
+          ...(login !== undefined && {
+            login: login && Buffer.from(login.trim()).toString('base64'),
+          }),
+        },
+        pair[1],
+        stop,
+      );
     } finally {
       // If no process has started, this also closes the channel.
       closeSync(pair[1]);

@@ -13,7 +13,7 @@ export function noSuchImage(reference: ImageReference, details: string): MusterE
   // Most registries do not distinguish a missing image from a private one for anonymous clients.
   return new MusterError('NOT_FOUND', `image not found: ${canonicalImageName(reference)}`, {
     details,
-    suggestion: 'check the name; if the image is private, run docker login on that node',
+    suggestion: `check the name; if the image is private, run docker login on that node, or add --secret NAME=registry:${registryName(reference)}`,
   });
 }
 

@@ -1,11 +1,13 @@
 /** Makes a task's image available to the driver, from an input file, a registry or another node. */
 
+import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
 import { hasRole } from '../../../domain/roles.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { omittedPrefix } from '../../../drivers/images/model/image-paths.ts';
 import type { ImageRequest, NodeImages } from '../../../drivers/ports.ts';
 import { errorText, toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import type { LinkClient } from '../../../platform/link/node.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
 import { unlessAborted } from '../waiting.ts';
@@ -15,6 +17,7 @@ interface Deps {
   readonly log: Log;
   readonly images: Pick<NodeImages, 'pull'>;
   readonly files: Pick<ControllerFiles, 'openBlob' | 'openImage'>;
+  readonly link: Pick<LinkClient, 'request'>;
   readonly identity: { readonly nodeId: string };
   /** Whether `worker.private_images` is `everyone`. */
   readonly sharesPrivateImages: boolean;
@@ -23,6 +26,7 @@ interface Deps {
 export function imageHook({
   images,
   files,
+  link,
   identity,
   sharesPrivateImages,
   log,
@@ -41,6 +45,7 @@ export function imageHook({
         abort,
         account,
         isPublicOnly,
+        login: await loginOf(link, assignment),
         ...origin,
       };
       const onProgress = (message: string) => {
@@ -53,6 +58,16 @@ export function imageHook({
       return { image: await timer.measure('image', pull) };
     },
   };
+}
+
+async function loginOf(
+  link: Deps['link'],
+  { taskId, attempt, spec }: Assignment,
+): Promise<string | undefined> {
+  const secret = registrySecretOf(spec);
+  if (secret === undefined) return undefined;
+  const { values } = await link.request('secrets_request', { task_id: taskId, attempt });
+  return Buffer.from(new Map(Object.entries(values)).get(secret) ?? '', 'base64').toString();
 }
 
 function originOf(

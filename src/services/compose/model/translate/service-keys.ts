@@ -1,4 +1,5 @@
 /** The keys of a Compose service: what each one means in Muster, and how it is translated. */
+import { registryTargetOf } from '../../../../domain/tasks/registry-secret.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { Value } from '../loader/value.ts';
 import {
@@ -117,6 +118,7 @@ const readExtension: KeyReader = (value, draft) => {
     'node',
     'port',
     'gpu_memory',
+    'registry_secret',
     'per_replica_volumes',
     ...gatewayKeys,
   );
@@ -125,6 +127,12 @@ const readExtension: KeyReader = (value, draft) => {
   readGatewayKeys(fields, draft);
   const selector = fields.node?.text();
   if (selector !== undefined) draft.constraints.push(selector);
+  const login = fields.registry_secret?.text();
+  if (login !== undefined) {
+    const target = registryTargetOf(draft.spec.image);
+    if (target) draft.spec.secrets = { ...draft.spec.secrets, [login]: target };
+    else fields.registry_secret?.problem('the service has no image from a registry');
+  }
   const gpuBytes = fields.gpu_memory?.bytes();
   if (gpuBytes !== undefined)
     draft.spec.resources = { ...draft.spec.resources, gpu_memory_bytes: gpuBytes };
