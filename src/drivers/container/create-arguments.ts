@@ -3,6 +3,7 @@
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { commandOf, imageVariableName } from '../images/model/documents.ts';
+import { defaultWorkdirOf } from '../images/workdir-files.ts';
 import { type PreparedMounts, writesToHost } from '../mounts/bind-mounts.ts';
 import { setuidCapabilities } from '../mounts/setuid-profile.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
@@ -166,8 +167,11 @@ function readerOf({ env, container = {} }: Launch, groups: readonly number[]): s
   return ['--user', `${readerId}:${readerId}`, ...home, ...groupArgs];
 }
 
-function workdirOf({ workdir }: Launch, { WorkingDir: imageWorkdir }: ImageConfig): string[] {
-  return workdir === undefined && imageWorkdir ? [] : ['--workdir', workdir ?? '/work'];
+function workdirOf(launch: Launch, { WorkingDir: imageWorkdir }: ImageConfig): string[] {
+  const { workdir } = launch;
+  return workdir === undefined && imageWorkdir
+    ? []
+    : ['--workdir', workdir ?? defaultWorkdirOf(launch)];
 }
 
 /** Wraps a command in a shell that first loads the secret environment variables. */

@@ -94,3 +94,8 @@ async function* entriesOf(directory: Directory, depth: number) {
     if (stats) yield { name, stats };
   }
 }
+
+/** Where the command starts if its image has no WORKDIR. A Compose service starts where it does in Docker. */
+export function defaultWorkdirOf({ project, confirmedProject }: Launch): string {
+  return (project ?? confirmedProject) === undefined ? '/work' : '/';
+}

@@ -22,7 +22,7 @@ import {
   type StopSignal,
   stopSignalOf,
 } from '../images/model/documents.ts';
-import { workdirToKeep } from '../images/workdir-files.ts';
+import { defaultWorkdirOf, workdirToKeep } from '../images/workdir-files.ts';
 import { writableCopiesDirectory } from '../images/model/image-paths.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
 import { mountWork } from '../mounts/work-overlay.ts';
@@ -150,7 +150,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
       ...Object.fromEntries(secretVariables),
       [attemptVariable]: attemptName(launch.key),
     },
-    workdir: launch.workdir ?? join('/', imageWorkdir || 'work'),
+    workdir: launch.workdir ?? join('/', imageWorkdir || defaultWorkdirOf(launch)),
     user,
     hostname,
     binds: mounts.binds,

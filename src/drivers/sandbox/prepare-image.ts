@@ -7,7 +7,7 @@ import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, stopSignalOf } from '../images/model/documents.ts';
 import { isWithin, normalise } from '../images/model/image-paths.ts';
 import { rootDirectory } from '../images/protocol.ts';
-import { workdirToKeep } from '../images/workdir-files.ts';
+import { defaultWorkdirOf, workdirToKeep } from '../images/workdir-files.ts';
 import type { Launch } from '../ports.ts';
 import { imagesDirectory } from '../process/host.ts';
 import type { ExecHost } from '../process/host-types.ts';
@@ -64,7 +64,7 @@ export async function prepareImage(
     writableCopies: { ...writableCopies, copied },
     // Use the image's home directory if the attempt can write to it.
     ...(writable.some((mountPath) => isWithin(user.home, mountPath)) && { home: user.home }),
-    directory: workingDirectory === '' ? '/work' : workingDirectory,
+    directory: workingDirectory === '' ? defaultWorkdirOf(launch) : workingDirectory,
     command: args,
     env: environmentOf(config),
     stopSignal: stopSignalOf(stopSignal),
