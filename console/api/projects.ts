@@ -20,6 +20,8 @@ export interface ProjectForm {
   readonly node: string;
   readonly allowPrivileged: boolean;
   readonly allowUntrusted: boolean;
+  readonly allowStorageChange: boolean;
+  readonly pull: boolean;
   /** The entries of a plan's `outside_access` that the user has allowed. */
   readonly confirmedAccess: readonly string[];
 }
@@ -46,6 +48,8 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     gateway: unwrapForm(changedSettings(gateway)).value,
     allow_privileged: form.allowPrivileged,
     allow_untrusted: form.allowUntrusted,
+    allow_storage_change: form.allowStorageChange,
+    pull: form.pull,
     confirmed_access: [...form.confirmedAccess],
     ...(directory !== '' && { directory }),
     ...(node !== '' && { node }),

@@ -229,6 +229,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     return [
       bob.tries('POST projects/plan', { name: 'blog', files }),
       ...['stop', 'start', 'restart'].map((verb) => bob.tries(`POST projects/blog/${verb}`)),
+      bob.tries('GET projects/blog/one-off?service=web'),
       bob.tries('DELETE projects/blog'),
     ];
   },

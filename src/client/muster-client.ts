@@ -352,7 +352,13 @@ export class MusterClient {
   async importVolume(
     name: string,
     archive: Readable,
-    query: { readonly node?: string; readonly replace?: boolean; readonly stop?: boolean } = {},
+    query: {
+      readonly node?: string;
+      readonly replace?: boolean;
+      readonly stop?: boolean;
+      readonly project?: string;
+      readonly project_directory?: string;
+    } = {},
   ): Promise<void> {
     const path = apiPath('volumes', name, 'archive');
     const call = { method: 'PUT', path, query, stream: archive, responseTimeoutMs: 0 } as const;

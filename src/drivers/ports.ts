@@ -139,6 +139,8 @@ export interface MountOptions {
   readonly create?: boolean;
   /** The outermost directory around the host path that is shared for writing, if there is one. */
   readonly share?: string;
+  /** The project for which the machine's owner has confirmed the host path. */
+  readonly project?: string;
 }
 
 /** A network namespace that was prepared for an attempt. Its DNS resolver is `projectResolver`. */
@@ -183,7 +185,7 @@ export interface Launch {
   readonly container?: ContainerOptions;
   /** Run the container as root on the host, even if no setting in `container` requires that. */
   readonly privileged?: boolean;
-  /** The project for which the machine's owner has confirmed the privileges. */
+  /** The project for which the machine's owner has confirmed privileges or paths. */
   readonly confirmedProject?: string;
   readonly env: Readonly<Record<string, string>>;
   /**

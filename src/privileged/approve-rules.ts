@@ -7,6 +7,7 @@ import {
 } from '../domain/nodes/lending-rules.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
+import { findProgram, runProgram } from '../lib/system/programs.ts';
 import { isDivided } from '../lib/system/service-users.ts';
 import {
   changedProjects,
@@ -23,6 +24,7 @@ type Rules = Partial<LendingRules>;
 const fileName = 'lending.json';
 /** The file in which earlier versions recorded only the approved directories. */
 const legacySharesName = 'shares.json';
+const lockName = 'lending.lock';
 const fileBytesMax = 1 << 20;
 /**
  * An unlimited capacity. Only the daemon knows the machine's real capacity, and checks a change against
@@ -40,7 +42,11 @@ export async function withApproval<Result>(
   change: OwnerChange,
   apply: () => Promise<Result>,
 ): Promise<Result> {
-  if (process.getuid?.() !== 0 || !(await isDivided(home))) return await apply();
+  const hasRecord = process.getuid?.() === 0 && (await isDivided(home));
+  const isProject = 'project' in change && process.platform === 'linux';
+  if (!hasRecord && !(isProject && Directory.exists(home))) return await apply();
+  await using _ = await lock(hasRecord ? runDirectory(home) : home);
+  if (!hasRecord) return await apply();
   await adoptRules(home, false);
   const file = approvedRulesFile(home);
   // Treat an unreadable file as empty, so that setting a rule repairs it.
@@ -52,6 +58,21 @@ export async function withApproval<Result>(
     let kept = before ?? { is_on: false };
     for (const revocation of revocationsIn(change)) kept = await changed(home, kept, revocation);
     await file.write(kept);
+    throw error;
+  }
+}
+
+/** Keeps concurrent deployments from overwriting each other's confirmations, if flock(1) is installed. */
+async function lock(path: string): Promise<AsyncDisposable> {
+  using directory = Directory.open(path);
+  const file = await directory
+    .createFile(lockName, 0o600)
+    .catch(() => directory.openFile(lockName));
+  try {
+    if (findProgram('flock')) await runProgram('flock', ['3'], { descriptors: [file.fd] });
+    return file;
+  } catch (error) {
+    await file.close();
     throw error;
   }
 }
@@ -112,6 +133,7 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
     writable_directories: _writable,
     privileged: _privileged,
     confirmed_projects: _projects,
+    project_paths: _paths,
     ...readOnly
   } = rules;
   await approvedRulesFile(home).write({ ...(isTrusted ? rules : readOnly), directories });

@@ -96,7 +96,7 @@ const launch = fields({
       AbsolutePath,
       fields({
         ...optional({ readOnly: Flag, subpath: Text, noCopy: Flag, seed: Name }),
-        ...optional({ writable: Flag, create: Flag, share: AbsolutePath }),
+        ...optional({ writable: Flag, create: Flag, share: AbsolutePath, project: Name }),
       }),
     ),
     files: Type.Array(AbsolutePath),
@@ -296,10 +296,18 @@ export const privilegedOperations = {
   'terminal.close': operation(fields({ id: Count })).returns<void>(),
 
   // `SharedDirectories`
-  'shares.shareable': operation(fields({ path: Text, isWritable: Flag })).returns<string>(),
+  'shares.shareable': operation(
+    fields({ path: Text, isWritable: Flag, ...optional({ isForProject: Flag }) }),
+  ).returns<string>(),
   /** Uses the directories that root has approved. `source` must be a host path. */
   'shares.find': operation(
-    fields({ source: AbsolutePath, writable: Flag, create: Flag, isForEngine: Flag }),
+    fields({
+      source: AbsolutePath,
+      writable: Flag,
+      create: Flag,
+      isForEngine: Flag,
+      ...optional({ project: Name }),
+    }),
   ).returns<SharedPath>(),
 
   // `HostAccounts`

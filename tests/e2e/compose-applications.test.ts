@@ -111,10 +111,10 @@ describe('a Compose project with real applications', () => {
       if (runtime === 'podman')
         await node.machine.execute('podman', ['pull', '--tls-verify=false', image], { env });
       else {
-        await node.expect(...deploy('shop'));
+        await node.expect(...deploy('shop', '--copy'));
         await untilServed('1 runs\nPONG\ntoken');
         // Only the one-off service runs again, and the database still has its table.
-        const { services } = await node.json<ProjectView>(...deploy('shop'));
+        const { services } = await node.json<ProjectView>(...deploy('shop', '--copy'));
         assert.deepEqual(
           services.map(({ service }) => service.version),
           [1, 1, 1, 1],

@@ -100,7 +100,7 @@ describe('Compose projects', () => {
 
   test('services start in order on one node, and reach each other by name', async () => {
     assert.match(
-      await deployed('shop', shop, ['--on', 'controller'], shopFiles),
+      await deployed('shop', shop, ['--on', 'controller', '--copy'], shopFiles),
       /\.\/db is not shared on the node, so it becomes the volume/,
     );
     const project = await show('shop');
@@ -127,18 +127,17 @@ describe('Compose projects', () => {
       'site/page': 'edited ',
       'db/seed': 'not copied again',
     };
-    const { stdout } = await deploy(
-      'shop',
-      next,
-      ['--on', 'controller', '--dry-run', '--format', 'json'],
-      files,
-    );
+    const flags = ['--on', 'controller', '--copy'];
+    assert.match((await deploy('shop', next, flags, files)).stderr, /\.\/db\/seed may differ/);
+    const { stdout } = await deploy('shop', next, [...flags, '--dry-run', '--format', 'json'], {
+      'db/seed': 'the seed',
+    });
     const plan: ProjectPlanView = JSON.parse(stdout);
     assert.deepEqual(
       plan.services.map(({ key, action }) => `${action} ${key}`),
       ['keep db', 'update app', 'remove migrate'],
     );
-    await deployed('shop', next, ['--on', 'controller']);
+    await deployed('shop', next, flags);
     assert.deepEqual(
       column(await show('shop'), ({ version }) => version),
       { db: 1, app: 2 },
@@ -171,7 +170,7 @@ describe('Compose projects', () => {
     assert.match(refused.stderr, /private\.env on this machine.*muster deploy --yes/);
     const confirmed = await deploy('nosy', file, ['--dry-run', '--yes']);
     assert.equal(confirmed.exitCode, 0);
-    assert.match(confirmed.stdout, /Access outside the project directory:\n.*private\.env/);
+    assert.match(confirmed.stdout, /Access to confirm:\n.*private\.env/);
   });
 
   test('a dry run distinguishes missing permissions from invalid files, and changes nothing', async () => {
@@ -181,11 +180,11 @@ describe('Compose projects', () => {
         app: { command: idle('echo written >/media/file'), volumes: [`${media}:/media`] },
       },
     };
-    const flags = ['--on', 'controller'];
+    const flags = ['--on', 'worker'];
     const denied = await deploy('player', file, [...flags, '--dry-run']);
     assert.equal(denied.exitCode, 7);
     assert.ok(
-      denied.stdout.includes(`On controller, run: muster shares create ${media} --write`),
+      denied.stdout.includes(`On worker, run: muster shares create ${media} --write`),
       denied.stdout,
     );
     assert.equal((await deploy('player', file, flags)).exitCode, 7);
@@ -201,9 +200,10 @@ describe('Compose projects', () => {
     );
     assert.equal(await controller.expect('projects', 'list', '--quiet'), 'shop\nwiki\n');
     await controller.expect('share', media, '--write');
-    await until(
-      'the share is known',
-      async () => (await deploy('player', file, ['--dry-run', '--yes'])).exitCode === 0,
+    await until('the share is known', async () =>
+      (
+        await (await controller.client()).request('GET /nodes/:id', { id: 'controller' })
+      ).lending?.rules.directories?.includes(media),
     );
     const unconfirmed = await deploy('player', file);
     assert.equal(unconfirmed.exitCode, 7);
@@ -403,7 +403,7 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
   test('a bind mount changes its storage only with consent, even after its project was removed', async () => {
     const file = { services: { app: { command: idle(), volumes: ['./data:/data'] } } };
     const flags = ['--on', 'controller'];
-    const directory = join(bed.directory, 'album');
+    const directory = await bed.sharedDirectory('album');
     async function assertRefused(pattern: RegExp) {
       await until(`the plan matches ${pattern}`, async () =>
         pattern.test((await deploy('album', file, [...flags, '--dry-run'])).stdout),
@@ -413,10 +413,10 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
       await deployed('album', file, [...flags, '--allow-storage-change']);
       await deployed('album', file, flags);
     }
-    await deployed('album', file, flags);
     await controller.expect('shares', 'create', directory, '--write');
+    await deployed('album', file, [...flags, '--copy']);
     await assertRefused(/the data of \.\/data is in the volume album_data-/);
-    await controller.expect('shares', 'remove', directory);
+    flags.push('--copy');
     await assertRefused(/\.\/data would return to the volume album_data-/);
   });
 });

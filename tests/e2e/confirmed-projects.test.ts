@@ -1,9 +1,9 @@
-/** End-to-end tests of privileged projects that a machine's owner confirms one at a time. */
+/** End-to-end tests of the privileges and paths that a machine's owner confirms for one project. */
 import assert from 'node:assert/strict';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
+import type { HostMount, TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { makeImage } from '../support/images.ts';
 import { until } from '../support/until.ts';
 import { serveImage } from './support/image-registry.ts';
@@ -44,7 +44,7 @@ describe('confirmed projects', () => {
     }))
       await writeFile(join(directory, path), text);
     const { exitCode, stderr } = await from.muster(
-      ['deploy', '-f', directory, '--on', 'server', '--allow-privileged', ...flags],
+      ['deploy', '-f', directory, '--on', 'server', '--allow-privileged', '--copy', ...flags],
       {},
     );
     return exitCode === 0 ? 'deployed' : stderr;
@@ -100,5 +100,71 @@ describe('confirmed projects', () => {
       (await deploy(admin, 'net', 'third', '--yes')).includes('lend confirm net'),
     );
     await client.request('DELETE /projects/:id', { id: 'net' });
+  });
+
+  async function projectWith(name: string, volumes: readonly string[]) {
+    const cwd = join(bed.directory, name);
+    await mkdir(join(cwd, 'data/empty'), { recursive: true });
+    const app = { image, command: 'sleep 600', stop_signal: 'SIGKILL', volumes };
+    await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services: { app } }));
+    async function run(from: MusterNode, ...args: string[]) {
+      const { exitCode, stdout, stderr } = await from.muster(args, { cwd });
+      return exitCode === 0 ? 'done' : stdout + stderr;
+    }
+    const within = (script: string) =>
+      owner.expect('exec', `${name}-app`, '--', 'sh', '-c', script);
+    return { cwd, run, within };
+  }
+
+  test('the paths that an owner confirms are available only to that project', async () => {
+    const { cwd, run, within } = await projectWith('album', ['./data:/data']);
+    assert.match(await run(owner, 'deploy'), /album\/data on the node, writable.*--yes/);
+    assert.equal(await run(owner, 'deploy', '--yes'), 'done');
+    await within('echo picture >/data/one');
+    assert.equal(await readFile(join(cwd, 'data/one'), 'utf8'), 'picture\n');
+
+    const client = await admin.client();
+    const { spec } = await client.request('GET /projects/:id/one-off', {
+      id: 'album',
+      service: 'app',
+    });
+    const mount = { source: join(cwd, 'data'), target: '/data' };
+    const submit = (one: HostMount) => client.submitTask({ command: ['true'], mounts: [one] });
+    await assert.rejects(client.submitTask(spec as TaskSpec), /only the machine's owner/);
+    await assert.rejects(submit(mount), { code: 'UNSATISFIABLE' });
+    await assert.rejects(submit({ ...mount, project: 'album' }), { code: 'UNSATISFIABLE' });
+
+    const remote = ['deploy', '--node-directory', cwd];
+    const refusal = await run(admin, ...remote);
+    const [command = ''] =
+      /lend confirm album \w+ --write \S+/.exec(refusal) ?? assert.fail(refusal);
+    await owner.expect(...command.split(' '));
+    await until('the version is accepted', async () => (await run(admin, ...remote)) === 'done');
+    assert.match(await owner.expect('lend', 'show'), /no privileged projects\n.*album writes/);
+
+    await symlink(owner.home, join(cwd, 'keys'));
+    await projectWith('album', ['./data:/data', './keys:/keys:ro']);
+    assert.match(await run(owner, 'deploy', '--yes'), /host path.*--allow-privileged/);
+    assert.equal(await run(owner, 'projects', 'remove', 'album', '--yes'), 'done');
+    assert.doesNotMatch(await owner.expect('lend', 'show'), /album/);
+  });
+
+  test('copies from another machine keep times, modes, links and what the service writes', async () => {
+    const { cwd, run, within } = await projectWith('notes', ['./data:/data', './app.db:/app.db']);
+    for (const path of ['app.db', 'data/old']) {
+      await writeFile(join(cwd, path), '', { mode: 0o600 });
+      await utimes(join(cwd, path), 1000, 1000);
+    }
+    await symlink('old', join(cwd, 'data/link'));
+    assert.equal(await run(admin, 'deploy'), 'done');
+    assert.equal(
+      await within('stat -c "%a %Y" /app.db /data/old; ls -F /data; echo row >/app.db'),
+      '600 1000\n600 1000\nempty/\nlink@\nold\n',
+    );
+    await writeFile(join(cwd, 'data/old'), 'edited');
+    assert.equal(await run(admin, 'deploy', '--ignore-edits'), 'done');
+    assert.equal(await within('cat /app.db /data/old'), 'row\n');
+    await writeFile(join(cwd, 'app.db'), 'edited');
+    assert.match(await run(admin, 'deploy'), /1 problem[^]*app\.db.*--allow-storage-change/);
   });
 });

@@ -27,6 +27,8 @@ const emptyProject: ProjectForm = {
   node: '',
   allowPrivileged: false,
   allowUntrusted: false,
+  allowStorageChange: false,
+  pull: false,
   confirmedAccess: [],
 };
 
@@ -183,7 +185,10 @@ const advancedFields = [
 
 function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
   const { value: isOpen } = useSignal(
-    form.allowUntrusted || advancedFields.some(([key]) => form[key] !== ''),
+    form.allowUntrusted ||
+      form.pull ||
+      form.allowStorageChange ||
+      advancedFields.some(([key]) => form[key] !== ''),
   );
   return (
     <details class="more" open={isOpen}>
@@ -196,6 +201,12 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
           {...{ name, label, hint }}
         />
       ))}
+      <Checkbox label="Pull newer images" isOn={form.pull} onChange={(pull) => set({ pull })} />
+      <Checkbox
+        label="Replace or remove mounts that hold data (--allow-storage-change)"
+        isOn={form.allowStorageChange}
+        onChange={(allowStorageChange) => set({ allowStorageChange })}
+      />
       <AllowUntrusted
         isOn={form.allowUntrusted}
         onChange={(allowUntrusted) => set({ allowUntrusted })}

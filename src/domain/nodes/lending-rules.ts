@@ -44,6 +44,11 @@ const directoryList = (description: string) =>
 export const projectNamePattern = '^[a-z0-9][a-z0-9_-]{0,127}$';
 export const projectDigestPattern = '^[0-9a-f]{32}$';
 
+export const PathAccess = Type.Record(HostPath, Type.Enum(['read', 'write']), {
+  additionalProperties: false,
+  maxProperties: 256,
+});
+
 const fields = {
   is_on: Type.Boolean({ description: 'false turns lending off, regardless of the other rules' }),
   hours: orNull(
@@ -123,6 +128,16 @@ const fields = {
         'maps each project that may run privileged to the digest of its confirmed version; only the owner can change this',
     },
   ),
+  project_paths: Type.Record(
+    Type.String({ pattern: projectNamePattern }),
+    Type.Object({ digest: Type.String({ pattern: projectDigestPattern }), paths: PathAccess }),
+    {
+      additionalProperties: false,
+      maxProperties: 256,
+      description:
+        'the files and directories that the confirmed version of each project may mount; only the owner can change this',
+    },
+  ),
   admins: Type.Boolean({
     description:
       'whether cluster admins may also change these rules; only the owner can change this',
@@ -142,6 +157,7 @@ export const LendingRules = Type.Object({
   /** Absent until the owner first sets it. */
   privileged: Type.Optional(fields.privileged),
   confirmed_projects: Type.Optional(fields.confirmed_projects),
+  project_paths: Type.Optional(fields.project_paths),
   sleep_after_ms: Type.Optional(fields.sleep_after_ms),
   /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
@@ -173,6 +189,7 @@ export const LendingChange = Type.Object(
     named_directories: Type.Optional(fields.named_directories),
     privileged: Type.Optional(fields.privileged),
     confirmed_projects: Type.Optional(fields.confirmed_projects),
+    project_paths: Type.Optional(fields.project_paths),
     admins: Type.Optional(fields.admins),
   },
   { additionalProperties: false },

@@ -7,13 +7,26 @@ export interface Shares {
   readonly writable_directories?: readonly string[];
   /** Name of a shared file system → its entry in `directories`. */
   readonly named_directories?: Readonly<Record<string, string>>;
+  /** The paths that only one Compose project may mount, by its name. */
+  readonly project_paths?: Readonly<Record<string, ProjectPaths>>;
 }
+
+export interface ProjectPaths {
+  /** The version of the project that the owner has confirmed last. */
+  readonly digest: string;
+  /** Maps the real path of a file or directory to the access that the project has. */
+  readonly paths: Readonly<Record<string, 'read' | 'write'>>;
+}
+
+/** The shares that are not restricted to a project. */
+export type CommonShares = Required<Omit<Shares, 'project_paths'>>;
 
 /** An entry of a spec's `mounts`. */
 export interface MountRequest {
   readonly source: string;
   readonly writable?: boolean;
   readonly create?: boolean;
+  readonly project?: string;
 }
 
 export const shareNamePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$';
@@ -55,8 +68,39 @@ export function writableShareOf(shares: Shares, path: string): string | undefine
   return around?.toSorted((a, b) => a.length - b.length)[0];
 }
 
+export function projectPathsOf({ project_paths: all = {} }: Shares, project: string) {
+  return Object.hasOwn(all, project) ? all[project] : undefined;
+}
+
+/** Returns the entries of `wanted` that the owner has not confirmed for the project. */
+export function unconfirmedPaths(shares: Shares, project: string, wanted: ProjectPaths['paths']) {
+  const { paths = {} } = projectPathsOf(shares, project) ?? {};
+  return Object.entries(wanted).filter(
+    ([path, access]) => paths[path] !== 'write' && paths[path] !== access,
+  );
+}
+
+/** Directories that hold kernel interfaces or the sockets of system services. */
+const systemDirectories = ['/proc', '/sys', '/dev', '/run', '/var/run'];
+/** Writing to one of these directories would give a task control of the machine. */
+const programDirectories = '/bin /boot /etc /lib /lib64 /root/.ssh /sbin /usr /var/spool'.split(
+  ' ',
+);
+
+export const overlaps = (a: string, b: string): boolean => isInside(a, b) || isInside(b, a);
+
+/** Whether only a privileged container may have this access to a real path. */
+export function isSystemPath(path: string, isWritable: boolean): boolean {
+  const directories = [...systemDirectories, ...(isWritable ? programDirectories : [])];
+  return directories.some((directory) => overlaps(path, directory));
+}
+
 /** Returns the command with which the node's owner would allow the mount, or undefined if it is allowed. */
-export function missingShare(shares: Shares, { source, writable }: MountRequest) {
+export function missingShare(shares: Shares, { source, writable, project }: MountRequest) {
+  if (project !== undefined) {
+    const missing = unconfirmedPaths(shares, project, { [source]: writable ? 'write' : 'read' });
+    return missing.length > 0 ? 'muster deploy' : undefined;
+  }
   const path = hostPathOf(shares, source);
   const isShared = path !== undefined && shares.directories?.some((one) => isInside(path, one));
   if (isShared && (!writable || writableShareOf(shares, path) !== undefined)) return undefined;

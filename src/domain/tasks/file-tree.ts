@@ -130,12 +130,17 @@ export function resolveLinks(links: readonly Link[], start: string): string {
   return path;
 }
 
+export const withoutTime = ({ modified_at_ms: _time, ...entry }: TreeEntry): TreeEntry => entry;
+
 /** Returns the spec without modification times, for comparisons that only the content should affect. */
 export function withoutTimes(spec: TaskSpec): TaskSpec {
   const { times: _times, ...sync } = spec.sync ?? { archives: [] };
   return {
     ...spec,
-    ...(spec.inputs && { inputs: spec.inputs.map(({ modified_at_ms: _time, ...entry }) => entry) }),
+    ...(spec.inputs && { inputs: spec.inputs.map(withoutTime) }),
+    ...(Array.isArray(spec.volumes) && {
+      volumes: spec.volumes.map((it) => (it.seed ? { ...it, seed: it.seed.map(withoutTime) } : it)),
+    }),
     ...(spec.sync && { sync }),
   };
 }

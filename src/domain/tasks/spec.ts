@@ -101,7 +101,7 @@ export const VolumeMount = Type.Object(
       no_copy: Type.Boolean({
         description: 'do not copy the image’s files at the mount point into an empty volume',
       }),
-      seed: Type.Array(FileRef, {
+      seed: Type.Array(TreeEntry, {
         maxItems: taskLimits.filesPerTaskMax,
         description: 'uploaded files with which an empty volume is filled',
       }),
@@ -124,6 +124,10 @@ export const HostMount = Type.Object(
         description:
           'create a missing source directory; requires a directory that is shared with --write',
       }),
+      project: name(
+        128,
+        'the source is not shared, but confirmed for this Compose project; requires `confirmation`',
+      ),
     }),
   },
   closed,
@@ -209,7 +213,7 @@ export const TaskSpec = Type.Object(
         {
           additionalProperties: false,
           description:
-            'set when a privileged project is deployed: the ids of the nodes whose owners have confirmed it',
+            'set when a project with privileges or host paths is deployed: the ids of the nodes whose owners have confirmed it',
         },
       ),
       env: Type.Record(

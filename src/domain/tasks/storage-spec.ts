@@ -44,21 +44,21 @@ export function writtenVolumesOf(spec: StorageSpec): readonly string[] {
   return volumesOf(spec).flatMap(({ name, read_only: isReadOnly }) => (isReadOnly ? [] : name));
 }
 
+const hasBlob = (entry: FileRef) => isRegularFile(entry) || entry.sha256 !== noContent.sha256;
+
 /** Every uploaded blob that the spec refers to: inputs, synced archives, mounted files and seeds. */
 export function blobsOf(
   spec: Pick<TaskSpec, 'inputs' | 'sync' | 'files' | 'volumes'>,
 ): readonly FileRef[] {
   const { files = none, sync, volumes } = spec;
-  const inputs =
-    spec.inputs?.filter((entry) => isRegularFile(entry) || entry.sha256 !== noContent.sha256) ??
-    none;
+  const inputs = spec.inputs?.filter(hasBlob) ?? none;
   if (files.length === 0 && sync === undefined && volumes === undefined) return inputs;
   return [
     ...inputs,
     ...(sync?.archives ?? none).map((blob, index) => ({ path: `sync archive ${index}`, ...blob })),
     ...(sync?.times ? [{ path: 'sync times', ...sync.times }] : none),
     ...files.map(({ target, ...blob }) => ({ path: target, ...blob })),
-    ...volumesOf(spec).flatMap(({ seed = [] }) => seed),
+    ...volumesOf(spec).flatMap(({ seed = [] }) => seed.filter(hasBlob)),
   ];
 }
 

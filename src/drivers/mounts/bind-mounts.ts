@@ -62,9 +62,14 @@ const uploads = 'uploads';
 /** Holds the uploaded files that are mounted. No task has ever had access to it, and it contains no links. */
 const mountedFiles = 'mounted-files';
 
-/** Whether the attempt can write to a shared host directory, and so must not set setuid or setgid bits. */
+/**
+ * Whether a container can write to a shared host directory, and so must not set setuid or setgid bits. In
+ * the paths that the machine's owner has confirmed for its project, it has the same rights as under Docker.
+ */
 export function writesToHost({ mounts = {}, mountOptions = {} }: Launch): boolean {
-  return Object.keys(mounts).some((target) => mountOptions[target]?.writable);
+  return Object.keys(mounts).some(
+    (target) => mountOptions[target]?.writable && !mountOptions[target].project,
+  );
 }
 
 /** The volumes that the launch mounts only read-only. */

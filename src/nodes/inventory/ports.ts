@@ -54,12 +54,13 @@ export interface SharedPathRequest {
   readonly source: string;
   readonly writable: boolean;
   readonly create: boolean;
+  readonly project?: string;
 }
 
 export interface SharedPath {
   /** The path without symbolic links. With `create`, its last components may not exist yet. */
   readonly path: string;
-  /** The outermost directory around it that is shared for writing. */
+  /** The outermost directory around it that is shared for writing. For a project, the nearest directory. */
   readonly share?: string;
 }
 
@@ -67,8 +68,9 @@ export interface SharedPath {
 export interface SharedDirectories {
   /**
    * Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared.
+   * @param isForProject The path may also be a file or be missing, but must be a real path already.
    */
-  shareable(path: string, isWritable: boolean): Promise<string>;
+  shareable(path: string, isWritable: boolean, isForProject?: boolean): Promise<string>;
   /**
    * Resolves a directory or file that is shared or inside a shared directory. Otherwise rejects with
    * INVALID_ARGUMENT.

@@ -30,8 +30,8 @@ export function withMountCheck(
   }
 
   return {
-    async shareable(path, isWritable) {
-      const share = await directories.shareable(path, isWritable);
+    async shareable(path, isWritable, isForProject) {
+      const share = await directories.shareable(path, isWritable, isForProject);
       const mounted = await mountPoints();
       await update(share, () => mounted.filter((at) => isInside(share, at) || isInside(at, share)));
       return share;
@@ -39,14 +39,17 @@ export function withMountCheck(
     async find(mount, shares, isForEngine) {
       // Resolve the path first, because that triggers an automount.
       const found = await directories.find(mount, shares, isForEngine);
-      const share = innermostShareOf(shares, found.path) ?? found.path;
+      const share = (mount.project ? null : innermostShareOf(shares, found.path)) ?? found.path;
       const isAround = (point: string) => isInside(found.path, point);
       const mounted = (await mountPoints()).filter(isAround);
       const expected = await update(share, (known) => [...known, ...mounted]);
       const missing = expected.find((point) => isAround(point) && !mounted.includes(point));
       if (missing === undefined) return found;
+      const step = mount.project
+        ? `"muster lend withdraw ${mount.project}" there and deploy again`
+        : `"muster shares remove ${share}" there and share it again`;
       throw new MusterError('UNAVAILABLE', `the file system at ${missing} is not mounted`, {
-        details: `mount it on the node; to use the local disk instead, run "muster shares remove ${share}" there and share it again`,
+        details: `mount it on the node; to use the local disk instead, run ${step}`,
       });
     },
   };

@@ -13,7 +13,7 @@ import {
   type LendingState,
 } from '../../domain/nodes/lending-rules.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
-import type { Shares } from '../../domain/nodes/shares.ts';
+import { type CommonShares, type Shares, unconfirmedPaths } from '../../domain/nodes/shares.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -129,6 +129,10 @@ export class Lending {
         ? { ...changed, ...(await this.#shareable(changed)) }
         : changed;
       if (approved) assertApproved(rules, approved, clock.wallNow());
+      for (const [project, { paths }] of Object.entries(change.project_paths ?? {})) {
+        for (const [path, access] of unconfirmedPaths(this.#rules, project, paths))
+          await this.#deps.sharedDirectories.shareable(path, access === 'write', true);
+      }
       await file.write(differences(rules, defaults));
       log.info('lending rules changed', { actor, ...change });
       this.#rules = rules;
@@ -147,7 +151,7 @@ export class Lending {
    * Resolves the list of directories to share. Validates only the newly added ones, because a
    * directory that is already shared may be temporarily unavailable.
    */
-  async #shareable(wanted: Shares): Promise<Required<Shares>> {
+  async #shareable(wanted: Shares): Promise<CommonShares> {
     const { directories: paths = [], writable_directories: writable = [] } = wanted;
     const realPaths = new Map<string, string>();
     for (const path of paths) {
@@ -243,9 +247,9 @@ function changesShares(change: LendingChange): boolean {
 }
 
 function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): void {
-  if (change.confirmed_projects !== undefined) {
+  if ((change.confirmed_projects ?? change.project_paths) !== undefined) {
     throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
-      details: 'only the owner can confirm a privileged project',
+      details: 'only the owner can confirm a project',
       suggestion: 'on that machine: sudo muster lend confirm PROJECT DIGEST',
     });
   }

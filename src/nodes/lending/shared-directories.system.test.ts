@@ -156,3 +156,19 @@ test('an unresponsive file system times out without blocking other file I/O', as
     spawnSync('umount', ['--lazy', at('models/nas')]);
   }
 });
+
+test('a project gets exactly its confirmed paths, and no link leads out of them', async () => {
+  const [data, link, home] = [at('project-data'), at('project-link'), at('home')];
+  await mkdir(data);
+  await symlink(data, link);
+  const paths = { [data]: 'read', [link]: 'read', [home]: 'read', '/etc/ssl': 'write' } as const;
+  const shares = { project_paths: { shop: { digest: '', paths } } };
+  const mount = (source: string, writable = false, project = 'shop') =>
+    directories.find({ source, writable, create: true, project }, shares, false);
+  assert.deepEqual(await mount(data), { path: data, share: data });
+  await assert.rejects(mount(data, true), { details: /not shared/ });
+  await assert.rejects(mount(data, false, 'blog'), { details: /not shared/ });
+  await assert.rejects(mount(link), { details: /symbolic link/ });
+  await assert.rejects(mount(home), { details: /stores secrets/ });
+  await assert.rejects(mount('/etc/ssl', true), { details: /system directories/ });
+});

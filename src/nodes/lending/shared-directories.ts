@@ -9,6 +9,7 @@ import {
   hostPathOf,
   innermostShareOf,
   isInside,
+  isSystemPath,
   missingShare,
   type Shares,
   writableShareOf,
@@ -18,21 +19,6 @@ import { MusterError } from '../../lib/errors.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { ProgramError, runProgram } from '../../lib/system/programs.ts';
 import type { SharedDirectories, SharedPath, SharedPathRequest } from '../inventory/ports.ts';
-
-/** Directories that hold kernel interfaces or the sockets of system services. */
-const systemDirectories = ['/proc', '/sys', '/dev', '/run', '/var/run'];
-
-/** Writing to one of these directories would give a task control of the machine. */
-const programDirectories = [
-  '/bin',
-  '/boot',
-  '/etc',
-  '/lib',
-  '/lib64',
-  '/sbin',
-  '/usr',
-  '/var/spool',
-];
 
 /**
  * Host directories that the owner lets tasks use. Tasks never get a directory that was not shared.
@@ -51,19 +37,14 @@ export class HostDirectories implements SharedDirectories {
     this.#timeoutMs = timeoutMs;
   }
 
-  async shareable(path: string, isWritable = false): Promise<string> {
+  async shareable(path: string, isWritable = false, isForProject = false): Promise<string> {
     if (!isAbsolute(path)) throw notShared(path, 'the path must be absolute, such as /mnt/models');
+    if (isForProject)
+      return (await this.#findForProject({ source: path, writable: isWritable, create: true }))
+        .path;
     const { real, type } = await resolvePath(path, this.#timeoutMs);
     if (type !== 'directory') throw notShared(path, 'no such directory on this machine');
-    if (
-      real === '/' ||
-      systemDirectories.some((directory) => isInside(real, directory) || isInside(directory, real))
-    ) {
-      throw notShared(real, 'system directories cannot be shared');
-    }
-    await this.#assertNotHidden(real);
-    if (isWritable && programDirectories.some((one) => isInside(real, one) || isInside(one, real)))
-      throw notShared(real, 'system directories cannot be shared for writing');
+    await this.#assertOrdinary(real, isWritable);
     // On a node that runs as root, tasks read a read-only share with the permissions of "others".
     if (process.getuid?.() === 0 && !isWritable) await assertWorldReadable(real);
     return real;
@@ -79,6 +60,7 @@ export class HostDirectories implements SharedDirectories {
       });
     };
     assertShared(mount.source);
+    if (mount.project !== undefined) return await this.#findForProject(mount);
     const requested = hostPathOf(shares, mount.source) ?? '';
     const problem = syntaxProblem(requested);
     if (problem !== undefined) throw notShared(requested, `the path ${problem}`);
@@ -112,6 +94,30 @@ export class HostDirectories implements SharedDirectories {
     // a node without root, a sandbox has the daemon's uid.
     if (isForEngine || !isRoot) await assertNotReplaceable(real);
     return { path, ...(share !== undefined && { share }) };
+  }
+
+  /** The owner has confirmed exactly this path, so no symbolic link may lead elsewhere. */
+  async #findForProject({ source, writable, create }: SharedPathRequest): Promise<SharedPath> {
+    const refusal = (details: string) =>
+      notShared(source, details, { suggestion: 'correct the path or the mount, and deploy again' });
+    const problem = syntaxProblem(source);
+    if (problem !== undefined) throw refusal(`the path ${problem}`);
+    const { real, missing, type } = await resolvePath(source, this.#timeoutMs);
+    const path = join(real, missing);
+    if (path !== source) throw refusal(`a symbolic link leads from it to ${path}`);
+    if (type === 'other') throw refusal('it is not a directory or a regular file');
+    if (type === 'missing' && (!create || isSystemPath(path, true)))
+      throw refusal('no such directory or file on this machine');
+    await this.#assertOrdinary(path, writable);
+    if (process.getuid?.() !== 0) await assertNotReplaceable(real);
+    return { path, share: type === 'file' ? dirname(real) : real };
+  }
+
+  async #assertOrdinary(real: string, isWritable: boolean): Promise<void> {
+    if (isSystemPath(real, false)) throw notShared(real, 'system directories cannot be shared');
+    await this.#assertNotHidden(real);
+    if (isSystemPath(real, isWritable))
+      throw notShared(real, 'system directories cannot be shared for writing');
   }
 
   async #assertNotHidden(real: string): Promise<void> {

@@ -112,6 +112,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/services', 'submitter', { name: 'x', replicas: 0, spec }],
   ['GET', '/api/v1/projects', 'viewer'],
   ['GET', '/api/v1/projects/:id', 'viewer'],
+  ['GET', '/api/v1/projects/:id/one-off?service=web', 'submitter'],
   ['POST', '/api/v1/projects/plan', 'submitter', { files: {} }],
   ['POST', '/api/v1/projects', 'submitter', { files: {} }],
   ['POST', '/api/v1/projects/:id/stop', 'submitter'],

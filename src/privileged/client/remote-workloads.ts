@@ -26,7 +26,12 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
       run: async (job, body) => (await connection.call('driver.runVolumeJob', { job, body })).body,
     },
     sharedDirectories: {
-      shareable: (path, isWritable) => connection.call('shares.shareable', { path, isWritable }),
+      shareable: (path, isWritable, isForProject) =>
+        connection.call('shares.shareable', {
+          path,
+          isWritable,
+          ...(isForProject && { isForProject }),
+        }),
       async find(mount, shares, isForEngine) {
         // Check the daemon's lending rules first. They can be stricter than root's, and only they
         // contain the names of shares.

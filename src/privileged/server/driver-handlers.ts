@@ -61,11 +61,15 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       const mounts: Record<string, string> = {};
       const mountOptions = { ...launch.mountOptions };
       for (const [target, source] of Object.entries(launch.mounts ?? {})) {
-        const { writable = false, create = false } = mountOptions[target] ?? {};
-        const request = { source, writable, create };
-        const { path, ...share } = await sharedDirectories.find(request, rules, isEngine);
+        const { writable = false, create = false, project } = mountOptions[target] ?? {};
+        const options = { writable, create, ...(project && { project }) };
+        const { path, ...share } = await sharedDirectories.find(
+          { source, ...options },
+          rules,
+          isEngine,
+        );
         mounts[target] = path;
-        mountOptions[target] = { writable, create, ...share };
+        mountOptions[target] = { ...options, ...share };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());
       try {

@@ -56,8 +56,8 @@ export function hostHandlers(
     },
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
-    'shares.shareable': ({ path, isWritable }) =>
-      workloads.sharedDirectories.shareable(path, isWritable),
+    'shares.shareable': ({ path, isWritable, isForProject }) =>
+      workloads.sharedDirectories.shareable(path, isWritable, isForProject),
     'shares.find': async ({ isForEngine, ...mount }) =>
       await workloads.sharedDirectories.find(
         mount,

@@ -20,6 +20,7 @@ import {
   usesMountLists,
   type VolumeAccess,
   volumeAccessOf,
+  volumesOf,
 } from '../../domain/tasks/storage-spec.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import { type ContainerDemand, containerDemandOf } from './container-demand.ts';
@@ -54,6 +55,7 @@ export interface Demand extends PolicyDemand {
   readonly features: readonly Feature[];
   /** Names of the volumes that the task uses. */
   readonly volumes: readonly string[];
+  readonly confirmation?: TaskSpec['confirmation'];
   readonly volumeAccess: VolumeAccess;
   /** The shared directories that the task mounts. */
   readonly mounts: readonly MountRequest[];
@@ -125,7 +127,7 @@ export const features = [
   'port_options',
   // Not a field: `health.from_image`.
   'image_health',
-  // Not a field: directories and links among `inputs`.
+  // Not a field: directories and links among `inputs` or in a seed.
   'input_trees',
 ] as const;
 export type Feature = (typeof features)[number];
@@ -155,7 +157,10 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
 /** Support for `files` came together with the list form of `volumes` and `mounts`. */
 function usesFeature(spec: TaskSpec, feature: Feature): boolean {
   if (feature === 'files') return usesMountLists(spec);
-  if (feature === 'input_trees') return spec.inputs?.every(isRegularFile) === false;
+  if (feature === 'input_trees') {
+    const trees = [spec.inputs, ...volumesOf(spec).map(({ seed }) => seed)];
+    return trees.some((tree) => tree?.every(isRegularFile) === false);
+  }
   if (feature === 'image_health') return spec.health?.from_image !== undefined;
   if (feature !== 'port_options') return spec[feature] !== undefined;
   return Object.values(spec.ports ?? {}).some(
@@ -204,6 +209,7 @@ export function demandOf(
     features: featuresOf(spec),
     volumes: mountedVolumesOf(spec),
     mounts: hostMountsOf(spec),
+    confirmation: spec.confirmation,
     volumeAccess: volumeAccessOf(spec),
     caches: spec.caches?.map((name) => `${account}/${name}`) ?? none,
     group,
@@ -303,7 +309,10 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.features.join(),
     demand.volumes.join(),
     demand.volumeAccess,
-    demand.mounts.map(({ source, writable }) => `${writable ? 'w' : 'r'}${source}`).join('\u0000'),
+    demand.mounts
+      .map(({ source, writable, project = '' }) => `${writable ? 'w' : 'r'}${project}:${source}`)
+      .join('\u0000'),
+    demand.confirmation && JSON.stringify(demand.confirmation),
     demand.caches.join('\u0000'),
     demand.group,
     demand.isPacked,

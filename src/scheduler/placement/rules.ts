@@ -46,8 +46,14 @@ export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand
 export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
   Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
 
-const firstMissingShare = ({ shares = {} }: Candidate, { mounts }: Demand) =>
-  mounts.find((mount) => missingShare(shares, mount) !== undefined);
+/** Anyone can name a project in a mount, but admission protects `confirmation`. */
+const firstMissingShare = ({ id, shares = {} }: Candidate, { mounts, confirmation }: Demand) =>
+  mounts.find(
+    (mount) =>
+      missingShare(shares, mount) !== undefined ||
+      (mount.project !== undefined &&
+        !(confirmation?.project === mount.project && confirmation.nodes.includes(id))),
+  );
 
 /** Whether a task needs more disk than a pool declares. Unlike a node's free space, that cannot grow. */
 const exceedsPoolDisk = ({ isPool, diskFreeBytes }: Candidate, { diskBytes }: Demand) =>
@@ -268,6 +274,8 @@ export const rules: readonly Rule[] = [
       const mount = firstMissingShare(node, demand);
       if (mount === undefined) return 'the node shares all requested directories';
       const needed = `${mount.source}${mount.writable ? ' for writing' : ''}`;
+      if (mount.project !== undefined)
+        return `needs ${needed}, which the node's owner has not confirmed for the project ${mount.project}: run muster deploy on that node`;
       return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} on that node`;
     },
   },

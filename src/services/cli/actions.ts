@@ -62,12 +62,15 @@ export async function deploy(
   [name = '', ...command]: Arguments,
   options: DeployOptions,
 ): Promise<number> {
-  if (options.file !== undefined) {
+  const hasWorkload = command.length > 0 || options.image !== undefined;
+  if (options.file === undefined && !hasWorkload) rejectFileAsName(name);
+  // The working directory of a remote command is on the node, and not the caller's.
+  const isImplied = name === '' && !hasWorkload && cli.remoteCaller === null;
+  if (options.file !== undefined || isImplied) {
     const { deployCompose } = await import('../compose/cli/deploy.ts');
     const names = [name, ...command].filter((one) => one !== '');
-    return await deployCompose(cli, options.file, names, options);
+    return await deployCompose(cli, options.file ?? ['.'], names, options);
   }
-  if (command.length === 0 && options.image === undefined) rejectFileAsName(name);
   rejectComposeFlags(options);
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);

@@ -220,6 +220,8 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     ['muster deploy dns --publish 53:5353/udp -- ./dns', 'UDP port 53, forwarded to port 5353'],
     ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
     ['muster deploy bot --env TOKEN -- ./bot', 'a service without ports'],
+    ['muster deploy', 'the Compose project in the current directory'],
+    ['muster deploy --pull', 'update its images'],
     ['muster deploy -f compose.yaml', 'all services of a Compose file, or the named ones'],
     ['muster deploy -f compose.yaml --auth', 'require sign-in for its web services'],
     ['muster deploy -f compose.yaml --dry-run', 'print the plan and the missing permissions'],

@@ -141,7 +141,7 @@ function requireMachineOwner(
   if (confirmation.nodes.every((id) => tasks.hasStartedNode(caller.principal.actor, id))) return;
   throw new MusterError(
     'PERMISSION_DENIED',
-    `only the machine's owner can change or enter the privileged project ${confirmation.project}`,
+    `only the machine's owner can change or enter the confirmed project ${confirmation.project}`,
     { suggestion },
   );
 }

@@ -1,7 +1,8 @@
 /** API schemas and endpoints for Compose projects. */
 
+import { PathAccess } from '../../domain/nodes/lending-rules.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { FileRef } from '../../domain/tasks/spec.ts';
+import { FileRef, TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
 import { GatewaySettings } from '../../gateway/model/settings.ts';
 import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -101,6 +102,12 @@ export const ProjectPlan = namedObject('ProjectPlan', {
         Type.String({ description: 'where to run the command; null for any machine' }),
       ),
       command: Type.String({ description: 'the command that grants the permission' }),
+      grant: Type.Optional(
+        Type.Object(
+          { privileged: Type.Boolean(), paths: PathAccess },
+          { description: 'what the node’s owner confirms with the command, for this project only' },
+        ),
+      ),
     }),
   ),
   digest: Type.String({
@@ -110,6 +117,9 @@ export const ProjectPlan = namedObject('ProjectPlan', {
     description:
       'what the project newly uses outside its directory, such as the host network or another owner’s secret; each entry must be in `confirmed_access`',
   }),
+  new_volumes: Type.Array(Type.Object({ name: Type.String(), node: Type.String() }), {
+    description: 'the named volumes that start empty, unless they are imported first',
+  }),
   uploads: Type.Array(Type.String(), {
     description: 'the entries of `paths` that need their `files` for a deployment',
   }),
@@ -117,6 +127,8 @@ export const ProjectPlan = namedObject('ProjectPlan', {
 export type ProjectPlanView = Wire<typeof ProjectPlan>;
 
 const path = Type.String({ minLength: 1, maxLength: 4096 });
+const absolutePath = (description: string) =>
+  Type.String({ maxLength: 4096, pattern: '^/[^\\u0000]*$', description });
 const list = (description: string) =>
   Type.Array(path, { maxItems: serviceLimits.projectServicesMax, description });
 const entriesMax = 2000;
@@ -134,11 +146,7 @@ const source = {
       description:
         'project name; default: `COMPOSE_PROJECT_NAME`, the top-level `name`, or the name of `directory`',
     }),
-    directory: Type.String({
-      maxLength: 4096,
-      pattern: '^/[^\\u0000]*$',
-      description: 'project directory, against which relative paths are resolved',
-    }),
+    directory: absolutePath('project directory, against which relative paths are resolved'),
     compose_files: list('the files to merge, in order; default: `compose.yaml`'),
     env_files: list('the files to read instead of `.env`'),
     profiles: list('profiles to enable'),
@@ -162,7 +170,7 @@ const source = {
             }),
           ),
           files: Type.Optional(
-            Type.Array(FileRef, {
+            Type.Array(TreeEntry, {
               maxItems: serviceLimits.copiedFilesMax,
               description: 'the uploaded content',
             }),
@@ -204,6 +212,29 @@ const source = {
       description: 'the entries of the plan’s `outside_access` that the caller allows',
     }),
     allow_untrusted: Type.Boolean({ description: 'allow untrusted nodes' }),
+    origin: Type.Object(
+      {
+        node_id: Type.String({ maxLength: 64 }),
+        data_directory: absolutePath('the node’s data directory'),
+        real_paths: Type.Record(Type.String(), absolutePath('the source without symbolic links'), {
+          maxProperties: entriesMax,
+        }),
+      },
+      {
+        ...closed,
+        description:
+          'the node on which the client runs; bind mounts use its own paths once its owner has confirmed them',
+      },
+    ),
+    node_directory: absolutePath('the directory on the node to which relative bind mounts refer'),
+    copy: Type.Boolean({ description: 'copy the sources of relative bind mounts in any case' }),
+    ignore_edits: Type.Boolean({
+      description:
+        'deploy although a directory has changed since it was copied to a writable volume',
+    }),
+    pull: Type.Boolean({
+      description: 'look up the tags of images again; by default, services keep their digests',
+    }),
     adopt,
     allow_storage_change: allowStorageChange,
   }),
@@ -245,6 +276,26 @@ export const projects = defineEndpoints('services', {
     input: source,
     output: Type.Object({ plan: refTo(ProjectPlan), project: refTo(Project) }),
     audit: ({ name = '' }) => ({ action: 'project.deploy', subject: name }),
+  }),
+  oneOff: endpoint({
+    route: 'GET /projects/:id/one-off',
+    summary: 'Get the spec of a one-off task for a service of a project',
+    description:
+      'The task has the image, variables, storage and networks of the service, but no ports. Set its `command`, and submit it to POST /api/v1/tasks.',
+    role: 'owner',
+    input: {
+      id: Id,
+      service: Type.String({ maxLength: 256, description: 'name in the Compose file' }),
+      directory: Type.Optional(
+        absolutePath('the directory from which the project name was derived'),
+      ),
+    },
+    output: Type.Object({
+      spec: TaskSpec,
+      dependencies: Type.Array(Type.String(), {
+        description: 'the cluster’s names of the services that it needs, also indirectly',
+      }),
+    }),
   }),
   stop: change('POST /projects/:id/stop', 'Stop the services of a project, dependants first'),
   start: change('POST /projects/:id/start', 'Start the services of a project'),

@@ -86,8 +86,10 @@ export type DeployRequest = Input<typeof endpoints.deploy>;
 /** The deployment of a Compose project, whose services and secrets are stored in one transaction. */
 export interface ProjectBatch {
   readonly project: ComposeProject;
-  /** Nothing will be stored, so files need not be uploaded and images are not looked up. */
+  /** Nothing will be stored, so files need not be uploaded. */
   readonly isPlanOnly: boolean;
+  /** Whether to look up the digest of a service's image. Otherwise the service keeps the one that it has. */
+  looksUpImage(service: string): boolean;
   readonly externalVolumes: ReadonlySet<string>;
   /** Whether the transaction creates the secret. */
   isNewSecret(name: string): boolean;
@@ -248,11 +250,24 @@ export class ServiceOperations {
     // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
     const own = structuredClone(requested as TaskSpec);
     const spec = await this.#admit(caller, name, own, find(), batch);
-    const image = batch?.isPlanOnly
-      ? null
-      : await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()));
+    const isLookedUp = batch?.looksUpImage(name) ?? true;
+    const image = isLookedUp
+      ? await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()))
+      : null;
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
+      if (
+        batch &&
+        isLookedUp &&
+        image === null &&
+        known?.image &&
+        known.spec.image === spec.image
+      ) {
+        throw new MusterError('UNAVAILABLE', `cannot look up ${spec.image} in its registry`, {
+          suggestion:
+            'try again, or deploy without --pull and pull_policy to keep the current image',
+        });
+      }
       // Check the references again, because a secret may have changed owner during the registry
       // request.
       this.#checkReferences(caller, spec, known, batch);

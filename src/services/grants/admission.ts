@@ -6,7 +6,9 @@ import type { GrantedAccess } from './controller.ts';
 
 export function checkShares({ granted }: { readonly granted: GrantedAccess }): CheckStep {
   return (spec, request) => {
-    for (const mount of hostMountsOf(spec)) granted.requireShare(mount, request);
+    // The path of a project is not a share. It needs the confirmation of the machine's owner instead.
+    for (const mount of hostMountsOf(spec))
+      if (mount.project === undefined) granted.requireShare(mount, request);
   };
 }
 

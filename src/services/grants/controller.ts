@@ -152,7 +152,7 @@ export class GrantedAccess {
   revokedReference(work: Owned, spec: TaskSpec): Reference | undefined {
     const { access, grants, identities } = this.#deps;
     const shares = hostMountsOf(spec)
-      .filter((mount) => !this.#coversMount(work, mount))
+      .filter((mount) => mount.project === undefined && !this.#coversMount(work, mount))
       .flatMap((mount) =>
         enclosingShareNames(mount.source).map((name) => ({ ...shareReferenceOf(mount), name })),
       );

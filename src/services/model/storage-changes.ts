@@ -1,5 +1,6 @@
 /** Rejects changes after which a service would run without the data that it has written. */
 
+import { isSystemPath } from '../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
@@ -26,10 +27,12 @@ export function storageOf(spec: TaskSpec): ReadonlyMap<string, Storage> {
     storage.set(target, { source: 'a tmpfs', isWritten: false });
   for (const { target } of spec.files ?? [])
     storage.set(target, { source: 'a read-only copy', isWritten: false });
-  for (const { target, source } of hostPaths)
-    storage.set(target, { source: `the host path ${source}`, isWritten: false });
+  for (const { target, source, read_only: isReadOnly } of hostPaths) {
+    const isWritten = !isReadOnly && !isSystemPath(source, false) && !source.endsWith('.sock');
+    storage.set(target, { source: `the host path ${source}`, isWritten });
+  }
   for (const { target, source, writable = false } of hostMountsOf(spec))
-    storage.set(target, { source: `the shared path ${source}`, isWritten: writable });
+    storage.set(target, { source: `the host path ${source}`, isWritten: writable });
   for (const { target, name, subpath, read_only: isReadOnly } of volumesOf(spec)) {
     const source = `the volume ${name}${subpath ? `/${subpath}` : ''}`;
     storage.set(target, { source, isWritten: !isReadOnly, volume: name });

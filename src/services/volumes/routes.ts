@@ -1,7 +1,8 @@
 /** The routes that stream the archive of a volume. */
 
+import { projectNamePattern } from '../../domain/nodes/lending-rules.ts';
 import { VolumeName } from '../../domain/tasks/spec.ts';
-import { Type } from '../../lib/schema.ts';
+import { optional, Type } from '../../lib/schema.ts';
 import { requireNode } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
 import { success } from '../../platform/http/envelope.ts';
@@ -25,6 +26,16 @@ import { replaceOptions, VolumeOperation } from './api.ts';
 import type { volumeTransfersModule } from './controller-module.ts';
 
 const params = Type.Object({ id: VolumeName });
+const projectOptions = optional({
+  project: Type.String({
+    pattern: projectNamePattern,
+    description: 'the Compose project to which a new volume belongs',
+  }),
+  project_directory: Type.String({
+    maxLength: 4096,
+    description: 'the directory of that project, if its name is derived from it',
+  }),
+});
 const tarType = 'application/x-tar';
 
 export function addVolumeRoutes(
@@ -76,7 +87,7 @@ export function addVolumeRoutes(
               'submitter',
             ),
             params,
-            querystring: Type.Object(replaceOptions, closed),
+            querystring: Type.Object({ ...replaceOptions, ...projectOptions }, closed),
             body: uploadBody,
             response: jsonResponses(200, refTo(VolumeOperation)),
           },

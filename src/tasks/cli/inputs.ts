@@ -47,13 +47,11 @@ function insidePath(path: string): string {
  * INVALID_ARGUMENT. Remote callers may not read this machine's files.
  * @param onSkipped Called for directory entries that cannot be sent: dangling symlinks, pipes,
  *   sockets.
- * @param options.isFilesOnly Follow all symlinks, and list no directories.
  */
 export async function collectInputs(
   { remoteCaller }: Pick<Cli, 'remoteCaller'>,
   flags: readonly string[],
   onSkipped: (localPath: string) => void = () => {},
-  { isFilesOnly = false } = {},
 ): Promise<readonly Input[]> {
   if (remoteCaller !== null && flags.length > 0) {
     throw new MusterError(
@@ -69,7 +67,6 @@ export async function collectInputs(
     files: new Map(),
     layout: new Map(),
     directories: 0,
-    isFilesOnly,
     onSkipped,
   };
   for (const flag of flags) {
@@ -105,7 +102,6 @@ interface Found {
   readonly files: Map<string, string | Buffer>;
   /** Directories and symlinks, keyed in the same way. */
   readonly layout: Map<string, Input>;
-  readonly isFilesOnly: boolean;
   /** Number of directories visited. Limited, because symlinks can form cycles. */
   directories: number;
   readonly onSkipped: (localPath: string) => void;
@@ -127,14 +123,14 @@ async function collect(
   const names = await readdir(localPath, { encoding: 'buffer' }).catch((error: unknown) => {
     throw fileError(error, localPath);
   });
-  if (path !== '.' && !found.isFilesOnly) {
+  if (path !== '.') {
     const file = { path, size_bytes: 0, directory: true, modified_at_ms: wholeMs(stats.mtimeMs) };
     found.layout.set(path, { localPath, file });
   }
   for (const name of names.toSorted(Buffer.compare)) {
     const entry = Buffer.concat([Buffer.from(localPath), Buffer.from('/'), name]);
     const inner = posix.join(path, textOfName(name));
-    const target = found.isFilesOnly ? undefined : await linkTarget(entry, top.localPath);
+    const target = await linkTarget(entry, top.localPath);
     if (
       target !== undefined &&
       isInnerLink({ path: posix.relative(`/${top.path}`, `/${inner}`), target })

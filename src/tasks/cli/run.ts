@@ -2,6 +2,7 @@
 
 import { type Cli, commandName } from '../../cli/cli.ts';
 import type { SubmitOptions } from '../../client/client.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -53,10 +54,17 @@ export async function run(
     });
   }
   const globs = localFlags(options.output).map(normalizeGlob);
-  const directory = options.outputDir ?? '.';
-  if (globs.length > 0 && !options.detach) await prepareDirectory(directory);
+  if (globs.length > 0 && !options.detach) await prepareDirectory(options.outputDir ?? '.');
   const stdin = !options.tty && (await takesStdin(cli, options));
-  const spec = await prepareSpec(cli, command, options, stdin);
+  return await runSpec(cli, await prepareSpec(cli, command, options, stdin), options);
+}
+
+/** Like `run`, for a complete spec. */
+export async function runSpec(cli: Cli, spec: TaskSpec, options: RunOptions): Promise<number> {
+  const { command } = spec;
+  const stdin = spec.stdin === 'stream';
+  const globs = localFlags(options.output).map(normalizeGlob);
+  const directory = options.outputDir ?? '.';
   const client = await cli.client();
 
   const attach = options.tty
@@ -103,7 +111,13 @@ export async function run(
   const hint = end.exit_code === 127 ? (setupHint(end) ?? shellHint(command)) : undefined;
   if (hint) await cli.note(hint);
   // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
-  else if (end.state === 'failed' && end.exit_code && cli.remoteCaller === null && !spec.sync) {
+  else if (
+    end.state === 'failed' &&
+    end.exit_code &&
+    cli.remoteCaller === null &&
+    !spec.sync &&
+    !spec.project_network
+  ) {
     // The outputs have just been downloaded, so they are local files too.
     const known = [...(spec.inputs ?? []), ...end.outputs].map(({ path }) => path);
     const [file] = forgottenFiles(command, known, isFile);

@@ -3,7 +3,7 @@
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import { uploadsDirectory } from '../../domain/tasks/mount-points.ts';
-import type { FileRef } from '../../domain/tasks/spec.ts';
+import type { TreeEntry } from '../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { Launch, MountOptions } from '../../drivers/ports.ts';
@@ -19,7 +19,7 @@ function volumesWithSeeds({ spec, existingVolumes = [] }: Assignment) {
 }
 
 /** The mounted files and the seeds, as inputs in `uploadsDirectory`. */
-export function uploadsOf(assignment: Assignment): readonly FileRef[] {
+export function uploadsOf(assignment: Assignment): readonly TreeEntry[] {
   const files = (assignment.spec.files ?? []).map(({ sha256, size_bytes, mode = 0o444 }, index) => {
     return { path: `${uploadsDirectory}/file-${index}`, sha256, size_bytes, mode };
   });
@@ -47,13 +47,14 @@ export async function mountsOf(
       ...(mount.seed.length > 0 && { seed: mount.seedDirectory }),
     };
   }
-  for (const { target, source, writable = false, create = false } of hostMountsOf(
+  for (const { target, source, writable = false, create = false, project } of hostMountsOf(
     assignment.spec,
   )) {
     const { isEngine = false } = runtimeFor(isolationLevel);
-    const { path, ...share } = await sharedDirectory({ source, writable, create }, isEngine);
+    const options = { writable, create, ...(project && { project }) };
+    const { path, ...share } = await sharedDirectory({ source, ...options }, isEngine);
     mounts[target] = path;
-    mountOptions[target] = { writable, create, ...share };
+    mountOptions[target] = { ...options, ...share };
   }
   const files = assignment.spec.files?.map(({ target }) => target) ?? [];
   return {

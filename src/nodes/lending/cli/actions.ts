@@ -10,7 +10,7 @@ import {
   projectDigestPattern,
   projectNamePattern,
 } from '../../../domain/nodes/lending-rules.ts';
-import { type Shares, shareNamePattern } from '../../../domain/nodes/shares.ts';
+import { projectPathsOf, type Shares, shareNamePattern } from '../../../domain/nodes/shares.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
@@ -102,17 +102,22 @@ function numberOf(value: number | string): number | null {
 export async function confirmProject(
   cli: Cli,
   [project = '', digest = '']: Arguments,
+  flags: { readonly read?: Arguments; readonly write?: Arguments; readonly privileged?: boolean },
 ): Promise<void> {
   if (
     !new RegExp(projectNamePattern).test(project) ||
     !new RegExp(projectDigestPattern).test(digest)
   ) {
     throw new MusterError('INVALID_ARGUMENT', 'the project name or the digest is not valid', {
-      suggestion:
-        'copy the command from the plan: muster deploy -f FILE --allow-privileged --dry-run',
+      suggestion: 'copy the command from the plan: muster deploy --dry-run',
     });
   }
-  await cli.showOne(lendingView, await changeProject(cli, { project, digest }));
+  const entries = (['read', 'write'] as const).flatMap((access) =>
+    (flags[access] ?? []).map((path) => [resolve(path), access] as const),
+  );
+  const { privileged = entries.length === 0 } = flags;
+  const change = { project, digest, privileged, paths: Object.fromEntries(entries) };
+  await cli.showOne(lendingView, await changeProject(cli, change));
 }
 
 export async function withdrawProject(cli: Cli, [project = '']: Arguments): Promise<void> {
@@ -124,7 +129,8 @@ export async function changeProject(cli: Cli, change: ProjectChange): Promise<Le
   return await withApproval(cli.home, change, async () => {
     const client = await cli.localClient();
     const { rules } = await client.request('GET /node/lending');
-    if (change.digest === null && confirmedDigest(rules, change.project) === undefined) {
+    const known = confirmedDigest(rules, change.project) ?? projectPathsOf(rules, change.project);
+    if (change.digest === null && known === undefined) {
       throw new MusterError('NOT_FOUND', `the project ${change.project} is not confirmed`, {
         suggestion: 'see: muster lend show',
       });
@@ -246,6 +252,14 @@ const ruleColumns = columnsOf<Rules>({
     value: ({ confirmed_projects: projects = {} }) => Object.keys(projects).join(' '),
     text: ({ confirmed_projects: projects = {} }) =>
       Object.keys(projects).join(', ') || 'no privileged projects',
+  },
+  project_paths: {
+    value: ({ project_paths: projects = {} }) =>
+      Object.entries(projects)
+        .flatMap(([name, { paths }]) =>
+          Object.entries(paths).map(([path, access]) => `${name} ${access}s ${path}`),
+        )
+        .join(', ') || 'none',
   },
   admins: { as: onOff },
   directories: {

@@ -57,14 +57,20 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineRules(lend, run);
 
-  leaf(lend, 'confirm', 'let one version of a Compose project run privileged on this machine', [
-    ['muster lend confirm shop 0123456789abcdef0123456789abcdef', 'as shown by muster deploy'],
-  ])
+  leaf(
+    lend,
+    'confirm',
+    'give one version of a Compose project paths or privileges on this machine',
+    [['muster lend confirm shop 0123456789abcdef0123456789abcdef', 'as shown by muster deploy']],
+  )
     .argument('<project>', 'project name')
     .argument('<digest>', 'digest of the version, from the plan of the deployment')
+    .repeated('--read <path>', 'let the project mount this file or directory read-only')
+    .repeated('--write <path>', 'let the project mount this file or directory for writing')
+    .option('--privileged', 'let the project run privileged (default if no path is given)')
     .action(run(async () => (await actions()).confirmProject));
 
-  leaf(lend, 'withdraw', 'withdraw the confirmation of a privileged project', [
+  leaf(lend, 'withdraw', 'withdraw the paths and privileges of a confirmed project', [
     ['muster lend withdraw shop', 'running replicas continue, but no new one starts'],
   ])
     .argument('<project>', 'project name')

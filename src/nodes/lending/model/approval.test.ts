@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type LendingRules, unrestrictedLending } from '../../../domain/nodes/lending-rules.ts';
-import { assertApproved, corrections } from './approval.ts';
+import { assertApproved, changedProjects, corrections } from './approval.ts';
 
 type Rules = Partial<LendingRules>;
 const cases: readonly (readonly [stricter: Rules, looser: Rules])[] = [
@@ -41,4 +41,19 @@ test('each rule can be stricter than the approved one, but not looser', () => {
 
 test('an approved pause no longer applies after its end', () => {
   assertApproved(unrestrictedLending, full({ is_on: false, off_until: 2000 }), 2000);
+});
+
+test('paths give a project no privileges, and only root can extend them', () => {
+  const change = { project: 'shop', digest: 'a', paths: { '/srv/a': 'read' } } as const;
+  const approved = { ...unrestrictedLending, ...changedProjects({}, change) };
+  assert.equal(approved.confirmed_projects, undefined);
+  assertApproved(approved, approved, 0);
+  for (const more of [
+    { project: 'blog' },
+    { digest: 'b' },
+    { paths: { '/srv/a': 'write' } },
+  ] as const) {
+    const rules = { ...approved, ...changedProjects(approved, { ...change, ...more }) };
+    assert.throws(() => assertApproved(rules, approved, 0), { details: /project_paths/ });
+  }
 });

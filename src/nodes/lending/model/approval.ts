@@ -10,7 +10,13 @@ import {
   type LendingChange,
   type LendingRules,
 } from '../../../domain/nodes/lending-rules.ts';
-import type { Shares } from '../../../domain/nodes/shares.ts';
+import {
+  type CommonShares,
+  type ProjectPaths,
+  projectPathsOf,
+  type Shares,
+  unconfirmedPaths,
+} from '../../../domain/nodes/shares.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { withExpiredPause } from './clock-rules.ts';
 
@@ -24,18 +30,32 @@ export type OwnerChange =
   | { readonly share: string; readonly isWritable?: boolean; readonly name?: string | undefined }
   | { readonly unshare: string };
 
-/** Confirms a version of a privileged project. A digest of null revokes the confirmation. */
+/** Confirms a version of a project. A digest of null revokes its privileges and paths. */
 export interface ProjectChange {
   readonly project: string;
   readonly digest: string | null;
+  readonly privileged?: boolean;
+  /** Added to the earlier paths, which the services outside this deployment and rollbacks still need. */
+  readonly paths?: ProjectPaths['paths'];
 }
 
+type ProjectRules = Pick<LendingRules, 'confirmed_projects' | 'project_paths'>;
+
 export function changedProjects(
-  { confirmed_projects: before = {} }: Pick<LendingRules, 'confirmed_projects'>,
-  { project, digest }: ProjectChange,
-): Pick<LendingRules, 'confirmed_projects'> {
-  const { [project]: _replaced, ...others } = before;
-  return { confirmed_projects: digest === null ? others : { ...others, [project]: digest } };
+  before: ProjectRules,
+  { project, digest, privileged, paths: wanted = {} }: ProjectChange,
+): ProjectRules {
+  const { [project]: _digest, ...digests } = before.confirmed_projects ?? {};
+  const { [project]: _paths, ...others } = before.project_paths ?? {};
+  if (digest === null) return { confirmed_projects: digests, project_paths: others };
+  const added = Object.fromEntries(unconfirmedPaths(before, project, wanted));
+  const paths = { ...projectPathsOf(before, project)?.paths, ...added };
+  return {
+    ...(privileged && { confirmed_projects: { ...digests, [project]: digest } }),
+    ...(Object.keys(paths).length > 0 && {
+      project_paths: { ...others, [project]: { digest, paths } },
+    }),
+  };
 }
 
 const isAtMost = (value: number | null, max: number | null) =>
@@ -118,6 +138,16 @@ const comparisons: readonly Comparison[] = [
     command: 'lend confirm PROJECT DIGEST',
   },
   {
+    name: 'project_paths',
+    isWithin: ({ project_paths: projects = {} }, approved) =>
+      Object.entries(projects).every(
+        ([name, { digest, paths }]) =>
+          projectPathsOf(approved, name)?.digest === digest &&
+          unconfirmedPaths(approved, name, paths).length === 0,
+      ),
+    command: 'lend confirm PROJECT DIGEST --write PATH',
+  },
+  {
     name: 'directories',
     isWithin: ({ directories = [] }, approved) =>
       directories.every((path) => approved.directories?.includes(path)),
@@ -135,7 +165,7 @@ const comparisons: readonly Comparison[] = [
 export function changedShares(
   before: Shares,
   change: Exclude<OwnerChange, { readonly rules: unknown } | ProjectChange>,
-): Required<Shares> {
+): CommonShares {
   const path = 'share' in change ? change.share : change.unshare;
   const { isWritable = false, name } = 'share' in change ? change : {};
   const listWith = (paths: readonly string[] = [], isListed = false) =>
@@ -170,6 +200,7 @@ export function corrections(
   const values = {
     privileged: false,
     confirmed_projects: {},
+    project_paths: {},
     sleep_after_ms: null,
     ...approved,
     directories,

@@ -103,6 +103,26 @@ async function pollUntilReady(
   first: ProjectView,
   keys: readonly string[],
 ): Promise<number> {
+  const { project, problems } = await untilSettled(cli, client, first, keys);
+  const services = await Promise.all(
+    project.services.map(async ({ key, service }) => ({
+      key,
+      service: await withAddress(client, service),
+    })),
+  );
+  await printProject(cli, { ...project, services });
+  for (const problem of problems) await cli.note(printable(`muster: ${problem}`));
+  if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
+  return problems.length === 0 ? 0 : 1;
+}
+
+/** Prints the progress of the services until they are ready or one of them has failed. */
+export async function untilSettled(
+  cli: Cli,
+  client: MusterClient,
+  first: ProjectView,
+  keys: readonly string[],
+) {
   const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
   const printed = new Map<string, string>();
   for (
@@ -122,20 +142,9 @@ async function pollUntilReady(
       key,
       outcome: outcomeOf(service, versions.get(key) ?? 0),
     }));
-    const problems = outcomes.filter(({ outcome }) => typeof outcome === 'string');
-    if (problems.length > 0 || outcomes.every(({ outcome }) => outcome === null)) {
-      const services = await Promise.all(
-        project.services.map(async ({ key, service }) => ({
-          key,
-          service: await withAddress(client, service),
-        })),
-      );
-      await printProject(cli, { ...project, services });
-      for (const { key, outcome } of problems)
-        await cli.note(printable(`muster: ${key}: ${outcome}`));
-      if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
-      return problems.length === 0 ? 0 : 1;
-    }
+    const problems = outcomes.flatMap(({ key, outcome }) => (outcome ? `${key}: ${outcome}` : []));
+    if (problems.length > 0 || outcomes.every(({ outcome }) => outcome === null))
+      return { project, problems };
     await delay(pollMs);
   }
 }
@@ -178,6 +187,7 @@ export async function removeProject(
   const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
   await cli.showRemoved('project', projectView, await deleteProject(client, id, withData));
+  await (await import('./consent.ts')).withdrawPaths(cli, id);
   if (!withData && data !== null)
     await cli.note('muster: the volumes remain; to delete one, run: muster volumes remove NAME');
   for (const name of binds)

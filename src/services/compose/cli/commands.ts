@@ -13,6 +13,11 @@ export interface ComposeOptions extends GatewayFlags {
   readonly dryRun?: boolean;
   readonly adopt?: boolean;
   readonly yes?: boolean;
+  readonly pull?: boolean;
+  readonly copy?: boolean;
+  readonly nodeDirectory?: string;
+  readonly ignoreEdits?: boolean;
+  readonly skipImport?: boolean;
   readonly allowStorageChange?: boolean;
   readonly node?: string;
   readonly detach?: boolean;
@@ -25,7 +30,7 @@ export function defineComposeFlags(command: MusterCommand): void {
     .optionsGroup('Compose:')
     .repeated(
       '-f, --file <compose>',
-      'a Compose file, or a directory with compose.yaml and its override file',
+      'a Compose file, or a directory with compose.yaml and its override file (default: .)',
     )
     .option(
       '--project <name>',
@@ -40,10 +45,12 @@ export function defineComposeFlags(command: MusterCommand): void {
       '--dry-run',
       'print the plan; exit with 0 if deployable, 7 if permissions are missing, 2 if invalid',
     )
-    .option(
-      '-y, --yes',
-      'allow what the plan lists outside the project directory, without a prompt',
-    )
+    .option('-y, --yes', 'allow the access that the plan lists, without a prompt')
+    .option('--pull', 'update the images; by default, services keep their digests')
+    .option('--node-directory <path>', 'mount relative paths from this directory of the node')
+    .option('--copy', 'mount copies of relative paths, even on this machine')
+    .option('--ignore-edits', 'deploy although a directory differs from its writable copy')
+    .option('--skip-import', 'create empty volumes instead of importing Docker’s')
     .option('--adopt', 'take over services and volumes that do not belong to this Compose project');
 }
 
@@ -52,9 +59,19 @@ export const flagName = (option: string): string =>
 
 /** Throws if a deploy without a Compose file has a flag that needs one. */
 export function rejectComposeFlags(options: ComposeOptions): void {
-  const option = (['project', 'profile', 'envFile', 'dryRun'] as const).find(
-    (name) => options[name] !== undefined,
-  );
+  const option = (
+    [
+      'project',
+      'profile',
+      'envFile',
+      'dryRun',
+      'pull',
+      'copy',
+      'nodeDirectory',
+      'ignoreEdits',
+      'skipImport',
+    ] as const
+  ).find((name) => options[name] !== undefined);
   if (option === undefined) return;
   throw new MusterError('INVALID_ARGUMENT', `${flagName(option)} needs a Compose file`, {
     suggestion:
@@ -66,9 +83,9 @@ export function rejectComposeFlags(options: ComposeOptions): void {
 
 /** Rejects `muster deploy compose.yaml`, which would otherwise fail because it has no command. */
 export function rejectFileAsName(name: string): void {
-  if (name !== '' && name !== '.' && !/\.ya?ml$/.test(name)) return;
+  if (name !== '.' && !/\.ya?ml$/.test(name)) return;
   throw new MusterError('INVALID_ARGUMENT', 'expected a service name, or a Compose file after -f', {
-    suggestion: `run muster deploy -f ${name || 'compose.yaml'}, or muster deploy NAME -- COMMAND`,
+    suggestion: `run muster deploy -f ${name}, or muster deploy NAME -- COMMAND`,
   });
 }
 
@@ -91,6 +108,20 @@ export function defineProjects(program: MusterCommand, run: Run): void {
     .addOption(linesOption('show only the last n lines of each replica’s stdout and stderr'))
     .addOption(tailOption())
     .remoteAction(run(async () => (await actions()).projectLogs));
+  leaf(projects, 'run <service> [command...]', 'run a one-off container of a deployed service', [
+    ['muster projects run web -- ./manage.py migrate', 'in the directory of the Compose file'],
+    ['muster projects run --project shop db -- sh', 'from anywhere'],
+  ])
+    .option('--project <name>', 'project name (default: the project in the current directory)')
+    .repeated('-e, --env <name=value>', 'set an environment variable')
+    .option('--user <user>', 'run as this user[:group]')
+    .option('--entrypoint <program>', 'replace the entrypoint')
+    .option('--no-deps', 'do not start or wait for the services that it depends on')
+    .option(
+      '-T, --no-tty',
+      'allocate no terminal (default: only if stdin and stdout are terminals)',
+    )
+    .action(run(async () => (await import('./run.ts')).runOneOff));
   leaf(projects, 'stop <project>', 'stop a project’s services but keep their definitions', [
     ['muster projects stop shop', 'a service stops before those that it depends on'],
   ]).remoteAction(run(async () => (await actions()).stopProject));

@@ -5,15 +5,18 @@ import { basename, join, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf } from '../../../cli/render/column.ts';
 import { renderTable } from '../../../cli/render/table.ts';
-import { describeFile } from '../../../client/files.ts';
+import { describeFile, hashFile } from '../../../client/files.ts';
 import { deleteUnusedCopies } from '../../../client/projects.ts';
 import type { Input } from '../../../client/upload-files.ts';
+import { isRegularFile, noContent } from '../../../domain/tasks/file-tree.ts';
 import { describeGatewaySettings } from '../../../gateway/model/access-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { collectInputs, uploadInputs } from '../../../tasks/cli/inputs.ts';
 import { gatewayFields } from '../../cli/gateway-flags.ts';
 import type { ProjectPlanView } from '../api.ts';
+import { type Grant, pathAccessOf } from '../model/confirmation.ts';
+import { nodePathOf } from '../model/host-paths.ts';
 import { describeDiagnostic } from '../model/loader/value.ts';
 import { allowPrivilegedCommand } from '../model/project.ts';
 import { describePermission, invalidProject, missingPermissions } from '../model/refusal.ts';
@@ -23,9 +26,10 @@ import { translateProject } from '../model/translate/translate.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { type ComposeOptions, flagName } from './commands.ts';
-import { Consent, canContinue, isOwnerConfirmation } from './consent.ts';
+import { Consent, canContinue, isOwnerConfirmation, ownNode } from './consent.ts';
+import { DockerData } from './docker-data.ts';
 import { localAccessOf, placeholder, withheld } from './local-access.ts';
-import { findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
+import { findComposeFiles, LocalSource, overrideOf, realPathOf } from './local-source.ts';
 
 const exitCodes = { deployable: 0, needs_permissions: 7, invalid: 2 } as const;
 
@@ -46,6 +50,7 @@ const acceptedOptions = new Set([
     'allowUntrusted',
   ],
   ...['auth', 'authRole', 'authUser', 'domain', 'model', 'idle', 'sticky'],
+  ...['pull', 'copy', 'nodeDirectory', 'ignoreEdits', 'skipImport'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
 
@@ -84,7 +89,25 @@ export async function deployCompose(
   }
   const { problems } = scope.project.diagnostics;
   if (problems.length > 0) throw invalidProject(problems);
+  const { nodeDirectory, pull, copy, ignoreEdits } = options;
+  if (nodeDirectory !== undefined && (copy || !nodeDirectory.startsWith('/'))) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      '--node-directory needs an absolute path, and excludes --copy',
+      {
+        suggestion: 'for example: --on nas --node-directory /srv/shop',
+      },
+    );
+  }
+  const mayNeedOwner =
+    options.allowPrivileged || [...scope.drafts.values()].some(({ binds }) => binds.length > 0);
+  const machine = mayNeedOwner ? await ownMachine(cli, scope, nodeDirectory) : undefined;
   const base = {
+    ...(machine && { origin: machine.origin }),
+    ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
+    ...(pull && { pull }),
+    ...(copy && { copy }),
+    ...(ignoreEdits && { ignore_edits: ignoreEdits }),
     directory,
     compose_files: files,
     services: keys,
@@ -111,9 +134,15 @@ export async function deployCompose(
       copied: uploads.filter((path) => source.paths.has(path)),
       variables: source.variables.keys(),
     });
-  const consent = new Consent(cli, options);
-  const review = (plan: ProjectPlanView) =>
-    consent.review(plan, accessOf(plan.uploads), (shown) => planText(cli, shown));
+  const consent = new Consent(cli, options, scope.project.name, machine);
+  const docker = new DockerData(cli, scope);
+  const importsOf = (plan: ProjectPlanView) =>
+    docker.find(options.skipImport ? [] : plan.new_volumes);
+  const review = async (plan: ProjectPlanView) => {
+    const imports = (await importsOf(plan)).map((it) => `a copy of the Docker volume ${it.name}`);
+    const local = [...accessOf(plan.uploads), ...imports];
+    return await consent.review(plan, local, (shown) => planText(cli, shown));
+  };
   const stopAt = async (plan: ProjectPlanView | null) => {
     if (plan === null) return 1;
     if (options.dryRun) return await printDryRun(cli, plan);
@@ -123,11 +152,14 @@ export async function deployCompose(
   };
   if (!options.yes && accessOf([]).length > 0) {
     const preview = await review(
-      previewOf(await planOf({ ...base, ...withheld(source, named) }), scope.project.name),
+      previewOf(await planOf({ ...base, ...withheld(source, named) }), scope.project.name, machine),
     );
     if (!preview || !canContinue(preview)) return await stopAt(preview && withoutDigest(preview));
   }
   const planned = await planOf(base);
+  const mayWrite = !options.dryRun && Object.values(machine?.paths ?? {}).includes('write');
+  if (mayWrite && (planned.node ?? machine?.name) === machine?.name)
+    await docker.assertProjectIsDown();
   const first = await review(planned);
   if (!first || !canContinue(first)) return await stopAt(first && withoutDigest(first));
   const scratch = await mkdtemp(join(tmpdir(), 'muster-build-'));
@@ -140,10 +172,10 @@ export async function deployCompose(
       const complete = await planOf(request);
       const last = await review(complete);
       if (options.dryRun || last?.verdict !== 'deployable') return await stopAt(last);
-      const own = await consent.ownPermission(complete);
-      if (own?.node) await consent.confirmHere(complete, own.node);
+      await consent.confirmHere(complete);
     }
     await uploadInputs(cli, client, inputs);
+    for (const volume of await importsOf(planned)) await docker.import(volume);
     const { plan, project } = await client.request('POST /projects', request);
     await rm(scratch, { recursive: true });
     await cli.note(planText(cli, { ...plan, outside_access: first.outside_access }));
@@ -157,6 +189,24 @@ export async function deployCompose(
   }
 }
 
+/** Describes the bind mounts as paths of this machine, if the user owns its node. */
+async function ownMachine(cli: Cli, { drafts, source }: Scope, nodeDirectory: string | undefined) {
+  const node = process.platform === 'linux' ? await ownNode(cli) : undefined;
+  if (node === undefined) return undefined;
+  const mounts = [...drafts.values()]
+    .flatMap(({ binds }) => binds.filter(({ access }) => access !== 'copied'))
+    .map((bind) => {
+      const path = nodePathOf(bind, source.directory, nodeDirectory);
+      return { path, source: realPathOf(path), writable: !bind.isReadOnly };
+    });
+  const origin = {
+    node_id: node.id,
+    data_directory: realPathOf(resolve(cli.home)),
+    real_paths: Object.fromEntries(mounts.map((mount) => [mount.path, mount.source])),
+  };
+  return { id: node.id, name: node.name, origin, paths: pathAccessOf(mounts) };
+}
+
 function buildPathsOf({ drafts }: Scope): readonly string[] {
   return [...drafts.values()].flatMap(({ build }) =>
     build ? [build.directory, ...('path' in build.dockerfile ? [build.dockerfile.path] : [])] : [],
@@ -164,7 +214,11 @@ function buildPathsOf({ drafts }: Scope): readonly string[] {
 }
 
 /** Keeps what a plan shows reliably although the request had placeholders. */
-function previewOf(plan: ProjectPlanView, name: string): ProjectPlanView {
+function previewOf(
+  plan: ProjectPlanView,
+  name: string,
+  machine?: Pick<Grant, 'paths'> & { readonly name: string },
+): ProjectPlanView {
   const isReal = (entry: string) => !entry.includes(placeholder);
   return {
     ...plan,
@@ -174,18 +228,24 @@ function previewOf(plan: ProjectPlanView, name: string): ProjectPlanView {
     services: [],
     problems: [],
     notes: [],
-    permissions: plan.permissions.filter(isOwnerConfirmation),
+    permissions: plan.permissions.flatMap((one) => {
+      if (one.grant === undefined) return [];
+      // A path such as $HOME/media is known only here.
+      const isKnown = one.node === machine?.name && !Object.keys(one.grant.paths).every(isReal);
+      return isKnown ? { ...one, grant: { ...one.grant, paths: machine.paths } } : one;
+    }),
     outside_access: plan.outside_access.filter(isReal),
   };
 }
 
 /** The digest of a request that lacks the hashes of its files is not the one to confirm. */
 function withoutDigest(plan: ProjectPlanView): ProjectPlanView {
-  const command = `sudo ${allowPrivilegedCommand}`;
+  const commandFor = ({ privileged }: Grant) =>
+    `sudo ${privileged ? allowPrivilegedCommand : 'muster deploy'}`;
   return {
     ...plan,
     permissions: plan.permissions.map((one) =>
-      isOwnerConfirmation(one) ? { ...one, command } : one,
+      one.grant ? { ...one, command: commandFor(one.grant) } : one,
     ),
   };
 }
@@ -210,11 +270,13 @@ async function describeContent(
       cli,
       [`${path}:${local.type === 'file' ? 'file' : '.'}`],
       skip,
-      { isFilesOnly: true },
     );
     const files = [];
     for (const { localPath, file: unhashed } of found) {
-      const file = await describeFile(localPath, unhashed.path);
+      const file = {
+        ...unhashed,
+        ...(isRegularFile(unhashed) ? await hashFile(localPath) : noContent),
+      };
       inputs.push({ localPath, file });
       files.push(file);
     }
@@ -277,7 +339,7 @@ function planText(cli: Cli, plan: ProjectPlanView): string {
     section('URLs', urls),
     section('Volumes', volumes),
     section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),
-    section('Access outside the project directory', plan.outside_access),
+    section('Access to confirm', plan.outside_access),
     section('Missing permissions', plan.permissions.map(describePermission)),
     section('Problems', plan.problems.map(describeDiagnostic)),
   ].join('');

@@ -90,6 +90,15 @@ function isSmall(directory: string): boolean {
   }
 }
 
+/** Resolves the symbolic links in the part of a path that exists. */
+export function realPathOf(path: string): string {
+  try {
+    return realpathSync.native(path);
+  } catch {
+    return join(realPathOf(dirname(path)), basename(path));
+  }
+}
+
 const defaultNames = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
 
 /** Returns the override file that Docker Compose applies to a file that it found by itself. */
@@ -100,7 +109,11 @@ export function overrideOf(path: string): string | undefined {
 }
 
 /** Returns the absolute paths of the files that `-f` selects, and the project directory. */
-export function findComposeFiles(flags: readonly string[], env: Environment) {
+export function findComposeFiles(
+  flags: readonly string[],
+  env: Environment,
+  suggestion = 'name a file with -f, or run: muster deploy NAME -- COMMAND',
+) {
   const files = flags.flatMap((flag) => {
     const stats = statOf(flag);
     if (stats === undefined)
@@ -116,8 +129,9 @@ export function findComposeFiles(flags: readonly string[], env: Environment) {
       .map((name) => join(directory, name))
       .find((path) => statOf(path)?.isFile());
     if (found === undefined) {
-      throw new MusterError('INVALID_ARGUMENT', `there is no Compose file in ${flag}`, {
+      throw new MusterError('INVALID_ARGUMENT', `there is no Compose file in ${directory}`, {
         details: `looked for ${defaultNames.join(', ')}`,
+        suggestion,
       });
     }
     return [found, overrideOf(found) ?? []].flat();

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { type ApiRole, userOfActor } from '../../../domain/roles.ts';
+import { withoutTime, withoutTimes } from '../../../domain/tasks/file-tree.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
@@ -35,10 +36,10 @@ import type { projects as endpoints, ProjectPlanView } from '../api.ts';
 import { type AccessContext, confirmationOf, outsideAccessOf } from '../model/access.ts';
 import { bindVolumeChanges } from '../model/bind-volumes.ts';
 import {
-  commandToConfirm,
-  confirmedOn,
-  lacksConsent,
+  grantFor,
+  missingConfirmation,
   type ProjectVersion,
+  withConfirmation,
 } from '../model/confirmation.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Value } from '../model/loader/value.ts';
@@ -73,10 +74,15 @@ function contentOf(request: Request): string {
     allow_privileged: _privileged,
     allow_storage_change: _storage,
     adopt: _adopt,
+    ignore_edits: _edits,
     node: _node,
     ...content
   } = request;
-  return canonicalJson(content);
+  const paths = Object.entries(content.paths ?? {}).map(
+    ([path, { files, ...rest }]) =>
+      [path, { ...rest, ...(files && { files: files.map(withoutTime) }) }] as const,
+  );
+  return canonicalJson({ ...content, ...(content.paths && { paths: Object.fromEntries(paths) }) });
 }
 
 /** One request to plan or deploy a project. */
@@ -134,7 +140,7 @@ export class Deployment {
     this.#permissions.push(
       ...this.#privileges(),
       ...this.#placement.permissions,
-      ...this.#reconfirmations(),
+      ...this.#confirmations(),
     );
   }
 
@@ -254,12 +260,14 @@ export class Deployment {
     if (drafts.size === 0) return { node: null, services: [], permissions: [] };
     for (const [name, at] of externalVolumes) {
       if (volumes.find(name) === undefined)
-        at.note(`the external volume ${name} does not exist yet, so it starts empty`);
+        at.note(
+          `the external volume ${name} does not exist yet, so it starts empty unless it is imported`,
+        );
     }
     const nodes = [...queue.dispatcher.nodes()].filter(({ removed }) => !removed);
     const current = services.inProject(project.name).flatMap(({ spec }) => volumesOf(spec));
     const known = services.findProject(project.name);
-    const withConfirmation = confirmedOn(nodes, this.#version);
+    const { origin, node_directory: nodeDirectory, copy: copies } = this.#request;
     return placeProject(this.#scope, {
       version: this.#version,
       nodes: nodes.filter(({ online }) => online),
@@ -278,9 +286,15 @@ export class Deployment {
           .inProject(project.name)
           .some(({ member, spec }) => member?.isColocated && writesToShare(spec, 'local')),
       selector,
-      adjust: (spec) =>
+      binds: { origin, nodeDirectory, copies },
+      adjust: (spec, node) =>
         inheritImageVolumes(
-          withConfirmation(allow_untrusted ? { ...spec, allow_untrusted } : spec),
+          withConfirmation(
+            allow_untrusted ? { ...spec, allow_untrusted } : spec,
+            node,
+            nodes,
+            this.#version,
+          ),
           services.find(spec.name ?? ''),
         ),
       surroundings: {
@@ -292,6 +306,9 @@ export class Deployment {
         ]),
         buildContext: (key) => (Object.hasOwn(contexts, key) ? contexts[key] : undefined),
         storedOptions: (name) => services.find(name)?.gateway,
+        ignoresEdits: this.#request.ignore_edits,
+        mountedVolume: (name, target) =>
+          volumesOf(services.find(name)?.spec).find((mount) => mount.target === target)?.name,
         existingSeed(name) {
           if (volumes.findUsed(name) === undefined) return undefined;
           return current.find((mount) => mount.name === name)?.seed ?? [];
@@ -349,20 +366,40 @@ export class Deployment {
     return [...accessOf(this.#placement.services)].filter((one) => !current.has(one));
   }
 
-  /** A privileged service trusts the rest of its project, so every change needs confirmation again. */
-  #reconfirmations(): Permission[] {
+  /** One permission for each node whose owner has yet to confirm this version. */
+  #confirmations(): Permission[] {
     const { services, queue } = this.#deps;
-    const ids = services
+    // A privileged service trusts the rest of its project, so every change needs confirmation again.
+    const privilegedOn = services
       .inProject(this.#project.name)
+      .filter(({ spec }) => privilegedReasons(spec).length > 0)
       .flatMap(({ spec }) => spec.confirmation?.nodes ?? []);
-    return [...new Set(ids)]
-      .flatMap((id) => queue.dispatcher.node(id) ?? [])
-      .filter((node) => !node.removed && lacksConsent(node, this.#version))
-      .map(({ name }) => ({
-        reason: 'the project differs from the version that the node’s owner has confirmed',
-        node: name,
-        command: commandToConfirm(this.#version),
-      }));
+    return [...queue.dispatcher.nodes()].flatMap((node) => {
+      const specs = this.#placement.services.flatMap((one) => (one.node === node ? one.spec : []));
+      const grant = grantFor(node, specs);
+      const wasPrivileged =
+        privilegedOn.includes(node.id) && !node.removed && !node.allowsPrivileged;
+      const privileged = grant.privileged || wasPrivileged;
+      return missingConfirmation(node, this.#version, { ...grant, privileged }) ?? [];
+    });
+  }
+
+  /** A service keeps its digest unless its image name changes, or a pull is requested. */
+  #looksUpImage(name: string, isPlanOnly: boolean): boolean {
+    const placed = this.#placement.services.find(({ draft }) => draft.name === name);
+    if (this.#deps.services.find(name)?.spec.image !== placed?.spec.image) return !isPlanOnly;
+    return Boolean(this.#request.pull || placed?.draft.alwaysPulls);
+  }
+
+  /** The named volumes that the deployment would create. */
+  #newVolumes(): ProjectPlanView['new_volumes'] {
+    const { volumeKeys, externalVolumes } = this.#scope;
+    return [...volumeKeys.keys(), ...externalVolumes.keys()].flatMap((name) => {
+      const user = this.#placement.services.find(({ spec }) =>
+        mountedVolumesOf(spec).includes(name),
+      );
+      return user && !this.#deps.volumes.find(name) ? { name, node: user.node.name } : [];
+    });
   }
 
   #privileges(): Permission[] {
@@ -442,6 +479,7 @@ export class Deployment {
     const batch: ProjectBatch = {
       project: this.#project,
       isPlanOnly,
+      looksUpImage: (name) => this.#looksUpImage(name, isPlanOnly),
       externalVolumes: new Set(externalVolumes.keys()),
       isNewSecret: (name) => this.#scope.secrets.has(name) && secrets.find(name) === undefined,
       otherServices: () => {
@@ -485,9 +523,14 @@ export class Deployment {
           );
         }
         const isSame = isPlanOnly
-          ? isDeepStrictEqual(known?.spec, placed.spec)
+          ? known !== undefined &&
+            isDeepStrictEqual(withoutTimes(known.spec), withoutTimes(placed.spec)) &&
+            (known.image ?? null) === (prepared.service.image ?? null)
           : known?.generation === prepared.service.generation;
+        // Without a digest, only a new replica makes the node look up the tag.
+        const isUnpinned = placed.spec.image !== undefined && !placed.spec.build && !known?.image;
         const mustRestart =
+          (this.#request.pull === true && isUnpinned) ||
           dependsOn.some((one) => one.followsUpdates && restarted.has(one.name)) ||
           [...this.#scope.secrets].some(
             ([secret, value]) =>
@@ -629,6 +672,7 @@ export class Deployment {
       permissions,
       outside_access: outside,
       digest: this.#version.digest,
+      new_volumes: this.#newVolumes(),
       uploads: [...new Set(this.#placement.services.flatMap(({ uploads }) => uploads))],
     };
   }

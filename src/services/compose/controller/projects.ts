@@ -1,5 +1,6 @@
 /** Handlers for the project endpoints. */
 
+import { randomUUID } from 'node:crypto';
 import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -12,6 +13,7 @@ import { type ServiceRecord, type ServiceState, withNewVersion } from '../../mod
 import { checkServiceRemoval } from '../admission.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
 import { isBindVolume } from '../model/bind-volumes.ts';
+import { allDependenciesOf, oneOffSpec } from '../model/one-off.ts';
 import type { ProjectRecord } from '../model/project.ts';
 import { volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
@@ -56,6 +58,28 @@ export class ProjectOperations {
       const { Deployment } = await import('./deployment.ts');
       const plan = await new Deployment(this.#deps, request, caller).apply(commit);
       return { plan, project: await this.#view(caller, this.#find(plan.name)) };
+    },
+    oneOff: ({ id, service: key, directory }, { caller }) => {
+      const { nodeId, directory: deployedFrom = directory } = this.#findAuthorised(caller, id);
+      if (directory !== undefined && directory !== deployedFrom) {
+        throw new MusterError('CONFLICT', `the project ${id} was deployed from ${deployedFrom}`, {
+          suggestion: `if that is the project that you mean, pass --project ${id}`,
+        });
+      }
+      const members = this.#deps.services.inProject(id);
+      const service = members.find(({ member }) => member?.key === key);
+      if (service === undefined) {
+        throw new MusterError('NOT_FOUND', `the project ${id} has no service ${key}`, {
+          details: `its services: ${members.map(({ member, name }) => member?.key ?? name).join(', ')}`,
+          suggestion: 'deploy the service first; with `scale: 0`, it does not start',
+        });
+      }
+      this.#deps.access.require(caller, 'service.readSpec', service);
+      const node = (service.member?.isColocated ? nodeId : null) ?? service.dataNode?.nodeId;
+      return {
+        spec: oneOffSpec(service, node, randomUUID().slice(0, 8)),
+        dependencies: allDependenciesOf(service, members),
+      };
     },
     stop: ({ id }, call) =>
       this.#change(id, call, (service) => ({ ...service, isStopped: true, isAsleep: false })),

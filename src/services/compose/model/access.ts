@@ -16,6 +16,9 @@ export interface AccessContext {
   otherOwnerOf(kind: 'secret' | 'volume' | 'service', name: string): string | undefined;
 }
 
+export const describeHostPath = (path: string, isWritable = false): string =>
+  `${path} on the node${isWritable ? ', writable' : ''}`;
+
 /** Each description completes the sentence "The project uses …", and identifies the access. */
 export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonly string[] {
   const { host_network: isHost, allow_privileged: isPrivileged, isolation = 'sandbox' } = spec;
@@ -34,7 +37,7 @@ export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonl
     ...ofOthers('service', Object.keys(spec.links ?? {})),
     ...hostMountsOf(spec)
       .filter(({ source }) => pathWithin(context.directory, source) === undefined)
-      .map(({ source, writable }) => `${source} on the node${writable ? ', writable' : ''}`),
+      .map(({ source, writable }) => describeHostPath(source, writable)),
   ];
 }
 

@@ -62,7 +62,7 @@ export function bindVolumeChanges(
       const details =
         left === undefined
           ? `${shown} would return to ${next.source}, which lacks the changes since it was last mounted`
-          : `the data of ${shown} is in the volume ${left}, but ${target} would become ${next.source}`;
+          : `the data of ${shown} is in the volume ${left}, but ${target} would become ${next.source}; --copy keeps the volume`;
       return { at, error: storageChangeError(draft.name, details, left) };
     });
   });

@@ -1,42 +1,90 @@
 /**
- * The confirmation of a privileged project by the owner of a machine.
+ * The confirmation of a project by the owner of a machine, which gives it privileges, host paths or both.
  *
  * The node stores the digest of the confirmed deployment request. A deployment with that digest lists the
- * node in the `confirmation` of its privileged specs, which can then be placed there. Any other deployment of
- * the project is refused, and ../admission.ts protects the project from changes by other routes.
+ * node in the `confirmation` of the specs that need it, which can then be placed there. Any other deployment
+ * of them is refused, and ../admission.ts protects the project from changes by other routes.
  */
+import {
+  type ProjectPaths,
+  projectPathsOf,
+  unconfirmedPaths,
+} from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import type { Candidate } from '../../../scheduler/placement/candidate.ts';
-
-/** Followed by the name of the project and its digest. */
-export const confirmProjectCommand = 'sudo muster lend confirm';
 
 export interface ProjectVersion {
   readonly project: string;
   readonly digest: string;
 }
 
-export function commandToConfirm({ project, digest }: ProjectVersion): string {
-  return `${confirmProjectCommand} ${project} ${digest}`;
+/** What a machine's owner has to confirm. */
+export interface Grant {
+  readonly privileged: boolean;
+  readonly paths: ProjectPaths['paths'];
 }
 
-/** Whether the node's owner has yet to allow this version. */
-export function lacksConsent(node: Candidate, { project, digest }: ProjectVersion): boolean {
-  return !node.allowsPrivileged && node.confirmedDigest?.(project) !== digest;
+/** Combines mounts. Write access includes read access. */
+export function pathAccessOf(
+  mounts: readonly { readonly source: string; readonly writable?: boolean }[],
+): Grant['paths'] {
+  const paths: Record<string, 'read' | 'write'> = {};
+  for (const { source, writable } of mounts)
+    if (paths[source] !== 'write') paths[source] = writable ? 'write' : 'read';
+  return paths;
 }
 
-/** Returns a function that adds the nodes that have confirmed this version to a privileged spec. */
-export function confirmedOn(
+export function grantFor(node: Candidate, specs: readonly TaskSpec[]): Grant {
+  return {
+    privileged: !node.allowsPrivileged && specs.some((spec) => privilegedReasons(spec).length > 0),
+    paths: pathAccessOf(specs.flatMap(hostMountsOf).filter(({ project }) => project)),
+  };
+}
+
+const hasPaths = ({ paths }: Grant) => Object.keys(paths).length > 0;
+
+function isConfirmed(node: Candidate, { project, digest }: ProjectVersion, grant: Grant): boolean {
+  const { shares = {} } = node;
+  if (grant.privileged && node.confirmedDigest?.(project) !== digest) return false;
+  if (hasPaths(grant) && projectPathsOf(shares, project)?.digest !== digest) return false;
+  return unconfirmedPaths(shares, project, grant.paths).length === 0;
+}
+
+/** Returns the one permission that the node's owner has yet to give to this version, if any. */
+export function missingConfirmation(node: Candidate, version: ProjectVersion, grant: Grant) {
+  if (isConfirmed(node, version, grant)) return undefined;
+  const flags = Object.entries(grant.paths).flatMap(([path, access]) => [`--${access}`, path]);
+  if (hasPaths(grant) && grant.privileged) flags.push('--privileged');
+  const uses = [grant.privileged && 'run privileged', hasPaths(grant) && 'mount its paths'];
+  return {
+    reason: `this version of the project needs the consent of the node’s owner to ${uses.filter(Boolean).join(' and ')}`,
+    node: node.name,
+    command: `sudo muster lend confirm ${shellWords([version.project, version.digest, ...flags])}`,
+    grant,
+  };
+}
+
+/**
+ * Adds the nodes that have confirmed this version to a spec that needs that. The chosen node always counts,
+ * so that the plan shows the final spec. `missingConfirmation` keeps it from being stored too early.
+ */
+export function withConfirmation(
+  spec: TaskSpec,
+  chosen: Candidate,
   candidates: readonly Candidate[],
   version: ProjectVersion,
-): (spec: TaskSpec) => TaskSpec {
+): TaskSpec {
   const nodes = candidates
-    .filter((node) => !node.allowsPrivileged && !lacksConsent(node, version))
+    .filter((node) => {
+      const grant = grantFor(node, [spec]);
+      // The same path on another node has other files.
+      if (hasPaths(grant)) return node === chosen;
+      return grant.privileged && (node === chosen || isConfirmed(node, version, grant));
+    })
     .map(({ id }) => id)
     .toSorted();
-  return (spec) =>
-    nodes.length > 0 && privilegedReasons(spec).length > 0
-      ? { ...spec, confirmation: { project: version.project, nodes } }
-      : spec;
+  return nodes.length > 0 ? { ...spec, confirmation: { project: version.project, nodes } } : spec;
 }

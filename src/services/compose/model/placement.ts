@@ -1,5 +1,5 @@
 /** Chooses the node of a project, and finds the permissions that its services lack there. */
-import { hostPathOf, isInside, missingShare } from '../../../domain/nodes/shares.ts';
+import { hostPathOf, missingShare, overlaps } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -7,10 +7,11 @@ import { suggestionFor } from '../../../lib/suggestions.ts';
 import type { Candidate } from '../../../scheduler/placement/candidate.ts';
 import type { Demand } from '../../../scheduler/placement/demand.ts';
 import { freeMemory, rules } from '../../../scheduler/placement/rules.ts';
-import { commandToConfirm, lacksConsent, type ProjectVersion } from './confirmation.ts';
+import { type Grant, grantFor, missingConfirmation, type ProjectVersion } from './confirmation.ts';
+import { type BindOptions, hostPathFor } from './host-paths.ts';
 import { directoryOf } from './loader/paths.ts';
 import { type Completed, completeSpec, type Surroundings } from './specs.ts';
-import type { Draft, Scope } from './translate/draft.ts';
+import type { Bind, Draft, Scope } from './translate/draft.ts';
 
 /** Something that a deployment needs and that a person can grant. */
 export interface Permission {
@@ -18,6 +19,8 @@ export interface Permission {
   /** The node on which the command must be run, or null for any machine. */
   readonly node: string | null;
   readonly command: string;
+  /** Set if the command is a confirmation by the node's owner. */
+  readonly grant?: Grant;
 }
 
 export interface Cluster {
@@ -31,32 +34,24 @@ export interface Cluster {
   readonly isTied: boolean;
   /** A node selector that all colocated services must match. */
   readonly selector: string | undefined;
-  readonly surroundings: Omit<Surroundings, 'sharedAs'>;
+  readonly surroundings: Omit<Surroundings, 'hostPath'>;
+  readonly binds: BindOptions;
   readonly version: ProjectVersion;
   /** Applies the deployment's flags to a spec. */
-  adjust(spec: TaskSpec): TaskSpec;
+  adjust(spec: TaskSpec, node: Candidate): TaskSpec;
 }
 
 export interface Placement {
   /** Null if no service is colocated, or if there is no node. */
   readonly node: Candidate | null;
-  readonly services: readonly (Completed & { readonly isColocated: boolean })[];
+  readonly services: readonly (Completed & {
+    readonly isColocated: boolean;
+    readonly node: Candidate;
+  })[];
   readonly permissions: readonly Permission[];
 }
 
 const permanentRules = rules.filter(({ isPermanent }) => isPermanent);
-
-/**
- * Returns the source with which a node mounts a path. A shared file system is identified by its name,
- * which allows failover.
- */
-function sourceOn({ shares = {} }: Candidate, path: string): string | undefined {
-  if (missingShare(shares, { source: path }) !== undefined) return undefined;
-  const named = Object.entries(shares.named_directories ?? {}).find(([, directory]) =>
-    isInside(path, directory),
-  );
-  return named === undefined ? path : `${named[0]}${path.slice(named[1].length)}`;
-}
 
 /** How well a group of services fits one node. */
 function evaluate(
@@ -66,7 +61,12 @@ function evaluate(
   cluster: Cluster,
   selector = '',
 ) {
-  const sharedAs = (path: string) => sourceOn(node, path);
+  const home = { project: scope.project.name, directory: scope.source.directory };
+  // A service for every node cannot depend on the files of one.
+  const origin = drafts.some(({ replicas }) => replicas === 'each')
+    ? undefined
+    : cluster.binds.origin;
+  const hostPath = (bind: Bind) => hostPathFor(bind, node, home, { ...cluster.binds, origin });
   const { shares = {} } = node;
   const permissions: Permission[] = [];
   const obstacles: { readonly draft: Draft; readonly text: string }[] = [];
@@ -76,8 +76,8 @@ function evaluate(
   let isHeld = false;
   let isSelected = true;
   const services = drafts.map((draft) => {
-    const completed = completeSpec(draft, scope, { ...cluster.surroundings, sharedAs });
-    const adjusted = cluster.adjust(completed.spec);
+    const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath });
+    const adjusted = cluster.adjust(completed.spec, node);
     const where = `${adjusted.requirements?.node ?? ''} ${selector}`.trim();
     const spec =
       where === ''
@@ -95,8 +95,8 @@ function evaluate(
     for (const rule of permanentRules.filter((one) => !one.passes(node, demand))) {
       if (rule.name === 'node') isSelected = false;
       if (rule.name === 'mounts') {
-        for (const { source, writable = false } of hostMountsOf(spec)) {
-          if (missingShare(shares, { source, writable }) === undefined) continue;
+        for (const { source, writable = false, project } of hostMountsOf(spec)) {
+          if (project || missingShare(shares, { source, writable }) === undefined) continue;
           const path = hostPathOf(shares, source) ?? source;
           const isFile = scope.source.describe(path)?.type === 'file';
           const directory = isFile ? directoryOf(path) : path;
@@ -106,18 +106,13 @@ function evaluate(
           );
         }
       } else if (rule.name === 'privileged') {
-        // A missing admin role is reported for the whole project.
-        if (lacksConsent(node, cluster.version))
-          grant(
-            'needs the consent of the node’s owner to run privileged',
-            commandToConfirm(cluster.version),
-          );
+        // A missing admin role or confirmation is reported for the whole project.
       } else if (rule.name === 'isolation' && draft.build) {
         obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
       } else obstacles.push({ draft, text: rule.describe(node, demand) });
     }
     for (const text of demand.policy?.warnings ?? []) warnings.push({ draft, text });
-    if (draft.replicas === 0) return { ...completed, spec };
+    if (draft.replicas === 0) return { ...completed, spec, node };
     reserved.milliCpus += demand.resources.milliCpus;
     reserved.memoryBytes += demand.resources.memoryBytes;
     if (demand.gpus?.memoryBytes === null) reserved.gpus += demand.gpus.count;
@@ -136,18 +131,34 @@ function evaluate(
         text: 'the node has too few GPUs; to share one, set x-muster.gpu_memory',
       });
     }
-    return { ...completed, spec };
+    return { ...completed, spec, node };
   });
   const directMounts = services.reduce((sum, { spec }) => sum + hostMountsOf(spec).length, 0);
+  const isClosed = node.draining || node.closedReason !== null;
+  const specs = services.map(({ spec }) => spec);
+  const isUnconfirmed =
+    missingConfirmation(node, cluster.version, grantFor(node, specs)) !== undefined;
+  const isOrigin = node.id === origin?.node_id;
+  const isOwnPath = ({ access, source }: Bind) =>
+    access === 'either' || scope.source.describe(source);
+  const hasOwnFiles =
+    isOrigin &&
+    !node.draining &&
+    cluster.binds.nodeDirectory === undefined &&
+    (cluster.currentNodeId ?? node.id) === node.id &&
+    services.some(({ direct }) => direct.some(isOwnPath));
   // In order of importance; lower is better.
   const costs = [
     // Report the obstacles on the node that the user chose, even if another node has fewer.
     Number(!isSelected),
+    // The same holds for the machine with the user's files, because any other would get only copies.
+    Number(!hasOwnFiles),
     obstacles.length,
-    Number(node.draining || node.closedReason !== null),
+    Number(isClosed),
     Number(node.id !== cluster.currentNodeId),
     Number(isHeld),
-    permissions.length,
+    permissions.length + Number(isUnconfirmed),
+    Number(isUnconfirmed || permissions.length > 0) * Number(!isOrigin),
     -preference,
     -directMounts,
     -freeMemory(node),
@@ -183,6 +194,19 @@ function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector
   return chosen;
 }
 
+/** Services that exchange data through a directory need the same one, and not a copy of it. */
+function reportSplitBinds(services: readonly Completed[]): void {
+  const written = services.flatMap(({ direct }) => direct).filter(({ isReadOnly }) => !isReadOnly);
+  for (const { draft, direct } of services) {
+    for (const { at, access, source } of draft.binds.filter((bind) => !direct.includes(bind))) {
+      if (access === 'either' && written.some((other) => overlaps(other.source, source)))
+        at.problem(
+          `this mount would be a copy of ${source}, but another one writes to the original: run the services on the node that has it`,
+        );
+    }
+  }
+}
+
 /** Places the services of a project. Problems and notes go to the project's diagnostics. */
 export function placeProject(scope: Scope, cluster: Cluster): Placement {
   const drafts = [...scope.drafts.values()];
@@ -202,6 +226,7 @@ export function placeProject(scope: Scope, cluster: Cluster): Placement {
     (group) => group ?? [],
   );
   const completed = groups.flatMap(({ services }) => services);
+  reportSplitBinds(completed);
   return {
     node: home?.node ?? null,
     services: drafts.flatMap((draft) => {

@@ -1,27 +1,35 @@
 /** Completes the specs of a translated project for one node, whose shares decide how binds are mounted. */
 
+import { withoutTime } from '../../../domain/tasks/file-tree.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import {
   type FileMount,
   type FileRef,
   type HostMount,
   TaskSpec,
+  type TreeEntry,
   type VolumeMount,
 } from '../../../domain/tasks/spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import { checkSpec } from '../../../tasks/model/check-spec.ts';
-import { pathWithin } from './loader/paths.ts';
+import type { HostPath } from './host-paths.ts';
+import { pathWithin, resolvePath } from './loader/paths.ts';
 import { contextInput } from './translate/deploy.ts';
 import type { Bind, Draft, Scope, ServiceOptions } from './translate/draft.ts';
 import { routedPortOf } from './translate/gateway.ts';
 import { pathVolumeName, shownPath } from './translate/names.ts';
+import { hasImage } from './translate/storage.ts';
 
 export interface Surroundings {
-  /** Returns the source with which the node mounts a host path, or undefined if it does not share it. */
-  sharedAs(path: string): string | undefined;
+  /** See `hostPathFor`. */
+  hostPath(bind: Bind): HostPath | undefined;
   /** The seed with which the project's services mount a volume that already exists, or else undefined. */
-  existingSeed(volume: string): readonly FileRef[] | undefined;
+  existingSeed(volume: string): readonly TreeEntry[] | undefined;
+  /** Accept that a directory differs from the seed of its volume. */
+  readonly ignoresEdits?: boolean | undefined;
+  /** The volume that a stored service mounts at a path. */
+  mountedVolume?(service: string, target: string): string | undefined;
   /** The name to use for a named volume. */
   volumeName(name: string): string;
   /** The uploaded build context of a service. */
@@ -40,6 +48,8 @@ export interface Completed {
   readonly uploads: readonly string[];
   /** The volumes that are read-only copies of directories. */
   readonly copies: readonly string[];
+  /** The bind mounts that use a path of the node instead of a copy. */
+  readonly direct: readonly Bind[];
   /** Reports the notes and problems that apply if this spec is chosen. */
   report(): void;
 }
@@ -50,7 +60,7 @@ const pendingBlob = { sha256: pendingHash, size_bytes: 0 };
 
 /** For checking a project without a cluster. */
 export const noSurroundings: Surroundings = {
-  sharedAs: () => undefined,
+  hostPath: () => undefined,
   existingSeed: () => undefined,
   volumeName: (name) => name,
   buildContext: () => undefined,
@@ -64,7 +74,9 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   const reports: (() => void)[] = [];
   const uploads: string[] = [];
   const copies: string[] = [];
+  const direct: Bind[] = [];
   const mounts: HostMount[] = [];
+  const hostPaths = [...(draft.spec.container?.host_paths ?? [])];
   const volumes: VolumeMount[] = draft.volumes.map((mount) => ({
     ...mount,
     name: around.volumeName(mount.name),
@@ -80,44 +92,62 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   const shown = (path: string) => shownPath(source.directory, path);
   const isCopiedDirectory = (bind: Bind) => {
     const local = source.describe(bind.source);
-    const isCopied =
-      bind.access === 'copied' ||
-      (bind.access === 'either' && around.sharedAs(bind.source) === undefined);
+    const isCopied = bind.access !== 'shared' && around.hostPath(bind) === undefined;
     return isCopied && local?.type !== 'file' && !local?.is_too_large;
   };
+  const allBinds = () => [...scope.drafts.values()].flatMap(({ binds }) => binds);
+  const versionOf = (entries: readonly TreeEntry[] = []) =>
+    `@${around.hash(JSON.stringify(entries.map(withoutTime))).slice(0, 8)}`;
 
-  function mountFromNode({ at, source: path, target, isReadOnly, mayCreate, access }: Bind): void {
-    const sharedAs = around.sharedAs(path);
+  function mountFromNode(bind: Bind, host?: HostPath): void {
+    const { at, target, isReadOnly, mayCreate, access } = bind;
+    const { source: path = bind.source, permission } = host ?? {};
+    direct.push(bind);
+    if (permission === 'privileged') {
+      if (hasImage(draft))
+        hostPaths.push({ source: path, target, ...(isReadOnly && { read_only: true }) });
+      else reports.push(() => at.problem(`only a privileged container can mount ${path}`));
+      return;
+    }
     mounts.push({
-      source: sharedAs ?? path,
+      source: path,
       target,
-      ...(!isReadOnly && { writable: true, ...(mayCreate && { create: true }) }),
+      ...(!isReadOnly && { writable: true }),
+      ...(mayCreate && (!isReadOnly || permission === 'project') && { create: true }),
+      ...(permission === 'project' && { project: project.name }),
     });
-    if (access === 'shared') return;
-    const why =
-      sharedAs === undefined
-        ? 'is too large to copy, so the node must share it'
-        : 'is shared on the node, so it is mounted directly';
-    reports.push(() => at.note(`${shown(path)} ${why}`));
+    if (host === undefined && access !== 'shared')
+      reports.push(() => at.note(`${shown(path)} is too large to copy, so the node must share it`));
   }
 
   function mountFile({ at, source: path, target, isReadOnly, access, mode }: Bind): void {
     const [file] = source.describe(path)?.files ?? [];
     const { sha256, size_bytes } = file ?? pendingBlob;
-    const own = file?.mode ?? 0;
-    // Make the copy world-readable, because its owner differs from that of the original.
-    files.push({ target, sha256, size_bytes, mode: mode ?? (own & 0o100 ? 0o555 : 0o444) });
     uploads.push(path);
-    const warning = isReadOnly
-      ? ''
-      : ', read-only. If the service writes to it, share its directory with muster shares create --write';
-    if (access === 'either')
-      reports.push(() => at.note(`a copy of ${shown(path)} is mounted${warning}`));
+    if (access === 'either' && allBinds().some((it) => it.source === path && !it.isReadOnly)) {
+      // An edit gives the volume another name, so it cannot replace written data without consent.
+      const seed = [{ ...(file ?? pendingBlob), path: 'file' }];
+      const name =
+        (file ? undefined : around.mountedVolume?.(draft.name, target)) ??
+        pathVolumeName(project.name, `${shown(path)}${versionOf(seed)}`);
+      const mount = { name, target, no_copy: true, subpath: 'file', seed };
+      volumes.push({ ...mount, ...(isReadOnly && { read_only: true }) });
+      const advice =
+        'A later edit needs --allow-storage-change; add :ro if the service only reads the file';
+      reports.push(() =>
+        at.note(`a writable copy of ${shown(path)} is kept in a volume. ${advice}`),
+      );
+      return;
+    }
+    // Make the copy world-readable, because its owner differs from that of the original.
+    const readable = (file?.mode ?? 0) & 0o100 ? 0o555 : 0o444;
+    files.push({ target, sha256, size_bytes, mode: mode ?? readable });
+    if (access === 'either') reports.push(() => at.note(`a copy of ${shown(path)} is mounted`));
   }
 
   /** Binds of the same directory, or of directories inside it, share one volume. */
   function mountCopy({ at, source: path, target, isReadOnly }: Bind): void {
-    const all = [...scope.drafts.values()].flatMap(({ binds }) => binds).filter(isCopiedDirectory);
+    const all = allBinds().filter(isCopiedDirectory);
     const [root = path] = all
       .flatMap((other) => (pathWithin(other.source, path) === undefined ? [] : other.source))
       .toSorted((a, b) => a.length - b.length);
@@ -125,13 +155,19 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     const local = source.describe(root);
     // A directory that no service writes to is configuration or content, so each deployment copies it again.
     const isSnapshot = local !== undefined && users.every((other) => other.isReadOnly);
-    const version = isSnapshot
-      ? `@${around.hash(JSON.stringify(local.files ?? [])).slice(0, 8)}`
-      : '';
+    const version = isSnapshot ? versionOf(local.files) : '';
     const name = pathVolumeName(project.name, `${shown(root)}${version}`);
     const existing = isSnapshot ? undefined : around.existingSeed(name);
-    const seed = existing ?? local?.files ?? [];
-    if (local !== undefined && existing === undefined) uploads.push(root);
+    const edited = existing && local?.files && firstDifference(existing, local.files);
+    const seed = (edited ? undefined : existing) ?? local?.files ?? [];
+    if (edited && !around.ignoresEdits) {
+      reports.push(() =>
+        at.problem(
+          `${shown(resolvePath(root, edited))} may differ from its copy in the volume ${name}, which is not overwritten because the service can write to it. Change the copy with muster exec or muster volumes import, or leave it as it is; then deploy once with --ignore-edits`,
+        ),
+      );
+    }
+    if (local !== undefined) uploads.push(root);
     if (isSnapshot) copies.push(name);
     const subpath = pathWithin(root, path);
     volumes.push({
@@ -150,14 +186,14 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
           : 'which starts empty';
     const text = isSnapshot
       ? 'so a copy is mounted, which each deployment renews'
-      : `so it becomes the volume ${name}, ${content}`;
+      : `so it becomes the volume ${name}, ${content}. To use a directory of the node instead, deploy there as its owner or pass --node-directory`;
     reports.push(() => at.note(`${shown(path)} is not shared on the node, ${text}`));
   }
 
   for (const bind of draft.binds) {
     const { access, source: path, mayCreate, at } = bind;
-    if (access === 'shared' || (access === 'either' && around.sharedAs(path) !== undefined))
-      mountFromNode(bind);
+    const host = around.hostPath(bind);
+    if (access === 'shared' || host !== undefined) mountFromNode(bind, host);
     else if (source.describe(path)?.type === 'file' && !source.describe(path)?.is_too_large)
       mountFile(bind);
     else if (isCopiedDirectory(bind)) {
@@ -192,8 +228,12 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     ] as const;
   });
   const selector = draft.constraints.join(' ');
+  const container = hostPaths.length > 0 && {
+    container: { ...draft.spec.container, host_paths: hostPaths },
+  };
   const spec: TaskSpec = {
     ...draft.spec,
+    ...container,
     name: draft.name,
     lifetime: 'service',
     ...(ports.length > 0 && { ports: Object.fromEntries(ports) }),
@@ -204,7 +244,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       inputs: [{ path: contextInput, ...(around.buildContext(draft.key) ?? pendingBlob) }],
     }),
     ...(selector !== '' && { requirements: { ...draft.spec.requirements, node: selector } }),
-    ...(privilegedReasons({ ...draft.spec, allow_privileged: true }).length > 0 && {
+    ...(privilegedReasons({ ...draft.spec, ...container, allow_privileged: true }).length > 0 && {
       allow_privileged: true,
     }),
   };
@@ -212,7 +252,14 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     for (const one of reports) one();
     if (spec.command.length > 0 || spec.image !== undefined) reportInvalidSpec(draft, spec);
   };
-  return { draft, spec, uploads, copies, report };
+  return { draft, spec, uploads, copies, direct, report };
+}
+
+/** Returns the path of a file or link that was added, changed or removed. */
+function firstDifference(before: readonly TreeEntry[], after: readonly TreeEntry[]) {
+  const entries = [...before, ...after].filter(({ directory }) => !directory);
+  const groups = Map.groupBy(entries, ({ path, sha256, link }) => `${path}\0${link ?? sha256}`);
+  return groups.values().find(({ length }) => length === 1)?.[0]?.path;
 }
 
 /** The Compose keys of the spec fields that have another name. */

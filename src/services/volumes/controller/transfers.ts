@@ -50,6 +50,8 @@ export interface ReplaceOptions {
   readonly node?: string | undefined;
   readonly replace?: boolean | undefined;
   readonly stop?: boolean | undefined;
+  readonly project?: string;
+  readonly project_directory?: string;
 }
 
 export type Warnings = readonly string[];
@@ -312,7 +314,12 @@ export class VolumeTransfers {
     // A service that names the volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
     const { owner, ownerId } = user ?? ownedBy(caller.principal);
-    return { ...(known ?? { name, owner, ownerId, createdAt: clock.wallNow() }), nodeId };
+    const { project, project_directory: directory } = options;
+    const member = project && { project: { name: project, ...(directory && { directory }) } };
+    return {
+      ...(known ?? { name, owner, ownerId, createdAt: clock.wallNow(), ...member }),
+      nodeId,
+    };
   }
 
   #destination(node: string | undefined, known: VolumeRecord | undefined): string {

@@ -170,7 +170,9 @@ function longVolume(item: Value): Value | undefined {
   const options = optionText?.split(',') ?? [];
   const option = (pattern: RegExp) => options.findLast((one) => pattern.test(one));
   const known = /^(r[ow]|[zZ]|nocopy|r?(shared|slave|private)|cached|delegated|consistent)$/;
-  for (const one of options) if (!known.test(one)) item.problem(`unknown mount option "${one}"`);
+  for (const one of options)
+    if (!known.test(one))
+      item.note(`the unknown mount option "${one}" is ignored, as in Docker Compose`);
   const isBind = /^[./~]/.test(source);
   const bind = {
     create_host_path: 'true',

@@ -84,6 +84,7 @@ const architectureOf = (name: string) =>
 
 export const readPlatform: KeyReader = (value, { spec }) => {
   const [platform = '', architecture] = (value.text() ?? '').split('/');
+  if (platform === '') return;
   spec.requirements = {
     platform,
     ...(architecture && { architecture: architectureOf(architecture) }),

@@ -1,6 +1,6 @@
 /** A Compose service while it is translated, before a node is chosen for it. */
 
-import type { FileRef, TaskSpec, VolumeMount } from '../../../../domain/tasks/spec.ts';
+import type { TaskSpec, TreeEntry, VolumeMount } from '../../../../domain/tasks/spec.ts';
 import type { GatewaySettings } from '../../../../gateway/model/settings.ts';
 import type { LoadedProject, Workspace } from '../loader/load.ts';
 import type { Value } from '../loader/value.ts';
@@ -12,7 +12,7 @@ export interface LocalPath {
   /** The directory has more files or bytes than a deployment copies. */
   readonly is_too_large?: boolean;
   /** The uploaded content. A file has one entry. */
-  readonly files?: readonly FileRef[];
+  readonly files?: readonly TreeEntry[];
 }
 
 export interface ProjectSource extends Workspace {
@@ -63,6 +63,7 @@ export interface Draft {
   /** Terms of a node selector. A service that has any is placed on its own. */
   readonly constraints: string[];
   isStartFirst: boolean;
+  alwaysPulls?: boolean;
   hasPerReplicaVolumes?: boolean;
 }
 

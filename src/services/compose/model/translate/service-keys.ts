@@ -264,10 +264,13 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
         requestGpus(draft, value.withFields({}));
     },
   ),
-  pull_policy: mapped(
-    'each deployment looks up the tag, and a node uses its own copy if the registry is unavailable',
+  pull_policy: honoured(
+    'with `always`, or a period such as `daily`, every deployment looks up the tag, as with `--pull`',
+    (value, draft) => {
+      draft.alwaysPulls = /^(always|daily|weekly|refresh|every_.*)$/.test(value.text() ?? '');
+    },
   ),
-  pull_refresh_after: mapped('each deployment looks up the tag'),
+  pull_refresh_after: mapped('with pull_policy: refresh, each deployment looks up the tag'),
   logging: mapped('Muster stores and rotates the output itself; read it with muster projects logs'),
   labels: noLabels,
   label_file: noLabels,

@@ -14,7 +14,7 @@ import {
 import { pathVolumeName, resourceName } from './names.ts';
 
 /** Host paths that a node does not share as directories, because they give power over the host. */
-const systemPath =
+export const systemPath =
   /^\/((proc|sys|dev|run|boot|var\/run|var\/lib\/(docker|containers)|(usr\/)?lib\/modules)(\/|$)|etc(\/(passwd|group|shadow|os-release|machine-id))?$|$)|\.sock$/;
 const timeZonePath = /^\/etc\/(localtime|timezone)$/;
 
@@ -57,7 +57,7 @@ function definitionOf(kind: string, at: Value, { project }: Scope) {
   const external = definition.get('external');
   const isExternal = external !== undefined && (external.isMapping || external.boolean() === true);
   const named = definition.get('name') ?? (external?.isMapping ? external.get('name') : undefined);
-  const name = named?.text() ?? (isExternal ? key : resourceName(project.name, key));
+  const name = named?.text() || (isExternal ? key : resourceName(project.name, key));
   return { key, definition, name, isExternal };
 }
 
@@ -149,20 +149,21 @@ function addNamedVolume(
   const { key, definition, name, isExternal } = found;
   const fields = definition.fields('name', 'external', 'driver', 'driver_opts', 'labels');
   fields.labels?.note('labels of volumes are not stored');
-  if (fields.driver && fields.driver.text() !== 'local') {
+  if (fields.driver && (fields.driver.text() || 'local') !== 'local') {
     fields.driver.problem(`volume drivers are not supported. ${networkStorageAdvice}`);
   }
-  const { type, device, o = '' } = fields.driver_opts ? textEntries(fields.driver_opts) : {};
+  const driverOptions = fields.driver_opts ? textEntries(fields.driver_opts) : {};
+  const { type, device, o = '' } = driverOptions;
   const options = o.split(',');
   if (type === 'tmpfs') {
     definition.note('each service that mounts this volume gets a tmpfs of its own');
     addTmpfs(draft, mount.target, tmpfsOptions(definition, options));
-  } else if (device !== undefined && options.some((one) => /^r?bind$/.test(one))) {
+  } else if (device && options.some((one) => /^r?bind$/.test(one))) {
     definition.note(`this volume is treated as a bind mount of ${device}`);
     const source = resolvePath(resolvePath(scope.source.directory, device), mount.subpath ?? '');
     const isReadOnly = mount.read_only ?? false;
     addBind(draft, scope, { at, source, target: mount.target, isReadOnly, mayCreate: false });
-  } else if (fields.driver_opts && fields.driver_opts.entries().size > 0) {
+  } else if (fields.driver_opts && Object.values(driverOptions).some(Boolean)) {
     fields.driver_opts.problem(`only bind and tmpfs are supported. ${networkStorageAdvice}`);
   } else {
     if (isExternal) scope.externalVolumes.set(name, definition);
@@ -171,8 +172,7 @@ function addNamedVolume(
   }
 }
 
-const networkStorageAdvice =
-  'Mount the file system on the node, share it with `muster shares create DIR --write`, and use a bind mount';
+const networkStorageAdvice = 'Mount the file system on the node, and use a bind mount';
 
 export const readVolumesFrom: KeyReader = (value, draft, { drafts }) => {
   const own = new Set(

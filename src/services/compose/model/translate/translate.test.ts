@@ -138,9 +138,10 @@ test('a relative bind mount uses a shared directory, and otherwise a copy', () =
     ['/app.conf'],
   );
   assert.deepEqual(hostMountsOf(copied), [{ source: '/srv/media', target: '/media' }]);
-  const shared = translated(compose, { files, around: { sharedAs: (path) => path } }).specs[
-    'app'
-  ] ?? { command: [] };
+  const shared = translated(compose, {
+    files,
+    around: { hostPath: ({ source }) => ({ source, permission: 'share' }) },
+  }).specs['app'] ?? { command: [] };
   assert.deepEqual([shared.volumes, shared.files], [undefined, undefined]);
   assert.deepEqual(hostMountsOf(shared)[0], {
     source: `${directory}/data`,
@@ -148,6 +149,28 @@ test('a relative bind mount uses a shared directory, and otherwise a copy', () =
     writable: true,
     create: true,
   });
+});
+
+test('an edit of a directory whose copy is writable is refused until it is acknowledged', () => {
+  const compose = app('volumes: [./conf:/conf]');
+  const [first] = volumesOf(translated(compose, { files: { 'conf/a': 'old' } }).specs['app']);
+  const problemsOf = (text: string, ignoresEdits = false) =>
+    translated(compose, {
+      files: { 'conf/a': text },
+      around: { existingSeed: () => first?.seed, ignoresEdits },
+    }).problems.join();
+  assert.match(problemsOf('edited'), /\.\/conf\/a may differ.*--ignore-edits/);
+  assert.deepEqual([problemsOf('old'), problemsOf('edited', true)], ['', '']);
+});
+
+test('empty values and unknown mount options are accepted, as in Docker Compose', () => {
+  const volumes =
+    'volumes: {data: {name: "", driver: "", driver_opts: {type: "", o: "", device: ""}}}';
+  const { specs, problems } = translated(app('platform: ""\nvolumes: [data:/data:rwz]', volumes));
+  assert.deepEqual(
+    [problems, specs['app']?.volumes],
+    [[], [{ name: 'shop_data', target: '/data' }]],
+  );
 });
 
 test('every key that gives power over the host makes the spec privileged', () => {
