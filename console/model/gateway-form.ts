@@ -11,6 +11,7 @@ export interface GatewayForm {
   /** `open`, `signed-in`, `named`, or the lowest role that is admitted. Empty if not set. */
   readonly access: string;
   readonly users: string;
+  readonly exempt: string;
   readonly domains: string;
   readonly models: string;
   readonly idle: string;
@@ -22,6 +23,7 @@ export interface GatewayForm {
 export const unsetGatewayForm: GatewayForm = {
   access: '',
   users: '',
+  exempt: '',
   domains: '',
   models: '',
   idle: '',
@@ -41,6 +43,7 @@ export function gatewayFormOf({
   return {
     access: auth === null ? 'open' : unnamed ? 'signed-in' : (auth.role ?? 'named'),
     users: auth?.users?.join(', ') ?? '',
+    exempt: auth?.exempt_paths?.join(', ') ?? '',
     domains: domains.join(', '),
     models: models.join(', '),
     idle: idleMs === null ? '' : idle,
@@ -52,6 +55,7 @@ export function gatewayFormOf({
 export function gatewaySettingsOf({
   access,
   users,
+  exempt,
   domains,
   models,
   idle,
@@ -59,11 +63,18 @@ export function gatewaySettingsOf({
 }: GatewayForm): Parsed<Settings> {
   const role = clusterRoles.find((one) => one === access);
   const names = wordsOf(users);
+  const paths = wordsOf(exempt);
   // An empty list is sent for `named`, so that the API rejects it instead of admitting every user.
   const hasNames = access === 'named' || (role !== undefined && names.length > 0);
   const isOpen = access === 'open' || access === '';
   return parseField('idle_ms', () => ({
-    auth: isOpen ? null : { ...(role && { role }), ...(hasNames && { users: names }) },
+    auth: isOpen
+      ? null
+      : {
+          ...(role && { role }),
+          ...(hasNames && { users: names }),
+          ...(paths.length > 0 && { exempt_paths: paths }),
+        },
     domains: wordsOf(domains),
     models: wordsOf(models),
     idle_ms: idle.trim() === '' ? null : parseDuration(idle.trim()),

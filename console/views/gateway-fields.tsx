@@ -40,6 +40,15 @@ export function GatewayFields({
           hint="e.g. alice, key:ci. Admitted regardless of their role."
         />
       )}
+      {['', 'open'].includes(draft.value.access) ? null : (
+        <TextField
+          label="Exempt paths"
+          name="exempt"
+          value={bindField(draft, 'exempt')}
+          required={false}
+          hint="e.g. /hooks. Open to everyone, with all paths below them."
+        />
+      )}
       <TextField
         label="Domains"
         name="domains"

@@ -151,6 +151,8 @@ export interface JoinedNetwork {
   readonly address: string;
   /** The Docker container that owns the namespace, if there is one. */
   readonly container?: string;
+  /** The path of the container's user namespace, if that owns the network namespace. */
+  readonly userNamespace?: string;
 }
 
 export interface Launch {
@@ -253,6 +255,8 @@ export interface Launch {
   readonly project?: ProjectNetwork;
   /** The namespace to run in, which replaces `network`. Only `withProjectNetworks` sets it. */
   readonly joinedNetwork?: JoinedNetwork;
+  /** Set instead of `joinedNetwork` if the driver creates the namespace. Returns the completed launch. */
+  readonly joinNetwork?: (created: { pid: number; userNamespace: string }) => Promise<Launch>;
   /** UUIDs of the GPUs assigned to the attempt. */
   readonly gpus?: readonly string[];
   /** Device files, such as those of GPUs, to expose in the sandbox. */

@@ -50,6 +50,8 @@ export const gatewayLimits = {
   modelsPerServiceMax: 16,
   /** Size of a request body at the model endpoint, which returns HTTP 413 for a larger one. */
   modelRequestBytesMax: 32 << 20,
+  /** Paths of one service that need no sign-in (`--auth-exempt`). */
+  exemptPathsMax: 16,
   /** Users and API keys that one service admits by name (`--auth-user`). */
   admittedUsersMax: 16,
   /**

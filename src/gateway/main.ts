@@ -25,6 +25,7 @@ import { MdnsResponder } from './mdns-responder.ts';
 import { emptyAccessTable } from './model/access.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
+import { webPorts } from './model/web-ports.ts';
 import type {
   FromGateway,
   GatewayListenAddress,
@@ -34,8 +35,6 @@ import type {
 } from './ports.ts';
 import { Gateway } from './proxy/gateway.ts';
 
-/** The HTTP port, which redirects to HTTPS. */
-const plainPort = 80;
 /** HTTPS ports to try, in order, if none is configured. 0 selects any free port. */
 const defaultPorts = [443, 8443, 0] as const;
 
@@ -205,7 +204,7 @@ class RunningGateway {
    */
   async #listen(message: Listen): Promise<void> {
     this.#settings = message;
-    const { nodeId, place, takesOver, credentials, routes } = message;
+    const { nodeId, place, credentials, routes } = message;
     const clock = createSystemClock();
     // Limit the reports, so that a flood of invalid keys does not become a flood of messages to the daemon.
     const authFailures = new SourceRates(1, 4, limits.loggedAddressesMax);
@@ -242,20 +241,15 @@ class RunningGateway {
       this.#ended.resolve();
       return;
     }
-    if (!routes.is_tunnel_only) await this.#listenForClients(gateway, place, takesOver !== null);
+    if (!routes.is_tunnel_only) await this.#startMdns(gateway, place);
     this.#gateway = gateway;
     this.#listenAddress = place;
     this.#save();
     this.#send({ kind: 'listening', port: gateway.port });
   }
 
-  /** Opens the listeners that only a trusted node has: plain HTTP and mDNS. Never rejects. */
-  async #listenForClients(
-    gateway: Gateway,
-    place: GatewayListenAddress,
-    isShared: boolean,
-  ): Promise<void> {
-    if (place.port === null) await listenHttp(gateway, place.host, isShared);
+  /** Only a trusted node responds to mDNS queries. Never rejects. */
+  async #startMdns(gateway: Gateway, place: GatewayListenAddress): Promise<void> {
     this.#mdns = new MdnsResponder({
       clock: createSystemClock(),
       bind: place.host,
@@ -273,7 +267,8 @@ class RunningGateway {
       this.#mdns?.stop();
       this.#mdns = null;
     } else if (wasTunnelOnly && this.#gateway !== null && this.#listenAddress !== null) {
-      void this.#listenForClients(this.#gateway, this.#listenAddress, false);
+      void listenHttp(this.#gateway, this.#listenAddress);
+      void this.#startMdns(this.#gateway, this.#listenAddress);
     }
     this.#mdns?.probe([...new Set(routes.services.map(({ name }) => name))]);
   }
@@ -296,18 +291,24 @@ class RunningGateway {
  * Listens on port 80, which browsers use when a URL has no scheme. Never rejects, because another
  * process may own the port.
  */
-async function listenHttp(gateway: Gateway, host: string, isShared: boolean): Promise<void> {
-  if (!isShared && (await isPortTaken(host, plainPort))) return;
-  await gateway.listenPlain(host, plainPort).catch(() => {});
+async function listenHttp(gateway: Gateway, place: GatewayListenAddress): Promise<void> {
+  if (await mayListenHttp(place, false))
+    await gateway.listenPlain(place.host, webPorts.http).catch(() => {});
+}
+
+/** @param isShared Whether this gateway replaces one that still listens. */
+async function mayListenHttp({ host, port }: GatewayListenAddress, isShared: boolean) {
+  return port === null && (isShared || !(await isPortTaken(host, webPorts.http)));
 }
 
 /** Listens on the HTTPS port. Rejects with UNAVAILABLE if the port is in use. */
 async function listenHttps(
   gateway: Gateway,
-  { place, takesOver, published }: Listen,
+  { place, takesOver, published, routes }: Listen,
 ): Promise<void> {
   const { host, port, ownPorts, consolePort = 0 } = place;
-  const otherPorts = { ownPorts, published, consolePort };
+  const hasHttp = !routes.is_tunnel_only && (await mayListenHttp(place, takesOver !== null));
+  const otherPorts = { ownPorts, published, consolePort, hasHttp };
   if (takesOver !== null) return await gateway.listen(host, takesOver, otherPorts);
   for (const candidate of port === null ? defaultPorts : [port]) {
     // Test the port first, because listening with SO_REUSEPORT would succeed despite a conflict.

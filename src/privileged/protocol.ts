@@ -121,7 +121,7 @@ const launch = fields({
     leaseMs: Amount,
   }),
   // The daemon must not choose a namespace to join.
-} satisfies Record<Exclude<keyof Launch, 'joinedNetwork'>, TSchema>);
+} satisfies Record<Exclude<keyof Launch, 'joinedNetwork' | 'joinNetwork'>, TSchema>);
 
 /** The privileged process stores an assignment for the next daemon, and reads only its key. */
 const assignment = Type.Unsafe<Assignment>(Type.Object({ taskId: TaskId, attempt: Count }));

@@ -26,6 +26,7 @@ import {
   ServiceOperations,
   type ServiceOperationsDeps,
 } from './controller/operations.ts';
+import { isWebPort } from '../gateway/model/web-ports.ts';
 import { Services } from './controller/services.ts';
 import type { Secrets } from './secrets/controller.ts';
 import type { Volumes } from './volumes/controller.ts';
@@ -105,8 +106,10 @@ export function servicesModule(
   ): OutgoingMessage[] {
     const { routes, placedLinks } = services;
     if (routes === null) return [];
+    const visible = visibleRoutes(routes, nodeId, registration?.features ?? []);
     const data = {
-      ...visibleRoutes(routes, nodeId, registration?.features ?? []),
+      ...visible,
+      ...(visible.services.some(isWebPort) && { reserved_hosts: later().hosts.reservedNames() }),
       tunnel_access: {
         gateways: gateways(),
         replicas: replicaAccessOn(nodeId, routes, placedLinks.all),

@@ -187,9 +187,21 @@ export function defineContainerTests(
         tty: true,
         cap_drop: ['ALL'],
         cap_add: ['CAP_CHOWN'],
+        no_new_privileges: true,
       });
       const chown = '0000000000000001';
       assert.deepEqual(lines, ['read-only', '750', 'full', 'init', 'tty', chown, chown, '1']);
+    }),
+  );
+
+  test(
+    'can run setuid programs, and reads its own memory limit',
+    withShell(async (_, world, base) => {
+      const script = `awk '/^NoNewPrivs/ { print $2 }' /proc/self/status; cd /sys/fs/cgroup
+      cat memory.max memory/memory.limit_in_bytes; ls -d */*/`;
+      const memoryBytes = 256 << 20;
+      const { stdout, stderr } = await world.run(['sh', '-c', script], { ...base, memoryBytes });
+      assert.equal(stdout, `0\n${memoryBytes}\n`, stderr);
     }),
   );
 

@@ -181,7 +181,7 @@ describe('an image in an OCI container', () => {
       const script = '[ -e /trapped ] || report | xargs; exit 1';
       assert.match(
         (await world.driver.check(attempt.key, ['sh', '-c', script], 60_000)) ?? '',
-        /: 0 \d{10} 65536 CapEff: 0{16} NoNewPrivs: 1 Seccomp: 2 0 1 10 2$/,
+        /: 0 \d{10} 65536 CapEff: 0{16} NoNewPrivs: 0 Seccomp: 2 0 1 10 2$/,
       );
       const seconds = uniqueSeconds();
       const timedOut = world.driver.check(attempt.key, ['sleep', seconds], 1500);

@@ -29,7 +29,7 @@ while True:
 
 const udpClient = `import socket, sys
 client = socket.socket(type=socket.SOCK_DGRAM); client.settimeout(2)
-client.connect((sys.argv[1], int(sys.argv[2]))); client.send(b""); print(client.recv(99).decode(), end="")`;
+client.connect((sys.argv[1], int(sys.argv[2]))); client.send("".join(sys.argv[3:]).encode()); print(client.recv(99).decode(), end="")`;
 
 describe('project networks', () => {
   let bed: TestBed;
@@ -71,7 +71,12 @@ describe('project networks', () => {
     hostNetwork = await describeNetwork(server);
   });
 
-  async function deploy(name: string, node: MusterNode, network: Partial<ProjectNetwork> = {}) {
+  async function deploy(
+    name: string,
+    node: MusterNode,
+    network: Partial<ProjectNetwork> = {},
+    ports = {},
+  ) {
     const publish = places.get(name)?.[1] ?? 9000 + places.size;
     places.set(name, [node, publish]);
     const number = network.share === undefined ? 7000 : 7100;
@@ -83,7 +88,7 @@ describe('project networks', () => {
         name,
         ...[number, number + 1, ...(name === 'web' ? [53] : [])].map(String),
       ],
-      ports: { control: { number, publish, publish_address: '127.0.0.1' } },
+      ports: { control: { number, publish, publish_address: '127.0.0.1' }, ...ports },
       project_network: { project: 'shop', names: [name], networks: ['front'], ...network },
       requirements: { node: node.name },
     };
@@ -193,6 +198,7 @@ describe('project networks', () => {
       await post('services', { name: 'spy', spec: specIn('shop') }),
       /PERMISSION_DENIED/,
     );
+    assert.match(await post('tasks', specIn('_networks-ann')), /networks of another owner/);
     // A user who joins first must not receive the traffic of a later project with that name.
     const waiting = { ...specIn('wiki'), start_at: '2999-01-01T00:00:00Z' };
     assert.doesNotMatch(await post('tasks', waiting), /"error"/);
@@ -229,6 +235,30 @@ describe('project networks', () => {
     assert.match(await act('worker', `tcp/${bed.lan.addressOf(outsider)}/7000`), /^outsider /);
     const db = memberAddress(await replicaOf('db'), 1);
     assert.match(await act('worker', `tcp/${db}/7000`), /^failed/);
+  });
+
+  test('a fixed address works across nodes, and a published port shows its real clients', async () => {
+    const client = bed.lan.addressOf(outsider);
+    for (const [index, node] of [server, laptop].entries()) {
+      const [name, address, publish] = [`fixed${index}`, `172.29.142.10${index}`, 9100 + index];
+      const ports = {
+        tcp: { number: 7001, publish },
+        udp: { number: 7001, publish, protocol: 'udp' },
+      };
+      await deploy(name, node, { addresses: [address, `192.168.200.10${index}`] }, ports);
+      await untilReached('web', `tcp/${address}/7001`, name);
+      await untilReached('worker', `udp/192.168.200.10${index}/7001`, name);
+      await untilReached(name, 'tcp/web/7001', 'web');
+      assert.equal(await act('web', `dns/${name}`), address);
+      assert.match(await act('db', `tcp/${address}/7001`), /^failed/);
+      const get = ({ machine }: MusterNode, path: string) =>
+        outsider.expect('curl', '-sm20', `${bed.lan.addressOf(machine)}:${publish}/${path}`);
+      assert.equal(await get(node, 'client'), client);
+      assert.equal(await get(controller, 'client'), '192.0.0.8');
+      assert.match(await get(node, `tcp/${client}/7000`), /^outsider /);
+      const target = [bed.lan.addressOf(node.machine), String(publish)];
+      assert.equal(await outsider.expect('python3', '-c', udpClient, ...target, 'client'), client);
+    }
   });
 
   test('a project regains outbound access after its slirp4netns is killed', async () => {
@@ -273,6 +303,58 @@ describe('project networks', () => {
       controller.muster(['deploy', 'second', '--publish', text, '--', 'true']);
     assert.match((await second('68/udp')).stderr, /port 68\/udp is already published/);
     assert.match((await second('192.0.2.1:69')).stderr, /no connected node has this address/);
+  });
+
+  test('a service shares ports 80 and 443 with the gateway and its tunnels', async () => {
+    const pem = join(bed.directory, 'proxy.pem');
+    const subject = ['-subj', '/CN=proxy', '-keyout', pem, '-out', pem];
+    await controller.machine.expect(
+      'openssl',
+      'req',
+      '-x509',
+      '-newkey',
+      'ed25519',
+      '-nodes',
+      ...subject,
+    );
+    const flags = [
+      '--on',
+      server.name,
+      '--publish',
+      '80:7000',
+      '--publish',
+      '443:7443',
+      '--input',
+      pem,
+    ];
+    await controller.expect(
+      'deploy',
+      'proxy',
+      ...flags,
+      '--',
+      'python3',
+      '-c',
+      program,
+      'proxy',
+      '7000',
+      '7443',
+    );
+    const expectPage = async (url: string, page: RegExp) => {
+      for (const { machine, name } of [server, controller]) {
+        const args = ['-skm10', '--connect-to', `::${bed.lan.addressOf(machine)}:`, url];
+        await until(`${url} on ${name} matches ${page}`, async () =>
+          page.test((await outsider.execute('curl', args)).stdout),
+        );
+      }
+    };
+    await expectPage('http://boot.example.org', /^proxy /);
+    await expectPage('https://boot.example.org', /^proxy /);
+    await expectPage('https://boot.local', /^boot /);
+    await expectPage('http://boot.local', /require HTTPS/);
+    await expectPage('https://192.0.2.1', /does not name a service/);
+    await controller.expect('services', 'remove', 'proxy', '--yes');
+    await expectPage('https://boot.example.org', /^boot /);
+    await expectPage('http://boot.example.org', /require HTTPS/);
   });
 
   test('a project survives restarts of the daemon and of its node without the controller', async () => {

@@ -47,9 +47,7 @@ const Settings = Type.Object(
         entries('in-memory file systems, by mount point'),
       ),
       cap_drop: texts('capabilities to remove, such as CHOWN, or ALL'),
-      no_new_privileges: flag(
-        'ignore setuid bits and file capabilities; default true, and false is privileged',
-      ),
+      no_new_privileges: flag('ignore setuid bits and file capabilities'),
       ulimits: Type.Record(
         Type.String(),
         Type.Object({ soft: Limit, hard: Limit }, closed),

@@ -5,6 +5,20 @@ import { driverLimits } from './limits.ts';
 const name = (description: string) =>
   Type.String({ maxLength: 253, pattern: '^[A-Za-z0-9_][A-Za-z0-9._-]*$', description });
 
+const octet = '(25[0-5]|2[0-4]\\d|1\\d\\d|[1-9]?\\d)';
+/** The pattern also keeps other text out of the commands for `ip` and `nft`. */
+export const FixedAddress = Type.String({ pattern: `^${octet}(\\.${octet}){3}$` });
+const FixedAddresses = Type.Array(FixedAddress, {
+  maxItems: driverLimits.networksPerTaskMax,
+  description: 'fixed IPv4 addresses; the interface has the first one, and the others lead to it',
+});
+
+/**
+ * The projects of one owner that have named networks share a router, so they have the same `project`. It
+ * starts with this prefix, which the name of a Compose project cannot have.
+ */
+export const sharedProjectPrefix = '_networks-';
+
 export const ProjectNetwork = Type.Object(
   {
     project: name('name of the project'),
@@ -18,6 +32,7 @@ export const ProjectNetwork = Type.Object(
       description: 'the project’s networks that the task joins; empty with `share`',
     }),
     ...optional({
+      addresses: FixedAddresses,
       internal: Type.Boolean({ description: 'true: the task has no outbound access' }),
       share: name('service of the project whose network namespace the task joins'),
     }),
@@ -38,6 +53,7 @@ const RoutedMember = Type.Object({
   /** `host:port` of the gateway on the member's node. If absent, other nodes cannot reach it. */
   gateway: Type.Optional(Type.String({ maxLength: 262 })),
   is_ready: Type.Boolean(),
+  address: Type.Optional(FixedAddress),
 });
 export type RoutedMember = Wire<typeof RoutedMember>;
 
@@ -48,6 +64,7 @@ export const ProjectRoute = Type.Object({
   project: ProjectNetwork.properties.project,
   names: ProjectNetwork.properties.names,
   networks: ProjectNetwork.properties.networks,
+  addresses: Type.Optional(FixedAddresses),
   members: Type.Array(RoutedMember, { maxItems: driverLimits.projectReplicasMax }),
 });
 export type ProjectRoute = Wire<typeof ProjectRoute>;

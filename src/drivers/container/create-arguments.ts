@@ -164,7 +164,9 @@ function readerOf({ env, container = {} }: Launch, groups: readonly number[]): s
   }
   const home = env['HOME'] === undefined ? ['--env', 'HOME=/work'] : [];
   const groupArgs = groups.flatMap((gid) => ['--group-add', String(gid)]);
-  return ['--user', `${readerId}:${readerId}`, ...home, ...groupArgs];
+  // A setuid program in the image would make the container root again.
+  const confined = container.no_new_privileges ? [] : ['--security-opt', 'no-new-privileges'];
+  return ['--user', `${readerId}:${readerId}`, ...home, ...groupArgs, ...confined];
 }
 
 function workdirOf(launch: Launch, { WorkingDir: imageWorkdir }: ImageConfig): string[] {

@@ -35,7 +35,10 @@ export async function startNetworkContainer(
       ...['--network', 'none', '--log-driver', 'none', '--user', `${readerId}:${readerId}`],
       ...mounts.flatMap((path) => ['--volume', `${path}:${path}:ro`]),
       // Docker gives this container's host name, hosts file and resolv.conf to those that join it.
-      ...optionArguments({ ...launch, container: { ...network, cap_drop: ['ALL'] } }),
+      ...optionArguments({
+        ...launch,
+        container: { ...network, cap_drop: ['ALL'], no_new_privileges: true },
+      }),
       ...[image, '/usr/bin/env', 'sleep', String(2 ** 31 - 1)],
     ]);
     const pid = (await engine.inspect('container', name))?.State.Pid;

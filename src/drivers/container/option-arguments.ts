@@ -14,8 +14,11 @@ export function optionArguments(launch: Launch): string[] {
     record: Readonly<Record<string, Value>> | undefined,
     format: (name: string, value: Value) => string,
   ) => Object.entries(record ?? {}).flatMap(([name, value]) => [flag, format(name, value)]);
-  const capabilities = capabilitiesOf(options);
-  const added = capabilities.filter((name) => !engineCapabilities.includes(name));
+  const capabilities = capabilitiesOf(options, launch.joinedNetwork !== undefined);
+  // Unlike Docker, Podman does not grant NET_RAW by default.
+  const added = capabilities.filter(
+    (name) => name === 'NET_RAW' || !engineCapabilities.includes(name),
+  );
   const dropped = engineCapabilities.filter((name) => !capabilities.includes(name));
   const addsAll = options.cap_add?.some((name) => name.toUpperCase() === 'ALL');
   return [
@@ -26,11 +29,7 @@ export function optionArguments(launch: Launch): string[] {
     ...when(options.tty, '--tty'),
     ...each('--shm-size', [options.shm_bytes]),
     ...entries('--tmpfs', options.tmpfs, (path, mount) => `${path}:${tmpfsOptions(mount).join()}`),
-    ...when(
-      options.no_new_privileges ?? !options.privileged,
-      '--security-opt',
-      'no-new-privileges',
-    ),
+    ...when(options.no_new_privileges, '--security-opt', 'no-new-privileges'),
     ...each('--cap-add', options.privileged ? [] : addsAll ? ['ALL'] : added),
     ...each('--cap-drop', dropped),
     ...entries('--ulimit', options.ulimits, (name, { soft, hard }) => `${name}=${soft}:${hard}`),

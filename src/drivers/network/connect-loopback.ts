@@ -30,15 +30,16 @@ export class MachineLoopback implements Loopback {
     return data;
   }
 
-  async socket(port: number): Promise<Socket> {
-    const fd = await this.#networks.connect(port);
+  async socket(port: number, client?: string): Promise<Socket> {
+    const fd = await this.#networks.connect(port, 'tcp', client);
     return fd === undefined
       ? connect({ host: hostname, port, allowHalfOpen: true, noDelay: true })
       : new Socket({ fd, allowHalfOpen: true }).setNoDelay(true);
   }
 
-  async datagrams(port: number, handlers: FlowHandlers): Promise<Flow> {
-    const fd = (await this.#networks.connect(port, 'udp')) ?? socketTo(ipv4(port, hostname), 'udp');
+  async datagrams(port: number, handlers: FlowHandlers, client?: string): Promise<Flow> {
+    const fd =
+      (await this.#networks.connect(port, 'udp', client)) ?? socketTo(ipv4(port, hostname), 'udp');
     if (fd === undefined) throw notListeningError(port);
     return await flowOf(fd, handlers);
   }

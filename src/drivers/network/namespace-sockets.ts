@@ -5,7 +5,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { ipToBytes } from '../../lib/ip-address.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
-import { localRouteRequest } from './model/client-address.ts';
+import { clientMark, localRouteRequest } from './model/client-address.ts';
 
 const newNetwork = 0x4000_0000;
 /** SOCK_STREAM or SOCK_DGRAM, with SOCK_NONBLOCK and SOCK_CLOEXEC. */
@@ -23,7 +23,9 @@ const linux = {
   SO_REUSEADDR: 2,
   SO_REUSEPORT: 15,
   SOMAXCONN: 4096,
+  SO_MARK: 36,
   SOL_IP: 0,
+  IP_TRANSPARENT: 19,
   IP_FREEBIND: 15,
   AF_INET: 2,
   AF_NETLINK: 16,
@@ -41,6 +43,7 @@ const openLibc = () =>
     connect: { args: ['int', 'ptr', 'int'], returns: 'int' },
     setsockopt: { args: ['int', 'int', 'int', 'ptr', 'int'], returns: 'int' },
     bind: { args: ['int', 'ptr', 'int'], returns: 'int' },
+    getsockname: { args: ['int', 'ptr', 'ptr'], returns: 'int' },
     listen: { args: ['int', 'int'], returns: 'int' },
     ioctl: { args: ['int', 'u64', 'ptr'], returns: 'int' },
     poll: { args: ['ptr', 'u64', 'int'], returns: 'int' },
@@ -87,18 +90,18 @@ export function within<Result>(
 
 /**
  * Connects without blocking. Undefined if nothing is listening.
- * @param source The socket address to connect from, which needs a local route. See `socketFrom`.
+ * @param prepare Configures the socket before it connects. Returns false on failure.
  */
 export function socketTo(
   address: Uint8Array,
   protocol: Protocol = 'tcp',
-  source?: Uint8Array,
+  prepare?: (fd: number) => boolean,
 ): number | undefined {
   libc ??= openLibc();
   const { socket, connect, poll } = libc;
   const fd = socket(address[0] ?? 0, socketTypes[protocol], 0);
   if (fd < 0) return undefined;
-  if (source !== undefined && !bindSource(fd, source)) {
+  if (prepare?.(fd) === false) {
     closeSync(fd);
     return undefined;
   }
@@ -132,7 +135,8 @@ export function socketFrom(
   protocol: Protocol,
 ): number | undefined {
   const encode = host.includes(':') ? ipv6 : ipv4;
-  const open = () => socketTo(encode(port, host), protocol, encode(0, source));
+  const open = () =>
+    socketTo(encode(port, host), protocol, (fd) => bindSource(fd, encode(0, source)));
   // Without the route, an IPv4 socket fails at once, but an IPv6 socket would wait for a reply.
   const fd = encode === ipv4 ? open() : undefined;
   if (fd !== undefined) return fd;
@@ -146,6 +150,40 @@ export function socketFrom(
     closeSync(netlink);
   }
   return open();
+}
+
+/**
+ * Like `socketFrom`, but from the IPv4 address of a real host, which stays reachable. Undefined also if the
+ * namespace lacks `clientRoutes`, or has that address itself.
+ */
+export function transparentSocket(
+  client: string,
+  host: string,
+  port: number,
+  protocol: Protocol,
+): number | undefined {
+  libc ??= openLibc();
+  const { setsockopt, getsockname } = libc;
+  const prepare = (fd: number, mark: number) =>
+    setsockopt(fd, linux.SOL_SOCKET, linux.SO_MARK, Int32Array.of(mark), 4) === 0 &&
+    setsockopt(fd, linux.SOL_IP, linux.IP_TRANSPARENT, Int32Array.of(1), 4) === 0;
+  // Connecting a UDP socket sends nothing. With a local route, its source address equals its destination.
+  const routeWith = (mark: number) => {
+    const probe = socketTo(ipv4(port, client), 'udp', (fd) => prepare(fd, mark));
+    if (probe === undefined) return undefined;
+    const source = new Uint8Array(16);
+    getsockname(probe, source, Int32Array.of(source.length));
+    closeSync(probe);
+    return source.subarray(4, 8).join('.');
+  };
+  // Unless replies start out from `host`, for example because of a VPN, they would not match the connection.
+  if (client === host || routeWith(0) !== host || routeWith(clientMark) !== client)
+    return undefined;
+  return socketTo(
+    ipv4(port, host),
+    protocol,
+    (fd) => prepare(fd, clientMark) && bindSource(fd, ipv4(0, client)),
+  );
 }
 
 /** Listens with SO_REUSEPORT, so that a new gateway can take over. Undefined on failure. */

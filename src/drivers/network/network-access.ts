@@ -54,7 +54,7 @@ class RootlessNetworks implements NetworkAccess {
     this.#records.watch(changed);
   }
 
-  async connect(number: number, protocol?: Protocol): Promise<number | undefined> {
+  async connect(number: number, protocol?: Protocol, from?: string): Promise<number | undefined> {
     const target = this.#records.targetOf(number);
     if (target === undefined) return undefined;
     const namespace = namespaceOf(target.pid);
@@ -63,7 +63,8 @@ class RootlessNetworks implements NetworkAccess {
       .find(({ holder }) => namespaceOf(holder.pid) === namespace);
     const client = member && this.#clientOf(member.project);
     if (client === undefined) throw notListeningError(target.port);
-    return await client.connect(number, protocol);
+    const router = member && this.projects.router(routerId(member.project));
+    return await client.connect(number, protocol, router?.acceptsClients ? from : undefined);
   }
 
   async openProjectSocket(kind: string, id: string): Promise<number> {

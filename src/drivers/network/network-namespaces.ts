@@ -17,8 +17,16 @@ import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
-import { clientAddress } from './model/client-address.ts';
-import { ipv4, ipv6, listenAt, socketFrom, socketTo, within } from './namespace-sockets.ts';
+import { clientAddress, presentableAddress } from './model/client-address.ts';
+import {
+  ipv4,
+  ipv6,
+  listenAt,
+  socketFrom,
+  socketTo,
+  transparentSocket,
+  within,
+} from './namespace-sockets.ts';
 import { ProjectRecords, projectFilePrefix } from './projects/records.ts';
 import { openProjectSocket, type ProjectAccess } from './projects/sockets.ts';
 
@@ -43,7 +51,11 @@ export interface NetworkAccess extends LinkedNetworks, ProjectAccess {
   /** Whether the node port is mapped into an attempt's network. */
   has(number: number): boolean;
   /** See `AttemptNetworks.connect`. */
-  connect(number: number, protocol?: Protocol): Promise<number | undefined> | number | undefined;
+  connect(
+    number: number,
+    protocol?: Protocol,
+    client?: string,
+  ): Promise<number | undefined> | number | undefined;
 }
 
 /**
@@ -189,12 +201,15 @@ export class AttemptNetworks implements NetworkAccess {
    * Returns the descriptor of a connected or connecting socket. Undefined if the port is not
    * mapped, and so belongs to the host network.
    *
+   * @param client The address that a member of a project should see, if that is possible.
    * @throws UNAVAILABLE if nothing is listening on the port
    */
-  connect(number: number, protocol: Protocol = 'tcp'): number | undefined {
+  connect(number: number, protocol: Protocol = 'tcp', client?: string): number | undefined {
     const target = this.targetOf(number);
     if (target === undefined) return undefined;
-    const socket = within(target.pid, target.startTicks, () => connectTo(target, protocol));
+    const socket = within(target.pid, target.startTicks, () =>
+      connectTo(target, protocol, presentableAddress(client)),
+    );
     if (socket === undefined) throw notListeningError(target.port);
     return socket;
   }
@@ -208,11 +223,18 @@ export class AttemptNetworks implements NetworkAccess {
 }
 
 /** Runs in the target's namespace. Outside a project, the program may listen on IPv4 or IPv6 loopback. */
-function connectTo({ port, address }: PortTarget, protocol: Protocol): number | undefined {
+function connectTo(
+  { port, address }: PortTarget,
+  protocol: Protocol,
+  client?: string,
+): number | undefined {
   if (address === undefined)
     return socketTo(ipv4(port, loopbackTarget), protocol) ?? socketTo(ipv6(port), protocol);
-  if (address !== loopbackTarget && address !== formerLoopbackTarget)
-    return socketFrom(clientAddress.ipv4, address, port, protocol);
+  if (address !== loopbackTarget && address !== formerLoopbackTarget) {
+    const own =
+      client === undefined ? undefined : transparentSocket(client, address, port, protocol);
+    return own ?? socketFrom(clientAddress.ipv4, address, port, protocol);
+  }
   return (
     socketFrom(clientAddress.ipv4, loopbackTarget, port, protocol) ??
     socketFrom(clientAddress.ipv6, '::1', port, protocol)

@@ -17,6 +17,7 @@ import {
   type DescriptorMessage,
   receiveMessage,
 } from '../../lib/system/descriptor-passing.ts';
+import { presentableAddress } from './model/client-address.ts';
 import { AttemptNetworks, type NetworkAccess, notListeningError } from './network-namespaces.ts';
 import { noProjectSocket } from './projects/sockets.ts';
 import {
@@ -78,11 +79,16 @@ export class NetworkSocketClient implements NetworkAccess {
     throw noProjectSocket(kind);
   }
 
-  async connect(number: number, protocol: Protocol = 'tcp'): Promise<number | undefined> {
+  async connect(
+    number: number,
+    protocol: Protocol = 'tcp',
+    client?: string,
+  ): Promise<number | undefined> {
     const port = this.#records.targetOf(number)?.port;
     if (port === undefined) return undefined;
+    const from = presentableAddress(client);
     const { byte, fd } = await this.#request(
-      `connect ${number}${protocol === 'udp' ? ' udp' : ''}`,
+      `connect ${number}${protocol === 'udp' ? ' udp' : ''}${from ? ` ${from}` : ''}`,
     );
     if (fd === undefined && byte !== replyStatus.notMapped) throw notListeningError(port);
     return fd;

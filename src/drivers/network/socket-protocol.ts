@@ -1,8 +1,8 @@
 /**
  * The protocol with which the daemon and the gateway obtain sockets in attempts' network namespaces.
  *
- * The client sends one line per request: `connect PORT`, `connect PORT udp`, `listen NETWORK SERVICE` or
- * `project KIND ID`. Only the gateway may send the last three. The server replies in
+ * The client sends one line per request: `connect PORT [udp] [CLIENT]`, `listen NETWORK SERVICE` or
+ * `project KIND ID`. The daemon may send only `connect PORT`. The server replies in
  * order, with a status byte and, on success, the socket's descriptor.
  *
  * The runtime discards descriptors when it reads from a socket, and cannot wait for a socket without

@@ -142,13 +142,13 @@ function handleRequest(
   uid: number | undefined,
   networks: AttemptNetworks,
 ): DescriptorMessage | undefined {
-  const [, port, udp] = /^connect (\d{1,5})( udp)?$/.exec(request) ?? [];
+  const [, port, udp, client] = /^connect (\d{1,5})( udp)?(?: ([\d.]{7,15}))?$/.exec(request) ?? [];
   const [, kind, id] = /^project ([a-z0-9-]{1,32}) ([\w.-]{1,100})$/.exec(request) ?? [];
-  if (role !== 'gateway' && (port === undefined || udp !== undefined)) return undefined;
+  if (role !== 'gateway' && (port === undefined || (udp ?? client) !== undefined)) return undefined;
   const [, network, service] = /^listen (\d{1,10}:\d{1,20}) (\S{1,200})$/.exec(request) ?? [];
   try {
     if (port !== undefined) {
-      const fd = networks.connect(Number(port), udp === undefined ? 'tcp' : 'udp');
+      const fd = networks.connect(Number(port), udp === undefined ? 'tcp' : 'udp', client);
       return fd === undefined ? { byte: replyStatus.notMapped } : { byte: replyStatus.ok, fd };
     }
     if (kind !== undefined && id !== undefined)

@@ -58,3 +58,14 @@ export function networkFilesOf(launch: Launch) {
   const resolver = launch.network === 'outbound' ? `nameserver ${egressResolver}\n` : '';
   return { hosts: renderHosts(launch.links ?? {}), resolver };
 }
+
+/**
+ * The cgroup v1 hierarchies in which an attempt has no group of its own, and would see those of others. They
+ * are mounted and then hidden, because Java ignores all limits if `cpuset` or `cpuacct` is not mounted.
+ */
+export function foreignCgroups(joinFiles: readonly string[]): string[] {
+  return readdirSync('/sys/fs/cgroup', { withFileTypes: true })
+    .filter((entry) => entry.isDirectory())
+    .map(({ name }) => `/sys/fs/cgroup/${name}`)
+    .filter((path) => !joinFiles.some((file) => file.startsWith(`${path}/`)));
+}

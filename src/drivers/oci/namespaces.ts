@@ -119,25 +119,43 @@ export interface NamespaceRequest {
   readonly plan: Omit<MountPlan, 'rootId' | 'userNamespace'>;
 }
 
+/** @param others The options of unshare(1) for further namespaces. */
+export async function createUserNamespace(
+  { setpriv, unshare, sh }: OciPrograms,
+  uid: number,
+  rootId: number,
+  others: readonly string[] = [],
+): Promise<Holder> {
+  using failed = new DisposableStack();
+  // The creator keeps CAP_SYS_ADMIN, because some distributions forbid user namespaces without it.
+  const owner = await startHolder([
+    setpriv,
+    ...[`--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'],
+    ...['--inh-caps=+sys_admin', '--ambient-caps=+sys_admin', '--'],
+    ...[unshare, '--user', ...others, '--', sh, '-c', holdScript],
+  ]);
+  failed.use(owner);
+  for (const file of ['uid_map', 'gid_map'])
+    writeFileSync(`/proc/${owner.pid}/${file}`, `0 ${rootId} ${idsPerContainer}\n`);
+  failed.move();
+  return owner;
+}
+
 /**
  * Creates a user namespace, and a mount namespace in it that has the planned mounts. The kernel locks
  * them, so that not even runc can make a read-only mount writable. Rejects with UNSATISFIABLE.
+ * @param existing The path of a user namespace from `createUserNamespace` to use instead of a new one.
  */
 export async function createNamespaces(
   programs: OciPrograms,
   { uid, rootId, networkPid, plan }: NamespaceRequest,
+  existing?: string,
 ): Promise<Holder> {
-  const { setpriv, unshare, nsenter, sh } = programs;
+  const { unshare, nsenter, sh } = programs;
   const hold = ['--', sh, '-c', holdScript];
-  // The creator keeps CAP_SYS_ADMIN, because some distributions forbid user namespaces without it.
-  using owner = await startHolder([
-    setpriv,
-    ...[`--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'],
-    ...['--inh-caps=+sys_admin', '--ambient-caps=+sys_admin', '--', unshare, '--user', ...hold],
-  ]);
-  for (const file of ['uid_map', 'gid_map'])
-    writeFileSync(`/proc/${owner.pid}/${file}`, `0 ${rootId} ${idsPerContainer}\n`);
-  const userNamespace = `/proc/${owner.pid}/ns/user`;
+  using owner =
+    existing === undefined ? await createUserNamespace(programs, uid, rootId) : undefined;
+  const userNamespace = existing ?? `/proc/${owner?.pid}/ns/user`;
   const next = [nsenter, `--user=${userNamespace}`, '--', unshare, '--mount'];
   const command = afterMounts(programs, networkPid, [...next, '--propagation=slave', ...hold]);
   return await startHolder(command, { ...plan, rootId, userNamespace });

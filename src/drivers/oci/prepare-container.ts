@@ -1,7 +1,7 @@
 /** Prepares an attempt's OCI container, and returns the command with which its runner starts it. */
 
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { closeSync, openSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { type ImageCheck, imageCheckOf } from '../../domain/runtimes/image-check.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { type OciFeature, ociRequirements } from '../../domain/runtimes/oci-features.ts';
@@ -34,10 +34,16 @@ import { giveWorkTo } from '../process/prepare-directory.ts';
 import { shellQuote } from '../process/runner.ts';
 import type { Place } from '../process/runtime.ts';
 import { prepareMounts } from './container-mounts.ts';
-import { hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
+import { foreignCgroups, hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { hostsText, resolverText } from './model/network-files.ts';
-import { createNamespaces, enterNamespaces, type Holder, startWithMounts } from './namespaces.ts';
+import {
+  createNamespaces,
+  createUserNamespace,
+  enterNamespaces,
+  type Holder,
+  startWithMounts,
+} from './namespaces.ts';
 import launcherScript from './privileged-launcher.sh' with { type: 'text' };
 import {
   containerName,
@@ -129,6 +135,10 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   if (options.init) mounts.direct(required(initProgramOf(host.programs), 'init'), initPath, true);
   const groupDirectory = hasHostRoot ? undefined : request.group?.exposedDirectory;
   if (groupDirectory !== undefined) mounts.direct(groupDirectory, '/sys/fs/cgroup', true);
+  const limitFiles =
+    hasHostRoot || !request.group ? {} : limitFilesOf(launch, groupDirectory !== undefined);
+  for (const path of Object.keys(limitFiles))
+    mounts.direct(join(bundleDirectory, basename(path)), `/sys/fs/cgroup/${path}`, true);
   const devices = hostDevices(launch);
   // An unprivileged runc cannot create device files, so it mounts those that root has created.
   for (const [index, { path }] of hasHostRoot ? [] : devices.entries())
@@ -154,6 +164,8 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     user,
     hostname,
     binds: mounts.binds,
+    isInProject: launch.joinedNetwork !== undefined,
+    hiddenCgroups: hiddenCgroupsOf(request),
     forbidsSetuid: writesToHost(launch) && !hasHostRoot,
     ...(hasHostRoot && {
       privileged: {
@@ -172,7 +184,13 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     binds: mounts.planned,
     hasRoot: true,
     isInSeries: launch.series !== undefined,
-    files: { ...networkFiles, 'config.json': encodeRuntimeConfig(config) },
+    files: {
+      ...networkFiles,
+      ...Object.fromEntries(
+        Object.entries(limitFiles).map(([path, text]) => [basename(path), text]),
+      ),
+      'config.json': encodeRuntimeConfig(config),
+    },
     sysctls: Object.fromEntries(sysctls),
     devices: hasHostRoot ? [] : devices.map(({ path }) => path),
   };
@@ -195,8 +213,44 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     return { command: proxyCommand(request, programs), ...common, launcher, holder };
   }
   await raiseHardLimits(request);
-  const holder = await createNamespaces(programs, { uid, rootId, networkPid: runner.pid, plan });
+  const holder = await createNamespaces(
+    programs,
+    { uid, rootId, networkPid: runner.pid, plan },
+    launch.joinedNetwork?.userNamespace,
+  );
   return { command: [...enterNamespaces(programs, holder.pid), ...runc], ...common, holder };
+}
+
+/** Replacements for the cgroup's limits, which include an allowance for runc that programs must not use. */
+function limitFilesOf({ memoryBytes, pids }: Launch, isV2: boolean): Record<string, string> {
+  return {
+    ...(memoryBytes && {
+      [isV2 ? 'memory.max' : 'memory/memory.limit_in_bytes']: `${memoryBytes}\n`,
+    }),
+    ...(pids && { [isV2 ? 'pids.max' : 'pids/pids.max']: `${pids}\n` }),
+  };
+}
+
+/** Undefined if the container has no limit to read, or reads it from `exposedDirectory`. */
+function hiddenCgroupsOf({ launch, group }: ContainerRequest): readonly string[] | undefined {
+  if (!launch.memoryBytes && !launch.cpus && !launch.pids) return undefined;
+  if (isPrivileged(launch)) return [];
+  return group && !group.exposedDirectory ? foreignCgroups(group.joinFiles) : undefined;
+}
+
+/**
+ * Creates the user namespace of a container that will run under `uid`, with a network namespace in it. The
+ * container's capabilities, such as NET_RAW, apply only to a network that its user namespace owns.
+ */
+export async function createContainerNetwork(host: ExecHost, uid: number) {
+  const rootId = await required(host.uids, 'container').rootIdOf(uid);
+  using opened = new DisposableStack();
+  const { pid } = opened.use(
+    await createUserNamespace(required(host.oci, 'container'), uid, rootId, ['--net']),
+  );
+  // Keep a descriptor, because the runner kills the holder when it starts.
+  const fd = opened.adopt(openSync(`/proc/${pid}/ns/user`, 'r'), closeSync);
+  return Object.assign(opened.move(), { pid, userNamespace: `/proc/${process.pid}/fd/${fd}` });
 }
 
 function assertMapped({ uid, additionalGids }: ContainerUser): void {

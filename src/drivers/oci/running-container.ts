@@ -172,13 +172,7 @@ export async function enterContainer(
       // runc joins only the namespaces that it created, which leaves out the runner's network.
       ...[programs.nsenter, '--target', String(first.parentPid), '--net', '--'],
       ...enterNamespaces(programs, first.parentPid, !isPrivileged),
-      ...[
-        programs.setpriv,
-        '--pdeathsig',
-        'TERM',
-        ...(isPrivileged ? [] : ['--no-new-privs']),
-        '--',
-      ],
+      ...[programs.setpriv, '--pdeathsig', 'TERM', '--'],
       ...[...runcCommand(programs, isPrivileged), 'exec'],
       ...(hasTerminal ? ['--tty', '--env', 'TERM=xterm-256color'] : []),
       ...[containerName, ...(isMainCommand ? await readTerminalCommand(first.pid) : requested)],

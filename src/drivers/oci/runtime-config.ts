@@ -37,6 +37,9 @@ export interface ContainerSettings {
   readonly binds: readonly ContainerBind[];
   /** Whether the container writes to a host directory, where a setuid file would be a threat. */
   readonly forbidsSetuid: boolean;
+  readonly isInProject?: boolean;
+  /** If set, runc mounts the container's cgroups, and hides these hierarchies. */
+  readonly hiddenCgroups?: readonly string[] | undefined;
   /** Set if runc runs as root on the host, where it also manages a cgroup. */
   readonly privileged?: {
     readonly devices: readonly ContainerDevice[];
@@ -72,7 +75,7 @@ export function runtimeConfig(settings: ContainerSettings) {
   const forbidden: readonly string[] = forbidsSetuid ? setuidCapabilities : [];
   const isUnconfined = (name: string) =>
     options.privileged === true || securityOption(options, name) === 'unconfined';
-  const capabilities = capabilitiesOf(options).filter(
+  const capabilities = capabilitiesOf(options, settings.isInProject).filter(
     (name) => !forbidden.includes(name) && (privileged?.capabilities.includes(name) ?? true),
   );
   const bounding = capabilities.map((name) => `CAP_${name}`);
@@ -96,7 +99,7 @@ export function runtimeConfig(settings: ContainerSettings) {
       env: Object.entries(settings.env).map((entry) => entry.join('=')),
       cwd: settings.workdir,
       capabilities: { bounding, effective: held, permitted: held },
-      noNewPrivileges: options.no_new_privileges ?? !options.privileged,
+      noNewPrivileges: options.no_new_privileges ?? false,
       ...(profile !== undefined && profile !== 'unconfined' && { apparmorProfile: profile }),
       rlimits: rlimitsOf(settings),
       ...(privileged && { oomScoreAdj: 500 }),
@@ -108,7 +111,10 @@ export function runtimeConfig(settings: ContainerSettings) {
       ...(!isUnconfined('seccomp') && {
         seccomp: forbidsSetuid ? setuidProfile() : seccompProfile(capabilities),
       }),
-      ...(!isUnconfined('systempaths') && { maskedPaths, readonlyPaths }),
+      ...(!isUnconfined('systempaths') && {
+        maskedPaths: [...maskedPaths, ...(settings.hiddenCgroups ?? [])],
+        readonlyPaths,
+      }),
       ...(privileged && controlGroupOf(privileged, options)),
     },
   };
@@ -162,7 +168,7 @@ function controlGroupOf(
   };
 }
 
-function mountsOf({ options, binds }: ContainerSettings) {
+function mountsOf({ options, binds, hiddenCgroups }: ContainerSettings) {
   const restricted = ['nosuid', 'nodev', 'noexec'];
   const special = (type: string, destination: string, ...flags: string[]) => ({
     destination,
@@ -198,6 +204,9 @@ function mountsOf({ options, binds }: ContainerSettings) {
     options.privileged
       ? special('sysfs', '/sys', ...restricted)
       : bind({ source: `${bundleDirectory}/sys`, target: '/sys', isReadOnly: true }),
+    ...(hiddenCgroups && !binds.some(({ target }) => target === '/sys')
+      ? [special('cgroup', '/sys/fs/cgroup', 'ro', ...restricted)]
+      : []),
   ];
   const own = [
     ...Object.entries(options.tmpfs ?? {}).map(([path, mount]) =>

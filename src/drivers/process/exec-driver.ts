@@ -66,13 +66,13 @@ import {
   leaseEnd,
   type Runner,
   type RunnerJob,
-  type RunnerNetwork,
   type SharedSandbox,
   startRunner,
   writeLease,
 } from './runner.ts';
 import { RunnerHomeSweep } from './runner-homes.ts';
-import { RunnerPool } from './runner-pool.ts';
+import { createContainerNetwork } from '../oci/prepare-container.ts';
+import { type NetworkSource, RunnerPool } from './runner-pool.ts';
 import type { Runtime } from './runtime.ts';
 import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
 import { mergeSupport, type Support } from './self-test.ts';
@@ -444,10 +444,20 @@ export class ExecDriver implements Driver {
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
       const { host, pool } = this.#parts;
+      const { joinNetwork } = launch;
+      let joined = launch;
+      using namespaces = new DisposableStack();
+      const network =
+        joinNetwork &&
+        (async (uid: number) => {
+          joined = await joinNetwork(namespaces.use(await createContainerNetwork(host, uid)));
+          return networkOf(host, joined);
+        });
       const shared = await this.#acquireSandbox(launch);
-      const runner = shared?.runner ?? (await this.#acquire(launch, networkOf(host, launch)));
+      const runner =
+        shared?.runner ?? (await this.#acquire(launch, network ?? networkOf(host, launch)));
       try {
-        const { attempt, job } = await this.#prepare(launch, runner, events, shared?.sandbox);
+        const { attempt, job } = await this.#prepare(joined, runner, events, shared?.sandbox);
         this.#attempts.set(name, attempt);
         // Images expect that no client comes from loopback. A command gets loopback clients only from
         // links and from the reverse proxy, which sends X-Forwarded-For.
@@ -457,7 +467,7 @@ export class ExecDriver implements Driver {
             port,
             runner.pid,
             container,
-            launch.joinedNetwork?.address ?? (hasImage || isPublished ? loopbackTarget : undefined),
+            joined.joinedNetwork?.address ?? (hasImage || isPublished ? loopbackTarget : undefined),
           );
         if (launch.links) await this.#link(runner, launch.links);
         this.#parts.watch.wake();
@@ -469,7 +479,7 @@ export class ExecDriver implements Driver {
     });
   }
 
-  async #acquire(launch: Launch, network: RunnerNetwork, sandboxKey?: string): Promise<Runner> {
+  async #acquire(launch: Launch, network: NetworkSource, sandboxKey?: string): Promise<Runner> {
     const { host, pool } = this.#parts;
     const { account, fileSizeBytes } = launch;
     const firstSlot = (await host.uids?.firstUidOf(uidKindOf(launch), account)) ?? 0;

@@ -113,7 +113,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const mountAttemptsPrefix = isClosed
     ? mountAttemptsCommand({ programs, sh, attemptsDirectory })
     : [];
-  const runnerCommand = uidRunnerCommand({ programs, sh, mountAttemptsPrefix });
+  const runnerCommand = uidRunnerCommand({ programs, sh, mountAttemptsPrefix, uids });
   const { sandbox, notes } = await prepareSandbox(settings, programs, visibleDirectory);
   return {
     ...common,
@@ -175,13 +175,17 @@ function uidRunnerCommand({
   programs,
   sh,
   mountAttemptsPrefix,
+  uids,
 }: Omit<RunnerSettings, 'attemptsDirectory'> & {
   readonly mountAttemptsPrefix: readonly string[];
+  readonly uids: UidRanges;
 }): ExecHost['runnerCommand'] {
   const setpriv = required(programs.setpriv, 'setpriv', 'apt install util-linux');
   return (id) => {
     const uid = String(id);
-    const ids = ['--reuid', uid, '--regid', uid, '--clear-groups', '--no-new-privs'];
+    const ids = ['--reuid', uid, '--regid', uid, '--clear-groups'];
+    // A container would inherit the flag. Its setuid programs gain only the ids of its user namespace.
+    if (!uids.isForContainers(id ?? 0)) ids.push('--no-new-privs');
     const runner = [sh, `${driverDirectoryName}/runner.sh`, uid];
     const [program, ...others] = [...mountAttemptsPrefix, setpriv];
     return [program, ...others, ...ids, '--', ...runner];

@@ -65,6 +65,9 @@ interface RunnerUser {
   readonly fileSizeBytes?: number | undefined;
 }
 
+/** A network, or a function that creates one for the slot of a new runner. */
+export type NetworkSource = RunnerNetwork | ((slot: number) => Promise<RunnerNetwork>);
+
 interface IdleRunner {
   readonly runner: Runner;
   readonly since: number;
@@ -157,13 +160,13 @@ export class RunnerPool {
    *
    * @throws RESOURCE_EXHAUSTED if the node is at its attempt limit
    */
-  async acquire(network: RunnerNetwork, user: RunnerUser): Promise<Runner> {
+  async acquire(network: NetworkSource, user: RunnerUser): Promise<Runner> {
     const runner = await this.#take(network, user);
     if (user.account !== undefined) this.#accounts.set(runner, user.account);
     return runner;
   }
 
-  async #take(network: RunnerNetwork, user: RunnerUser): Promise<Runner> {
+  async #take(network: NetworkSource, user: RunnerUser): Promise<Runner> {
     const { firstSlot: first, account, sandboxKey, fileSizeBytes = Infinity } = user;
     const isInRange = ({ runner }: IdleRunner) => isAmong(runner.slot, first);
     const isUsable = ({ runner }: IdleRunner) =>
@@ -202,7 +205,13 @@ export class RunnerPool {
         },
       );
     }
-    return this.#start(slot, network);
+    if (typeof network !== 'function') return this.#start(slot, network);
+    this.#holders.set(slot, 'starting');
+    const created = await network(slot).catch((error: unknown) => {
+      this.#vacate(slot, 'starting');
+      throw error;
+    });
+    return this.#start(slot, created);
   }
 
   #freeSlot(first: number): number {

@@ -65,6 +65,7 @@ export class UidRanges {
   readonly #ownBase: number;
   readonly #generationOffset: number;
   readonly #settings: UidRangeSettings;
+  readonly #containerBases = new Set<number | undefined>();
   #allocations: Allocations;
   #changing: Promise<unknown> = Promise.resolve();
 
@@ -109,7 +110,14 @@ export class UidRanges {
     const group = kind === 'unsandboxed' ? 'sandbox' : kind;
     if (account === undefined && group === 'sandbox') return this.#ownBase + offset;
     const owner = createHash('sha256').update(`${group}\0${account}`).digest('hex').slice(0, 32);
-    return (this.#allocations.ranges[owner] ?? (await this.#allocateRange(owner))) + offset;
+    const base = this.#allocations.ranges[owner] ?? (await this.#allocateRange(owner));
+    if (group !== 'sandbox') this.#containerBases.add(base);
+    return base + offset;
+  }
+
+  /** Whether `firstUidOf` has returned the uid's range for containers. */
+  isForContainers(uid: number): boolean {
+    return this.#containerBases.has(this.#baseOf(uid));
   }
 
   /** Whether a uid is in one of the ranges. */

@@ -60,6 +60,11 @@ export class ServiceHosts {
     return `https://${host}${port === 443 ? '' : `:${port}`}`;
   }
 
+  /** The names that never lead to a service that publishes port 80 or 443. */
+  reservedNames(): string[] {
+    return [this.consoleHost, ...this.#deps.services().flatMap((one) => this.publicNames(one))];
+  }
+
   /** The public names that no custom certificate covers. Names given with `--domain` come first. */
   uncertifiedNames(): readonly string[] {
     const services = this.#deps.services();

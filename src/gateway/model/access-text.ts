@@ -7,12 +7,15 @@ import type { GatewaySettings } from './settings.ts';
 export function describeAccess({
   role,
   users = [],
+  exempt_paths: exempt = [],
 }: {
   readonly role?: string;
   readonly users?: readonly string[];
+  readonly exempt_paths?: readonly string[];
 }): string {
   const parts = [...(role === undefined ? [] : [`${role} role or higher`]), ...users];
-  return parts.length === 0 ? 'any signed-in user or API key' : parts.join(', ');
+  const admitted = parts.length === 0 ? 'any signed-in user or API key' : parts.join(', ');
+  return exempt.length === 0 ? admitted : `${admitted} (everyone at ${exempt.join(', ')})`;
 }
 
 /** Summarises the settings in one line, for example in the plan of a Compose project. */

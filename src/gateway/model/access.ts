@@ -32,6 +32,36 @@ export const AccessRule = Type.Object(
 );
 export type AccessRule = Static<typeof AccessRule>;
 
+export const ExemptPaths = Type.Array(
+  Type.String({ maxLength: 200, pattern: '^(/\\.?[\\w~@:+-][\\w.~@:+-]*)+/?$' }),
+  {
+    maxItems: gatewayLimits.exemptPathsMax,
+    description: 'paths such as `/hooks` that need no sign-in, each with everything below it',
+  },
+);
+
+/** The sign-in settings of a service. */
+export const SignIn = Type.Object(
+  { ...AccessRule.properties, exempt_paths: Type.Optional(ExemptPaths) },
+  { additionalProperties: false },
+);
+export type SignIn = Static<typeof SignIn>;
+
+/**
+ * Whether a request target is at or below one of the paths. Servers differ in how they normalise a path, so
+ * one that any of them could resolve to another directory is not exempt.
+ */
+export function isExempt(paths: readonly string[], target: string): boolean {
+  const [path = ''] = target.split('?', 1);
+  if (!paths.some((one) => `${path}/`.startsWith(one.replace(/\/?$/, '/')))) return false;
+  try {
+    return !/\.\.|[%;\\#\p{C}]/u.test(decodeURIComponent(path).normalize('NFKC'));
+  } catch {
+    // The percent-encoding is not valid UTF-8.
+    return false;
+  }
+}
+
 const Credential = Type.Object({
   /** The key id, or the public id of the session. */
   id: Type.String({ maxLength: sessionIdLength }),

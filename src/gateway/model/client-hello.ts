@@ -99,10 +99,14 @@ function readMessage(message: Buffer): ClientHello | null {
  * @param isOwnHost Returns whether a host name addresses this node's console.
  */
 export function exposesSessionCookie(
-  { host, protocols }: ClientHello,
+  hello: ClientHello,
   service: string,
   isOwnHost: (host: string) => boolean,
 ): boolean {
-  const isBrowser = protocols.some((protocol) => /^(h2|h3|http\/.*)$/.test(protocol));
-  return isBrowser && (host === null || serviceOfHost(host) !== service || isOwnHost(host));
+  const { host } = hello;
+  return isBrowser(hello) && (host === null || serviceOfHost(host) !== service || isOwnHost(host));
+}
+
+export function isBrowser({ protocols }: ClientHello): boolean {
+  return protocols.some((protocol) => /^(h2|h3|http\/.*)$/.test(protocol));
 }

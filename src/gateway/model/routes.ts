@@ -6,7 +6,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import { gatewayLimits } from '../limits.ts';
-import { AccessRule } from './access.ts';
+import { AccessRule, ExemptPaths } from './access.ts';
 import { hostLengthMax } from './custom-certificates.ts';
 import { ModelNames } from './model-routing.ts';
 
@@ -47,7 +47,12 @@ export const ServiceRoute = Type.Object({
    * Present if clients must sign in. Cookies are bound to the id, so a new service of this name gets none.
    */
   auth: Type.Optional(
-    Type.Object({ service_id: Type.String({ maxLength: 64 }), rule: AccessRule }),
+    Type.Object({
+      service_id: Type.String({ maxLength: 64 }),
+      rule: AccessRule,
+      // Not a part of the rule, in which nodes of the previous release reject unknown fields.
+      exempt_paths: Type.Optional(ExemptPaths),
+    }),
   ),
   /** Host names that select the service regardless of their first label. */
   domains: Type.Optional(
@@ -122,6 +127,8 @@ export const ServiceRoutes = Type.Object({
   gateway_only: Type.Optional(
     Type.Array(ServiceRoute.properties.name, { maxItems: gatewayLimits.servicesMax + 1 }),
   ),
+  /** If a service publishes a web port: the public names that gateways keep. See `isGatewayHost`. */
+  reserved_hosts: Type.Optional(Type.Array(Type.String())),
   /** Absent in the table of an older controller, which has no gateway role. */
   tunnel_access: Type.Optional(TunnelAccess),
 });

@@ -1,7 +1,7 @@
 /** The settings of a service that concern the gateway. Only turning on `auth` can restart replicas. */
 import { nullable, type Static, Type } from '../../lib/schema.ts';
 import { gatewayLimits } from '../limits.ts';
-import { AccessRule } from './access.ts';
+import { SignIn } from './access.ts';
 import { hostLengthMax } from './custom-certificates.ts';
 import { idleMsMax, idleMsMin } from './idle.ts';
 import { ModelNames } from './model-routing.ts';
@@ -9,7 +9,7 @@ import { ModelNames } from './model-routing.ts';
 export const GatewaySettings = Type.Object({
   sticky: Type.Boolean({ description: 'whether a cookie keeps each client on one replica' }),
   auth: nullable({
-    ...AccessRule,
+    ...SignIn,
     description: 'who may use the service; `{}` admits every user and API key, null everyone',
   }),
   domains: Type.Array(Type.String({ maxLength: hostLengthMax }), {

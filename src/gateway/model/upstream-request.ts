@@ -21,12 +21,21 @@ export interface ClientInfo {
  * `Proxy` into the environment variable HTTP_PROXY (httpoxy, CVE-2016-5385).
  */
 const rewrittenLines =
-  /\r\n(?:(cookie)|forwarded|proxy|x[-_]forwarded(?:[-_][^:]*)?|x[-_]real[-_]ip|content_length|transfer_encoding|authorization(?=:[ \t]*bearer +mk1_)|x-api-key(?=:[ \t]*mk1_)):([^\r]*)/gi;
+  /\r\n(?:(cookie|authorization(?=:[ \t]*basic ))|forwarded|proxy|x[-_]forwarded(?:[-_][^:]*)?|x[-_]real[-_]ip|content_length|transfer_encoding|authorization(?=:[ \t]*bearer +mk1_)|x-api-key(?=:[ \t]*mk1_)):([^\r]*)/gi;
+
+/** Returns the Muster API key in the value of an `Authorization: Basic` header, as password or user name. */
+export function basicKeyOf(authorization: string): string | undefined {
+  const [, encoded] = /^[ \t]*basic +(\S+)/i.exec(authorization) ?? [];
+  if (encoded === undefined) return undefined;
+  const parts = Buffer.from(encoded, 'base64').toString('latin1').split(':');
+  return parts.findLast((part) => /^mk1_/i.test(part));
+}
 
 function linesForReplica({ lines }: RequestHead): string {
-  return lines.replace(rewrittenLines, (_line, cookie: string | undefined, value: string) => {
-    const others =
-      cookie === undefined ? '' : value.replace(sessionCookie, '').replace(/^[; \t]+/, '');
+  return lines.replace(rewrittenLines, (line, edited: string | undefined, value: string) => {
+    if (edited === undefined) return '';
+    if (edited.toLowerCase() !== 'cookie') return basicKeyOf(value) === undefined ? line : '';
+    const others = value.replace(sessionCookie, '').replace(/^[; \t]+/, '');
     return others === '' ? '' : `\r\ncookie: ${others}`;
   });
 }

@@ -47,7 +47,7 @@ async function fixture(context: TestContext, rule: AccessRule = {}) {
   const replicas = [replica(nodeId, server.port)];
   gateway.setRoutes({
     services: [
-      { name: 'web', replicas, auth: { service_id: 'id-1', rule } },
+      { name: 'web', replicas, auth: { service_id: 'id-1', rule, exempt_paths: ['/hooks'] } },
       { name: 'other', replicas, auth: { service_id: 'id-2', rule } },
       { name: 'open', replicas },
     ],
@@ -167,4 +167,30 @@ test('protection applies while replicas are pending, and an older gateway gets n
   assert.deepEqual(merged.services, [{ name: 'web', replicas, auth }]);
   const { services, links } = withoutProtectedRoutes(merged);
   assert.deepEqual({ services, links }, { services: [], links: [{ name: 'web', replicas }] });
+});
+
+test('a key works as a Basic password, and never reaches a service', async (context) => {
+  const { received, send, status } = await fixture(context);
+  const basic = (password: string) => `Authorization: Basic ${btoa(`any:${password}`)}`;
+  const valid = basic(keyOf(secret));
+  assert.match(await send([]), /www-authenticate: Basic /);
+  assert.doesNotMatch(await send(['sec-fetch-site: same-origin']), /www-authenticate: Basic /);
+  assert.equal(await status([basic(keyOf(randomBytes(20)))]), 401);
+  assert.equal(await status([valid, 'sec-fetch-site: cross-site'], 'DELETE /'), 403);
+  assert.equal(await status([valid], 'PROPFIND /'), 200);
+  assert.equal(await status([valid], 'GET /', 'open.local'), 200);
+  assert.doesNotMatch(received.join(), /Basic/);
+  assert.equal(await status([cookie, basic('of the application')]), 200);
+  assert.match(received.join(), /Basic/);
+});
+
+test('an exempt path needs no sign-in, and leads to no other path', async (context) => {
+  const { received, status } = await fixture(context);
+  for (const path of ['/hooks', '/hooks/a%20b.json?next=../x'])
+    assert.equal(await status(['x-forwarded-user: admin'], `GET ${path}`), 200, path);
+  assert.doesNotMatch(received.join(), /admin/);
+  const escapes = ['..', '%2e%2E', '%252e%252e', '..;', '%c0%ae%c0%ae', '.%09.', '%E2%80%A5'];
+  for (const path of ['/hooksx', '/?/hooks', ...escapes.map((up) => `/hooks/${up}/admin`)])
+    assert.equal(await status([], `GET ${path}`), 401, path);
+  assert.equal(await status(['X-Original-URL: /admin'], 'GET /hooks'), 401);
 });

@@ -19,10 +19,12 @@ import {
   type Credential,
   callbackPath,
   emptyAccessTable,
+  isExempt,
   ticketPath,
 } from '../model/access.ts';
 import { type Field, fieldsOf, type RequestHead } from '../model/http1.ts';
 import type { ServiceRoute } from '../model/routes.ts';
+import { basicKeyOf } from '../model/upstream-request.ts';
 import type { ProxyError } from './error-response.ts';
 
 /** Holds a random value while the browser signs in, so that no other browser can use its ticket. */
@@ -68,9 +70,11 @@ export class AccessControl {
     if (found === undefined) {
       if (key === undefined) return this.#requireSignin(request, fields);
       this.#deps.keyRejected(address);
-      return keyRejected;
+      return withChallenge(keyRejected, fields);
     }
-    if (key === undefined && isCrossOrigin(request, fields)) return crossOrigin;
+    // A browser adds a cookie or a remembered password to the requests of any page.
+    const isAmbient = key === undefined || key === basicKeyOf(headerOf(fields, 'authorization'));
+    if (isAmbient && isCrossOrigin(request, fields)) return crossOrigin;
     return admits(protection.rule, found) ? found : notAdmitted(found);
   }
 
@@ -104,7 +108,7 @@ export class AccessControl {
   /** Redirects a browser's navigation to the console. Other clients get status 401. */
   #requireSignin({ method, host, target }: RequestHead, fields: readonly Field[]): ProxyError {
     const isPage = method === 'GET' && headerOf(fields, 'accept').includes('text/html');
-    if (!isPage || this.#signinOrigin === '') return signinRequired;
+    if (!isPage || this.#signinOrigin === '') return withChallenge(signinRequired, fields);
     // Keep an existing nonce, because another tab may be signing in at the same time.
     const existing = cookieOf(fields, nonceCookieName);
     const nonce = noncePattern.test(existing) ? existing : randomBytes(32).toString('base64url');
@@ -146,14 +150,30 @@ export class AccessControl {
   }
 }
 
+/** Whether the request needs no sign-in. Some frameworks let a header replace the path. */
+export function isExemptRequest(
+  { target, lines }: RequestHead,
+  { exempt_paths: paths }: Protection,
+): boolean {
+  if (paths === undefined || target.startsWith(callbackPath)) return false;
+  return isExempt(paths, target) && !/\r\nx[-_](?:original|rewrite)[-_]ur[il]:/i.test(lines);
+}
+
+/** Git and WebDAV clients wait for a Basic challenge. In a browser, it would open a password dialog. */
+function withChallenge(error: ProxyError, fields: readonly Field[]): ProxyError {
+  if (headerOf(fields, 'sec-fetch-site') !== '') return error;
+  return { ...error, headers: { 'www-authenticate': 'Basic realm="Muster"' } };
+}
+
 function headerOf(fields: readonly Field[], name: string): string {
   return fields.find(([other]) => other === name)?.[1] ?? '';
 }
 
 /** Returns a Muster API key from the request. Other credentials are meant for the service itself. */
 function apiKeyOf(fields: readonly Field[]): string | undefined {
-  const bearer = /^bearer +(.*)$/i.exec(headerOf(fields, 'authorization'))?.[1] ?? '';
-  return [headerOf(fields, 'x-api-key'), bearer].find((text) => /^mk1_/i.test(text));
+  const authorization = headerOf(fields, 'authorization');
+  const sent = /^bearer +(.*)$/i.exec(authorization)?.[1] ?? basicKeyOf(authorization) ?? '';
+  return [headerOf(fields, 'x-api-key'), sent].find((text) => /^mk1_/i.test(text));
 }
 
 function cookieOf(fields: readonly Field[], name: string): string {
@@ -184,7 +204,7 @@ const signinRequired: ProxyError = {
   status: 401,
   message: 'This service requires sign-in',
   suggestion:
-    'Open it in a browser, or send a Muster API key in the header "Authorization: Bearer" or "X-API-Key".',
+    'Open it in a browser, or send a Muster API key as the password, or in the header "Authorization: Bearer" or "X-API-Key".',
   headers: bearerChallenge,
 };
 

@@ -201,10 +201,10 @@ export class ReplicaConnections {
   }
 
   /** Opens a `node:net` socket to the replica's port, without TLS to the replica itself. */
-  async openSocket(replica: ServiceReplica): Promise<Socket> {
+  async openSocket(replica: ServiceReplica, client?: string): Promise<Socket> {
     const { ownNodeId, loopback, openTunnel } = this.#deps;
     if (replica.node_id !== ownNodeId) return await openTunnel(replica, connectTimeoutMs);
-    const socket = await loopback.socket(replica.port);
+    const socket = await loopback.socket(replica.port, client);
     return socket.connecting ? await opened(socket, 'connect', connectTimeoutMs) : socket;
   }
 

@@ -794,7 +794,13 @@ test('other listen errors are reported and retried', async (t) => {
     handOverToGateway: nothing,
     udp: { listen: () => assert.fail('the port is not UDP') },
   };
-  const ports = new PublishedPorts({ ...deps, isPortTaken, isOwnHost: () => false });
+  const ports = new PublishedPorts({
+    ...deps,
+    isPortTaken,
+    isOwnHost: () => false,
+    isGatewayHost: () => false,
+    isGatewayPort: () => false,
+  });
   t.after(() => ports.close());
   // No host has this address (RFC 5737).
   ports.listen('192.0.2.1', [], []);

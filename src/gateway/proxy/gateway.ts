@@ -31,8 +31,9 @@ import { type CustomCertificates, coversHost } from '../model/custom-certificate
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
+import { isGatewayHost, isWebPort, webPorts } from '../model/web-ports.ts';
 import type { GatewayListener, RelayRoute, ServiceCertificate } from '../ports.ts';
-import { AccessControl } from './access-control.ts';
+import { AccessControl, isExemptRequest } from './access-control.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
 import type { AdmittedRequest, AnsweredRequest } from './connection-context.ts';
 import { ReplicaConnections } from './connection-pool.ts';
@@ -86,6 +87,8 @@ interface OtherPorts {
   readonly published: readonly number[];
   /** See `GatewayListenAddress`. */
   readonly consolePort: number;
+  /** Whether the gateway should also listen on port 80, if it is permitted to. */
+  readonly hasHttp: boolean;
 }
 
 interface OpenClient {
@@ -118,6 +121,11 @@ export class Gateway {
   #http2: Http2Connections | null = null;
   #server: Server | null = null;
   #plainServer: PlainServer | null = null;
+  /** Listens in place of `#server`. See `#switchListener`. */
+  #sharedListener: PlainServer | null = null;
+  #switching = Promise.resolve();
+  #address = { host: '', port: 0 };
+  #routes: ServiceRoutes = { services: [] };
   readonly #tunnels: Tunnels;
   readonly #localClients: LocalClients;
   readonly #published: PublishedPorts;
@@ -167,17 +175,21 @@ export class Gateway {
       failed: deps.publishFailed,
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) => this.#isOwnHost(host),
-      handOverToGateway: (browser, received) => {
-        browser.pause().unshift(received);
-        if (this.#server?.emit('connection', browser) !== true) browser.destroy();
-      },
+      isGatewayHost: (host) =>
+        isGatewayHost(
+          this.#routes,
+          host,
+          this.#customContexts.some(({ hosts }) => coversHost(hosts, host)),
+        ),
+      isGatewayPort: (port) =>
+        port === this.port || (port === webPorts.http && this.#plainServer !== null),
+      handOverToGateway: (client, isTls) => this.#takeOver(client, isTls),
     });
     this.#linked = new LinkedPorts(shared, deps.networks);
   }
 
   get port(): number {
-    const address = this.#server?.address();
-    return typeof address === 'object' && address !== null ? address.port : 0;
+    return this.#server === null ? 0 : this.#address.port;
   }
 
   /** The published ports that the gateway listens on. */
@@ -192,10 +204,23 @@ export class Gateway {
   async listen(
     host: string,
     port: number,
-    { ownPorts = [], published = [], consolePort = 0 }: Partial<OtherPorts> = {},
+    { ownPorts = [], published = [], consolePort = 0, hasHttp = false }: Partial<OtherPorts> = {},
   ): Promise<void> {
     this.#consolePort = consolePort;
-    const server = createTlsServer({
+    const server = this.#createHttpsServer().listen({ host, port, reusePort: true });
+    await listening(server);
+    const address = server.address();
+    this.#address = { host, port: typeof address === 'object' && address ? address.port : port };
+    this.#server = server;
+    // Listen before the ports are published, so that the gateway keeps port 80 when its publisher is removed.
+    if (hasHttp) await this.listenPlain(host, webPorts.http).catch(() => {});
+    this.#shareHttpsPort();
+    this.#published.listen(host, ownPorts, published);
+    await Promise.all([this.#linked.listen(), this.#projects.listen(), this.#switching]);
+  }
+
+  #createHttpsServer(): Server {
+    return createTlsServer({
       clock: this.#deps.clock,
       credentials: this.#credentials,
       // Browsers send no client certificate. Tunnels verify the peer's certificate themselves.
@@ -205,13 +230,45 @@ export class Gateway {
         void this.#contextFor(name).then((context) => done(null, context));
       },
       accept: (socket) => this.#accept(socket),
-    });
-    server.on('connection', (socket: Socket) => this.#track(socket));
-    server.listen({ host, port, reusePort: true });
-    await listening(server);
+    }).on('connection', (socket: Socket) => this.#track(socket));
+  }
+
+  #shareHttpsPort(): void {
+    if (this.port !== webPorts.https) return;
+    this.#switching = this.#switching
+      .then(() => this.#switchListener())
+      .catch((error: unknown) => this.#deps.publishFailed(webPorts.https, String(error)));
+  }
+
+  /**
+   * While a service publishes port 443, a TCP listener replaces the faster TLS listener, which cannot pass a
+   * connection on. The new listener opens before the old one closes.
+   */
+  async #switchListener(): Promise<void> {
+    const isShared = this.#routes.services.some((one) => isWebPort(one) && one.port === this.port);
+    const old = this.#sharedListener ?? this.#server;
+    if (old === null || isShared === (this.#sharedListener !== null)) return;
+    const server = this.#createHttpsServer();
+    const listener = isShared ? this.#createWebListener(true) : server;
+    await listening(listener.listen({ ...this.#address, reusePort: true }));
+    if (this.#server === null) return void listener.close();
     this.#server = server;
-    this.#published.listen(host, [this.port, ...ownPorts], published);
-    await Promise.all([this.#linked.listen(), this.#projects.listen()]);
+    this.#sharedListener = isShared ? listener : null;
+    old.close();
+  }
+
+  #createWebListener(isTls: boolean): PlainServer {
+    return createPlainServer(tcpOptions, (socket) => {
+      this.#track(socket);
+      if (!this.#published.acceptWeb(socket)) this.#takeOver(socket, isTls);
+    });
+  }
+
+  #takeOver(client: Socket, isTls: boolean): void {
+    if (!isTls) {
+      this.#serveHttp1(client);
+      client.resume();
+    } else if (this.#server?.emit('connection', client) !== true) client.destroy();
   }
 
   /**
@@ -219,10 +276,7 @@ export class Gateway {
    * use.
    */
   async listenPlain(host: string, port: number): Promise<void> {
-    const server = createPlainServer(tcpOptions, (socket) => {
-      this.#track(socket);
-      this.#serveHttp1(socket);
-    });
+    const server = this.#createWebListener(false);
     server.listen({ host, port, reusePort: true });
     await listening(server);
     this.#plainServer = server;
@@ -237,6 +291,8 @@ export class Gateway {
       for (const client of this.#clients.values()) client.retire();
     }
     this.#gatewayOnly = routes.gateway_only;
+    this.#routes = routes;
+    this.#shareHttpsPort();
     this.#tunnels.setRoutes(routes);
     this.replicas.setRoutes(routes);
     this.#modelRoutes = routes.services.filter(({ models }) => models !== undefined);
@@ -301,12 +357,15 @@ export class Gateway {
   }
 
   get #servers(): readonly PlainServer[] {
-    const own = [this.#server, this.#plainServer].filter((server) => server !== null);
+    const own = [this.#sharedListener ?? this.#server, this.#plainServer].filter(
+      (server) => server !== null,
+    );
     return [...own, ...this.#published.servers, ...this.#linked.servers];
   }
 
   #stopListening(): void {
-    this.#server?.close();
+    (this.#sharedListener ?? this.#server)?.close();
+    this.#sharedListener = null;
     this.#plainServer?.close();
     this.#published.close();
     this.#linked.close();
@@ -367,7 +426,8 @@ export class Gateway {
       if (response !== null) return { accessRecord, response };
       return { service, request, accessRecord, client: { address, user: key }, modelKey: key };
     }
-    if (auth === undefined) return { service, request, accessRecord, client: { address } };
+    if (auth === undefined || isExemptRequest(request, auth))
+      return { service, request, accessRecord, client: { address } };
     const result = this.accessControl.check(request, auth, address);
     if ('status' in result) return { accessRecord, response: result };
     return { service, request, accessRecord, client: { address, user: result } };
@@ -432,7 +492,11 @@ export class Gateway {
 
   /** Returns whether the node's certificate covers the host name. */
   #isOwnHost(host: string): boolean {
-    return new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined;
+    // The runtime throws for a name with a null byte, which a client can send.
+    return (
+      !host.includes('\0') &&
+      new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined
+    );
   }
 
   /** Redirects a request for the node's own name without a port. Returns null for other requests. */

@@ -7,15 +7,18 @@ import type { Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer, Server, type Socket } from 'node:net';
 import type { Protocol } from '../../domain/runtimes/network-mode.ts';
-import { isLoopback } from '../../lib/ip-address.ts';
+import { canonicalAddress, isLoopback } from '../../lib/ip-address.ts';
 import { tcpOptions } from '../../lib/net/listeners.ts';
 import { splice } from '../../lib/net/splice.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
 import type { GatewayReport } from '../model/access-log.ts';
-import { ClientHelloReader, exposesSessionCookie } from '../model/client-hello.ts';
+import { ClientHelloReader, exposesSessionCookie, isBrowser } from '../model/client-hello.ts';
 import { CookieRedactor } from '../model/cookie-redactor.ts';
 import { type PublishedPort, publishedPortKey, type ServiceReplica } from '../model/routes.ts';
+import { isWebPort } from '../model/web-ports.ts';
+import { peekRequestedHost } from './requested-host.ts';
+import { tunnelProtocol } from './tunnels.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 import type { UdpProxy } from './udp-proxy.ts';
 
@@ -45,11 +48,12 @@ export interface PublishedPortsDeps {
   failed(port: number, problem: string): void;
   /** Returns whether a host name addresses this node's console. */
   isOwnHost(host: string): boolean;
-  /**
-   * Hands a browser's connection to the HTTPS server, which responds with the correct URL.
-   * @param received The bytes already read from the connection.
-   */
-  handOverToGateway(browser: Socket, received: Buffer): void;
+  /** Returns whether the gateway serves a host name even if a service publishes the web ports. */
+  isGatewayHost(host: string): boolean;
+  /** Returns whether the gateway itself listens on a TCP port. */
+  isGatewayPort(port: number): boolean;
+  /** Hands a paused connection to the gateway's HTTPS or HTTP server. */
+  handOverToGateway(client: Socket, isTls: boolean): void;
   /** Returns whether another process listens on the port. */
   isPortTaken(host: string, port: number, protocol: Protocol): Promise<boolean>;
 }
@@ -128,7 +132,13 @@ export class PublishedPorts {
     const { port, protocol = 'tcp' } = published;
     const host = this.#host === null ? undefined : listenAddressOf(published, this.#host);
     if (host === undefined) return;
-    if (this.#ownPorts.includes(port))
+    const isCovered =
+      ['::', host].includes(this.#host ?? '') || (this.#host === '0.0.0.0' && !host.includes(':'));
+    // The gateway's own listener passes these connections to `acceptWeb`.
+    if (isWebPort(published) && isCovered && this.#deps.isGatewayPort(port))
+      return void this.#failed.delete(publishedPortKey(published));
+    const isReserved = this.#deps.isGatewayPort(port) && !isWebPort({ port });
+    if (isReserved || this.#ownPorts.includes(port))
       return this.#fail(published, 'the port is reserved for Muster');
     const { clock, isPortTaken } = this.#deps;
     const key = publishedPortKey(published);
@@ -168,13 +178,43 @@ export class PublishedPorts {
     }
   }
 
-  #listenTcp(host: string, port: number, key: string): Server {
+  /** Takes a connection to port 80 or 443. Returns false if no service publishes it at that address. */
+  acceptWeb(socket: Socket): boolean {
+    const local = canonicalAddress(socket.localAddress?.replace(/^::ffff:/, '') ?? '');
+    const published = this.#desired.find(
+      (one) => isWebPort(one) && one.port === socket.localPort && (one.address ?? local) === local,
+    );
+    if (published) void this.#dispatchByHost(socket, publishedPortKey(published));
+    return published !== undefined;
+  }
+
+  /** Never rejects. */
+  async #dispatchByHost(socket: Socket, key: string): Promise<void> {
+    const { clock, isOwnHost, isGatewayHost, handOverToGateway } = this.#deps;
+    const requested = await peekRequestedHost(socket, clock);
+    if (requested === undefined) return;
+    const { host, protocols, isTls } = requested;
+    // Over TLS, a browser sends the console's session cookie to the node's addresses and names.
+    const isForGateway =
+      protocols.includes(tunnelProtocol) ||
+      (host === null ? isBrowser(requested) : isGatewayHost(host) || (isTls && isOwnHost(host)));
+    socket.allowHalfOpen = !isForGateway;
+    if (isForGateway) handOverToGateway(socket, isTls);
+    else this.#forward(socket, key);
+  }
+
+  #forward(socket: Socket, key: string, guard?: Guard): void {
     const { replicas } = this.#deps;
+    const choose = (tried: readonly string[]) => replicas.choose(key, tried);
+    const held = replicas.hold(key, () => socket.destroyed);
+    void proxyToReplica(socket, replicas, choose, held, guard);
+  }
+
+  #listenTcp(host: string, port: number, key: string): Server {
     return createServer({ ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
       this.#deps.trackConnection(socket);
-      const choose = (tried: readonly string[]) => replicas.choose(key, tried);
-      const held = replicas.hold(key, () => socket.destroyed);
-      void proxyToReplica(socket, replicas, choose, held, this.#browserGuard(port, socket));
+      if (isWebPort({ port })) void this.#dispatchByHost(socket, key);
+      else this.#forward(socket, key, this.#browserGuard(port, socket));
     })
       .on('error', () => undefined)
       .listen({ host, port, reusePort: true });
@@ -196,7 +236,8 @@ export class PublishedPorts {
         exposesSessionCookie(hello, replicas.serviceAtPort(port) ?? '', isOwnHost);
       if (isDiverted) {
         unsplice();
-        handOverToGateway(client, reader.received);
+        client.pause().unshift(reader.received);
+        handOverToGateway(client, true);
       }
       reader = null;
       return !isDiverted;
@@ -251,7 +292,7 @@ async function proxyToReplica(
     const replica = choose(tried);
     if (replica === undefined) return void client.destroy();
     try {
-      const socket = await replicas.connections.openSocket(replica);
+      const socket = await replicas.connections.openSocket(replica, client.remoteAddress);
       if (client.destroyed) return void socket.destroy();
       replicas.acquire(replica.id);
       socket.once('close', () => replicas.release(replica.id));

@@ -68,8 +68,12 @@ export class UdpProxy {
       .on('message', (bytes, client) => {
         const key = `${prefix} ${client.address} ${client.port}`;
         const source = addressGroup(client.address);
-        this.#forward(this.#clients, { key, source }, bytes, choose, (reply) =>
-          sendTo(socket, client, reply),
+        this.#forward(
+          this.#clients,
+          { key, source, client: client.address },
+          bytes,
+          choose,
+          (reply) => sendTo(socket, client, reply),
         );
       })
       .bind({ address, port });
@@ -115,7 +119,11 @@ export class UdpProxy {
 
   #forward(
     sessions: UdpSessions<Session>,
-    { key, source }: { readonly key: string; readonly source: string },
+    {
+      key,
+      source,
+      client,
+    }: { readonly key: string; readonly source: string; readonly client?: string },
     bytes: Buffer,
     choose: () => ServiceReplica | undefined,
     reply: (bytes: Buffer) => void,
@@ -137,7 +145,7 @@ export class UdpProxy {
     };
     const flow =
       replica.node_id === ownNodeId
-        ? this.#openLocal(replica, handlers)
+        ? this.#openLocal(replica, handlers, client)
         : this.#openRemote(replica, handlers);
     replicas.acquire(replica.id);
     const session: Session = {
@@ -156,14 +164,14 @@ export class UdpProxy {
     session.send(bytes);
   }
 
-  #openLocal({ port }: ServiceReplica, handlers: FlowHandlers): Flow {
+  #openLocal({ port }: ServiceReplica, handlers: FlowHandlers, client?: string): Flow {
     let flow: Flow | undefined;
     let isClosed = false;
     const waiting: Uint8Array[] = [];
     let waitingBytes = 0;
     this.#openingCount += 1;
     void this.#deps.loopback
-      .datagrams(port, handlers)
+      .datagrams(port, handlers, client)
       .then(
         (opened) => {
           flow = opened;

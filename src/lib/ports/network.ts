@@ -178,10 +178,11 @@ export interface Loopback {
   /**
    * Returns a socket that may still be connecting. Rejects if it is already known that nothing is
    * listening.
+   * @param client The address of the client on whose behalf the connection is made.
    */
-  socket(port: number): Promise<Socket>;
+  socket(port: number, client?: string): Promise<Socket>;
   /** Opens a UDP flow to the port. */
-  datagrams(port: number, handlers: FlowHandlers): Promise<Flow>;
+  datagrams(port: number, handlers: FlowHandlers, client?: string): Promise<Flow>;
 }
 
 /** The datagrams that are exchanged with one peer. */

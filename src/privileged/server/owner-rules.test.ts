@@ -61,7 +61,6 @@ test("a compromised daemon cannot start a privileged container without root's co
     { host_pid: true },
     { host_ipc: true },
     { security_opt: ['seccomp=unconfined'] },
-    { no_new_privileges: false },
     { ulimits: { rtprio: { soft: 0, hard: -1 } } },
   ];
   for (const change of [

@@ -125,6 +125,8 @@ export const features = [
   'checkpoint',
   // Not a field: the `protocol` and `publish_address` of a port.
   'port_options',
+  // Not a field: `project_network.addresses`.
+  'fixed_addresses',
   // Not a field: `health.from_image`.
   'image_health',
   // Not a field: directories and links among `inputs` or in a seed.
@@ -162,6 +164,7 @@ function usesFeature(spec: TaskSpec, feature: Feature): boolean {
     return trees.some((tree) => tree?.every(isRegularFile) === false);
   }
   if (feature === 'image_health') return spec.health?.from_image !== undefined;
+  if (feature === 'fixed_addresses') return spec.project_network?.addresses !== undefined;
   if (feature !== 'port_options') return spec[feature] !== undefined;
   return Object.values(spec.ports ?? {}).some(
     (port) => port.protocol === 'udp' || port.publish_address !== undefined,

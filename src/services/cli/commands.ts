@@ -184,6 +184,7 @@ function defineGatewayFlags(command: MusterCommand): void {
       choiceOption('--auth-role <role>', 'admit only this role and higher ones', [...clusterRoles]),
     )
     .repeated('--auth-user <name>', 'admit only this user, or an API key as key:NAME')
+    .repeated('--auth-exempt <path>', 'require no sign-in at or below this path')
     .option('--no-auth', 'admit everyone again')
     .repeated('--domain <host>', 'a public host name; its certificate is obtained by ACME')
     .option('--no-domain', 'remove all public host names')

@@ -9,6 +9,7 @@ export interface GatewayFlags {
   readonly auth?: boolean;
   readonly authRole?: ClusterRole;
   readonly authUser?: readonly string[];
+  readonly authExempt?: readonly string[];
   readonly domain?: readonly string[] | false;
   readonly model?: readonly string[] | false;
   readonly idle?: number | false;
@@ -27,7 +28,18 @@ export function gatewayFields(flags: GatewayFlags): Partial<GatewaySettings> {
       },
     );
   }
-  const rule = { ...(role && { role }), ...(users && { users: [...users] }) };
+  const { authExempt: exempt } = flags;
+  // The flags replace the whole rule, so implying --auth could admit more users than before.
+  if (exempt && !auth && !isRestricted) {
+    throw new MusterError('INVALID_ARGUMENT', '--auth-exempt needs a rule for the other paths', {
+      suggestion: 'add --auth, --auth-role or --auth-user',
+    });
+  }
+  const rule = {
+    ...(role && { role }),
+    ...(users && { users: [...users] }),
+    ...(exempt && { exempt_paths: [...exempt] }),
+  };
   return {
     ...(sticky !== undefined && { sticky }),
     ...((auth !== undefined || isRestricted) && { auth: auth === false ? null : rule }),

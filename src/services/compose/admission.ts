@@ -1,5 +1,7 @@
 /** The admission steps for project networks, and for the privileged workloads that can be in them. */
 import type { Authoriser } from '../../access/controller.ts';
+import { sharedProjectPrefix } from '../../domain/runtimes/project-network.ts';
+import { sharedProjectOf } from './model/shared-networks.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { volumesOf } from '../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
@@ -20,8 +22,26 @@ export function checkProjectNetwork(deps: NetworkStepDeps): CheckStep {
     const project = spec.project_network?.project;
     if (project === undefined) return;
     const members = [...workloadsOf(deps, project)];
+    const isShared = project.startsWith(sharedProjectPrefix);
+    // Otherwise any user could occupy the router of another before its first use.
+    if (
+      isShared &&
+      members.length === 0 &&
+      project !== sharedProjectOf(work?.owner ?? caller.principal.actor)
+    ) {
+      throw new MusterError(
+        'CONFLICT',
+        `${project} is reserved for the networks of another owner`,
+        {
+          suggestion: 'have the owner of the project deploy it, or choose another project name',
+        },
+      );
+    }
     const [founder] = services.all
-      .filter((service) => service.project?.name === project)
+      .filter(
+        (service) =>
+          (isShared ? service.spec.project_network?.project : service.project?.name) === project,
+      )
       .toSorted((a, b) => a.createdAt - b.createdAt);
     if (access.may(caller, 'project.join', { work, founder, members })) return;
     const intruder = [...(founder ? [founder] : []), ...members].find(

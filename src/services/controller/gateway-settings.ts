@@ -27,7 +27,7 @@ export function withGatewaySettings(
   { sticky, auth, domains, models, idle_ms: idleMs }: Partial<Wire<typeof GatewaySettings>>,
 ): ServiceRecord {
   const current = gatewaySettingsOf(service);
-  const rule = auth && { ...auth, ...(auth.users && { users: [...auth.users] }) };
+  const rule = structuredClone(auth);
   // A service with models requires sign-in by default. Otherwise any client could use or wake the model
   // at the service's own URL.
   const impliedRule = models?.length ? {} : null;

@@ -18,16 +18,20 @@ interface SleepDecision {
   readonly checkAfterMs: number;
 }
 
-/** @param usedAtMs When the service was last used, or null. -Infinity makes it sleep early. */
+/**
+ * @param usedAtMs When the service was last used, or null. -Infinity makes it sleep early.
+ * @param isNeeded Whether a service that depends on this one is awake.
+ */
 export function decideSleep(
   service: ServiceRecord,
   usedAtMs: number | null,
   hasReadyReplica: boolean,
   nowMs: number,
+  isNeeded = false,
 ): SleepDecision {
   const { isAsleep, isProven, isStopped } = service;
   const { idle_ms: idleMs } = gatewaySettingsOf(service);
-  const maySleep = idleMs !== null && isProven && !isStopped && service.replicas > 0;
+  const maySleep = idleMs !== null && isProven && !isStopped && service.replicas > 0 && !isNeeded;
   if (maySleep && isAsleep)
     return { isAsleep: usedAtMs === null, usedAtMs, checkAfterMs: Infinity };
   if (!maySleep || !hasReadyReplica)

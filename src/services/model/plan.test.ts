@@ -298,3 +298,22 @@ test('an update in a project is rolled back only after several restarts', () => 
     plan(updated(db), [replica('new', { ...crashed, failures })], beside()).service.generation;
   assert.deepEqual([generationAfter(3), generationAfter(4)], [2, 1]);
 });
+
+test('a service wakes its dependency, and starts when that is ready', () => {
+  const gateway = { ...defaultGatewaySettings, idle_ms: 10_000 };
+  const api = { ...web, name: 'api', gateway, isAsleep: true };
+  const dependsOn = [{ name: 'api', condition: 'service_started', isRequired: true }] as const;
+  const role = { key: 'web', dependsOn, isColocated: false, isStopFirst: true, isOneOff: false };
+  const front = { ...web, gateway, isAsleep: true, member: role };
+  const near = (service: ServiceRecord, ...replicas: Replica[]) => ({
+    project: { nodeId: null, services: [{ service, replicas }] },
+  });
+  assert.equal(plan(api, [], near(front)).service.isAsleep, true);
+  const woken = plan(front, [], { ...near(api), memory: { ...emptyMemory, usedAtMs: nowMs } });
+  assert.deepEqual([actions(woken), woken.dueAtMs], [[0], nowMs]);
+  const followed = plan(api, [], near(woken.service));
+  assert.deepEqual(actions(followed), [1]);
+  const starts = (isReady: boolean) =>
+    plan(woken.service, [], near(followed.service, replica('r1', { isReady }))).start.length;
+  assert.deepEqual([starts(false), starts(true)], [0, 1]);
+});

@@ -19,6 +19,7 @@ import {
   coordinate,
   type DependencyWait,
   mayRollBack,
+  needs,
   unmetDependency,
 } from '../compose/model/coordination.ts';
 import { decideSleep } from './idle-timeout.ts';
@@ -106,10 +107,14 @@ function planVersion(state: PlannerInput): ServicePlan {
     memory.usedAtMs,
     hasReady,
     at.nowMs,
+    state.project?.services.some((other) => needs(other.service, service.name)),
   );
   const next = { ...state, memory: { ...memory, usedAtMs } };
-  if (isAsleep !== (service.isAsleep ?? false))
-    return planVersion({ ...next, service: { ...service, isAsleep } });
+  if (isAsleep !== (service.isAsleep ?? false)) {
+    const changed = planVersion({ ...next, service: { ...service, isAsleep } });
+    // Plan again, because the dependencies follow only after the record has been stored.
+    return service.member?.dependsOn.length ? { ...changed, dueAtMs: at.nowMs } : changed;
+  }
   const steps = stepsOf(next);
   if (steps.failure !== null) {
     const old = rolledBack(service, steps.failure, at.wallMs, failedReplicaOf(service, replicas));
@@ -169,7 +174,10 @@ function stepsOf(state: PlannerInput): ReplicaSteps {
     generation,
     replicas: wantedCountOf(service),
     isUpdating: !isProven && earlier.length > 0 && mayRollBack(service, replicas),
-    isExclusive: hasVolumes || (isWriter && (service.replicas <= 1 || isEach)),
+    isExclusive:
+      hasVolumes ||
+      spec.project_network?.addresses?.[0] !== undefined ||
+      (isWriter && (service.replicas <= 1 || isEach)),
   };
   const steps =
     isEach || hasVolumes ? slotSteps(state, desired) : interchangeableSteps(state, desired);

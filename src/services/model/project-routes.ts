@@ -30,7 +30,7 @@ export function projectRoutesOf(
   // Give each service an equal share of the member limit, so that one large service cannot displace the
   // others.
   const fairShare = Math.min(driverLimits.projectReplicasMax, membersMax / inProjects.length);
-  return inProjects.flatMap(({ id, name, project, names, networks, share }) => {
+  return inProjects.flatMap(({ id, name, project, names, networks, share, addresses }) => {
     if (share !== undefined) return [];
     const members = tasks.tasksInGroup(id).flatMap((task) => {
       const { nodeId, attempt, spec, cancelReason } = task.record;
@@ -38,7 +38,14 @@ export function projectRoutesOf(
       if (tasks.node(nodeId)?.isUntrusted !== false) return [];
       const isReady = task.isServing && cancelReason === null && !task.isUnreachable;
       const place = { node_id: nodeId, ...gatewayOf(nodeId) };
-      return { task_id: task.record.id, attempt, ...place, is_ready: isReady };
+      const [address] = spec.project_network.addresses ?? [];
+      return {
+        task_id: task.record.id,
+        attempt,
+        ...place,
+        is_ready: isReady,
+        ...(address && { address }),
+      };
     });
     const aliases = sharers.filter((one) => one.project === project && one.share === names[0]);
     const allNames = [names, ...aliases.map((one) => one.names)].flat();
@@ -47,6 +54,7 @@ export function projectRoutesOf(
       project,
       names: allNames.slice(0, driverLimits.networkNamesPerTaskMax),
       networks,
+      ...(addresses && { addresses }),
       members: members.slice(0, fairShare),
     };
   });
@@ -60,13 +68,23 @@ export function replicaEquivalents(entries: readonly object[]): number {
 
 /** Throws if another service of the project has the same address, or if the routing table is full. */
 export function checkProjectAddress(
-  { spec: { project_network: network } }: ServiceRecord,
+  { spec: { project_network: network }, replicas, isEach }: ServiceRecord,
   others: readonly ServiceRecord[],
 ): void {
   if (network === undefined) return;
   const networks = others.flatMap(({ name, spec }) =>
     spec.project_network ? [{ name, ...spec.project_network }] : [],
   );
+  for (const address of network.addresses ?? []) {
+    const user = networks.find(
+      (one) => one.project === network.project && one.addresses?.includes(address),
+    );
+    if (user === undefined && replicas <= 1 && !isEach) continue;
+    throw new MusterError('CONFLICT', `only one replica can have the fixed address ${address}`, {
+      details: user ? `the service ${user.name} has it` : 'the service has several replicas',
+      suggestion: 'remove or change the address',
+    });
+  }
   const conflict = networks.find(
     (other) =>
       other.project === network.project && serviceAddress(other) === serviceAddress(network),

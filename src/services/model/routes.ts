@@ -2,6 +2,7 @@
 
 import { isPrivatePort, linkedPortName, publicPortNames } from '../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import type { SignIn } from '../../gateway/model/access.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { relayedGateway } from '../../gateway/model/relay.ts';
 import {
@@ -79,6 +80,10 @@ function isSwitchedOff({ isStopped, replicas }: ServiceRecord): boolean {
   return isStopped || replicas === 0;
 }
 
+function protectionOf(id: string, { exempt_paths: paths, ...rule }: SignIn) {
+  return { service_id: id, rule, ...(paths && { exempt_paths: paths }) };
+}
+
 function entriesOf(state: RoutingState, service: ServiceRecord, budget: Budget) {
   const { id, name, spec } = service;
   const routes: ServiceRoute[] = [];
@@ -102,7 +107,7 @@ function entriesOf(state: RoutingState, service: ServiceRecord, budget: Budget) 
       replicas,
       ...stopped,
       ...(sticky && { is_sticky: true }),
-      ...(auth && { auth: { service_id: id, rule: auth } }),
+      ...(auth && { auth: protectionOf(id, auth) }),
       ...(domains.length > 0 && { domains }),
       ...(models.length > 0 && { models }),
     });

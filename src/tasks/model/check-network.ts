@@ -2,6 +2,7 @@
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { firstTcpPortName } from '../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { isReservedAddress } from '../../drivers/network/projects/model/router-rules.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 
 type Violation = { readonly field: string; readonly details: string } | undefined;
@@ -13,7 +14,7 @@ export function checkProjectNetwork(spec: TaskSpec): Violation {
 
 function projectNetworkProblem(
   { host_network: isHost, isolation, links, container = {} }: TaskSpec,
-  { project, names, networks, share }: NonNullable<TaskSpec['project_network']>,
+  { project, names, networks, share, addresses = [] }: NonNullable<TaskSpec['project_network']>,
 ): string | undefined {
   if (isHost)
     return 'a task on the host network cannot join a project network; remove one of the two';
@@ -21,6 +22,10 @@ function projectNetworkProblem(
     return `a project network needs a network namespace, which isolation ${isolation} does not provide`;
   if (links !== undefined)
     return 'a member of a project network cannot have links; add the linked service to the project';
+  const reserved = addresses.find(isReservedAddress);
+  if (reserved !== undefined) return `the address ${reserved} is reserved; choose another subnet`;
+  if (share !== undefined && addresses.length > 0)
+    return `addresses cannot be combined with share; set them on the service ${share}`;
   if (share === names[0]) return `the service ${share} cannot share its own network`;
   const ofOwner = (['hostname', 'dns', 'dns_search', 'dns_options', 'extra_hosts'] as const).find(
     (name) => container[name] !== undefined,

@@ -2,9 +2,9 @@
 
 An HTTP request for /tcp/HOST/PORT, /udp/HOST/PORT or /dns/HOST makes it contact another host, and
 returns the result. /flow/HOST/PORT is like /udp, but always sends from the same source port.
-/client returns the address from which the request came.
+/client returns the address from which the request came. Port 7443 serves HTTPS with proxy.pem.
 """
-import http.server, os, socket, struct, sys, threading, urllib.request
+import http.server, os, socket, ssl, struct, sys, threading, urllib.request
 
 identity = f"{sys.argv[1]} {os.environ['MUSTER_TASK']}".encode()
 flow = socket.socket(type=socket.SOCK_DGRAM)
@@ -55,12 +55,18 @@ def serve_udp(port):
     server = socket.socket(type=socket.SOCK_DGRAM)
     server.bind(("", port))
     while True:
-        server.sendto(identity, server.recvfrom(65_535)[1])
+        request, client = server.recvfrom(65_535)
+        server.sendto(client[0].encode() if request == b"client" else identity, client)
 
 
 # The default would look up the machine's own name.
 socket.getfqdn = lambda name="": name
 for port in map(int, sys.argv[2:] or [7000, 7001]):
     threading.Thread(target=serve_udp, args=[port]).start()
-    threading.Thread(target=http.server.ThreadingHTTPServer(("", port), Handler).serve_forever).start()
+    web = http.server.ThreadingHTTPServer(("", port), Handler)
+    if port == 7443:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain("proxy.pem")
+        web.socket = context.wrap_socket(web.socket, server_side=True)
+    threading.Thread(target=web.serve_forever).start()
 threading.Event().wait()

@@ -12,7 +12,7 @@ export const allCapabilities: readonly string[] =
 /**
  * The capabilities that a container has by default: Docker's, without two. With MKNOD, a container
  * could leave device files for the node to open. With NET_RAW, it could forge frames on a bridge that
- * other users' containers share.
+ * other users' containers share, so only the members of a project network have it.
  */
 const defaultCapabilities: readonly string[] = [
   'AUDIT_WRITE',
@@ -32,13 +32,21 @@ const defaultCapabilities: readonly string[] = [
 /** The capabilities that a container engine may grant unless they are dropped. */
 export const engineCapabilities: readonly string[] = [...defaultCapabilities, 'MKNOD', 'NET_RAW'];
 
-/** Applies `cap_add` and `cap_drop`. As in Docker, an added capability wins, unless it is `ALL`. */
-export function capabilitiesOf({ privileged, cap_add = [], cap_drop = [] }: ContainerOptions) {
+/**
+ * Applies `cap_add` and `cap_drop`. As in Docker, an added capability wins, unless it is `ALL`.
+ * @param isInProject Whether the container's only link leads to a router that checks its source address.
+ */
+export function capabilitiesOf(
+  { privileged, cap_add = [], cap_drop = [] }: ContainerOptions,
+  isInProject = false,
+) {
   if (privileged) return allCapabilities;
   const [added, dropped] = [cap_add.map(capabilityName), cap_drop.map(capabilityName)];
   if (added.includes('ALL')) return allCapabilities.filter((name) => !dropped.includes(name));
   const isKept = (name: string) =>
-    defaultCapabilities.includes(name) && !dropped.includes(name) && !dropped.includes('ALL');
+    (defaultCapabilities.includes(name) || (isInProject && name === 'NET_RAW')) &&
+    !dropped.includes(name) &&
+    !dropped.includes('ALL');
   return allCapabilities.filter((name) => added.includes(name) || isKept(name));
 }
 
@@ -88,7 +96,6 @@ export function privilegedReasons(spec: {
     ...added.map((name) => `cap_add ${name}`),
     ...devices.map(({ host }) => `device ${host}`),
     ...security_opt.map((option) => `security_opt ${option}`),
-    ...(container.no_new_privileges === false ? ['no_new_privileges false'] : []),
     ...privilegedUlimits
       .filter((name) => (container.ulimits?.[name]?.hard ?? 0) !== 0)
       .map((name) => `ulimit ${name}`),

@@ -1,5 +1,5 @@
 /**
- * The address from which Muster connects to a workload on behalf of a client.
+ * The address from which Muster connects to a workload on behalf of a client whose own address it cannot use.
  *
  * Servers trust clients by address: PostgreSQL's image trusts loopback, Postfix relays mail for the addresses
  * and subnets of its own interfaces, and Tomcat accepts forwarding headers from private and link-local
@@ -9,6 +9,15 @@ import { ipToBytes } from '../../../lib/ip-address.ts';
 
 /** The IPv4 dummy address (RFC 7600) and an IPv6 discard-only address (RFC 6666). No real host has them. */
 export const clientAddress = { ipv4: '192.0.0.8', ipv6: '100::8' } as const;
+
+/** The firewall mark of sockets that have the real address of a client, and the number of their table. */
+export const clientMark = 0x4d55;
+
+/** Returns the client's IPv4 address, unless a workload would take it for one of its own. */
+export function presentableAddress(address = ''): string | undefined {
+  const plain = address.replace(/^::ffff:/, '');
+  return /^(?!0|127\.)[\d.]+$/.test(plain) && ipToBytes(plain)?.length === 4 ? plain : undefined;
+}
 
 /** From linux/netlink.h and linux/rtnetlink.h. */
 const linux = {

@@ -105,12 +105,15 @@ export async function restartEgress(host: NamespaceHost, { pid }: ProcessIdentit
   await openEgress(host.programs, pid, undefined, { reader }).finally(() => closeSync(reader));
 }
 
-/** Creates an empty namespace for a member. */
+/** Creates an empty namespace for a member, or keeps that of `emptyPid` alive. */
 export async function createMemberNamespace(
   host: NamespaceHost,
   routerPid: number,
   recordPath: string,
+  emptyPid?: number,
 ): Promise<ProcessIdentity> {
+  if (emptyPid !== undefined)
+    return await startHolder(host, enterCommand(host, emptyPid), recordPath);
   const unshare = [programOf(host, 'unshare'), '--net', '--'];
   return await startHolder(host, [...enterCommand(host, routerPid), ...unshare], recordPath);
 }

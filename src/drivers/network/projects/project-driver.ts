@@ -4,6 +4,7 @@ import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { ProjectNetwork } from '../../../domain/runtimes/project-network.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
+import { isPrivileged } from '../../container/launch-options.ts';
 import { isContainerImage } from '../../images/image-store.ts';
 import { runtimeFor } from '../../model/runtimes.ts';
 import { withOverrides } from '../../override.ts';
@@ -82,8 +83,12 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
         throw new MusterError('CONFLICT', 'this attempt already exists on this node');
       try {
         const named = withHostname(launch, project);
-        const joinedNetwork = await networks.join(named, project);
-        await driver.launch(inNetwork(named, joinedNetwork));
+        const join = networks.join.bind(networks, named, project);
+        const joinNetwork: Launch['joinNetwork'] = async ({ pid, userNamespace }) =>
+          inNetwork(named, { ...(await join(pid)), userNamespace });
+        await driver.launch(
+          ownsNetwork(launch) ? { ...named, joinNetwork } : inNetwork(named, await join()),
+        );
       } catch (error) {
         await release(key);
         throw error;
@@ -100,6 +105,18 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
     },
   };
   return withOverrides(driver, overrides);
+}
+
+/** Whether the attempt has a user namespace that should own its network. See `createContainerNetwork`. */
+function ownsNetwork(launch: Launch): boolean {
+  const { hasOwnUsers, isEngine } = runtimeFor(
+    launch.isolationLevel,
+    isContainerImage(launch.image),
+  );
+  if (!hasOwnUsers || isEngine || isPrivileged(launch) || launch.project?.share !== undefined)
+    return false;
+  // Older kernels omit these parameters from a network that a user namespace owns.
+  return !Object.keys(launch.container?.sysctls ?? {}).some((name) => name.startsWith('net.core.'));
 }
 
 /** Gives a container the name of its service as the default host name. */

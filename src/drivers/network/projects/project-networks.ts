@@ -15,7 +15,14 @@ import type { AttemptKey, JoinedNetwork, Launch } from '../../ports.ts';
 import { attemptName } from '../../process/attempt.ts';
 import { egressResolver } from '../isolated-network.ts';
 import { socketsAt } from '../listening-sockets.ts';
-import { memberDevice, memberRules, renderRules, tunnelDevice } from './model/router-rules.ts';
+import {
+  clientRoutes,
+  clientRules,
+  memberDevice,
+  memberRules,
+  renderRules,
+  tunnelDevice,
+} from './model/router-rules.ts';
 import { memberAddress, type NodeRoutes, resolverPort, servicesOf } from './model/topology.ts';
 import {
   applyMemberSettings,
@@ -114,11 +121,14 @@ export class ProjectNetworks {
     await Promise.all(updates);
   }
 
-  /** Prepares the attempt's network namespace. Rejects with UNAVAILABLE, after which `leave` cleans up. */
-  async join(launch: Launch, network: ProjectNetwork): Promise<JoinedNetwork> {
+  /**
+   * Prepares the attempt's network namespace. Rejects with UNAVAILABLE, after which `leave` cleans up.
+   * @param emptyPid A process in an empty namespace to use instead of a new one.
+   */
+  async join(launch: Launch, network: ProjectNetwork, emptyPid?: number): Promise<JoinedNetwork> {
     const { holder, address, container } =
       network.share === undefined
-        ? await this.#inTurn(network.project, () => this.#create(launch, network))
+        ? await this.#inTurn(network.project, () => this.#create(launch, network, emptyPid))
         : await this.#share(launch, network);
     const hasResolver = async () =>
       (await socketsAt([resolverPort], ['udp'], holder.pid)).length > 0;
@@ -151,12 +161,12 @@ export class ProjectNetworks {
     await this.#update(member.project, () => this.#remove(member));
   }
 
-  async #create(launch: Launch, network: ProjectNetwork): Promise<MemberRecord> {
+  async #create(launch: Launch, network: ProjectNetwork, emptyPid?: number): Promise<MemberRecord> {
     const { host, records, containers } = this.#deps;
     const { project } = network;
     const key = { taskId: launch.key.taskId, attempt: launch.key.attempt };
     const id = idOf(key);
-    const address = memberAddress(key.taskId, key.attempt);
+    const address = network.addresses?.[0] ?? memberAddress(key.taskId, key.attempt);
     try {
       if (this.#localsOf(project).some((one) => one.address === address))
         throw new MusterError('UNAVAILABLE', `the address ${address} is in use in the project`);
@@ -164,7 +174,7 @@ export class ProjectNetworks {
       const container = await containers?.startNetworkContainer(launch, address);
       const holder = container
         ? identityOf(host, container.pid)
-        : await createMemberNamespace(host, router.holder.pid, records.pathOf(id));
+        : await createMemberNamespace(host, router.holder.pid, records.pathOf(id), emptyPid);
       const custom = launch.container?.dns?.filter((one) => !one.includes(':')) ?? [];
       const member: MemberRecord = {
         ...network,
@@ -182,6 +192,11 @@ export class ProjectNetworks {
         loadRules(host, holder.pid, memberRules),
         connectMember(host, router.holder.pid, holder.pid, address),
       ]);
+      await loadRules(host, holder.pid, clientRules)
+        .then(() => configure(host, holder.pid, clientRoutes))
+        .catch(() =>
+          this.#deps.log.warn('no policy routing; clients appear as 192.0.0.8', { project }),
+        );
       records.write(id, member);
       return member;
     } finally {
@@ -262,7 +277,12 @@ export class ProjectNetworks {
       stopHolder(found.holder);
       records.remove(id);
     }
-    const router = { id, project, holder: await createRouter(host, records, id) };
+    const router = {
+      id,
+      project,
+      acceptsClients: true,
+      holder: await createRouter(host, records, id),
+    };
     this.#applied.delete(project);
     records.write(id, router);
     for (const member of this.#localsOf(project)) {

@@ -49,8 +49,8 @@ const acceptedOptions = new Set([
     'allowPrivileged',
     'allowUntrusted',
   ],
-  ...['auth', 'authRole', 'authUser', 'domain', 'model', 'idle', 'sticky'],
   ...['pull', 'copy', 'nodeDirectory', 'ignoreEdits', 'skipImport'],
+  ...['auth', 'authRole', 'authUser', 'authExempt', 'domain', 'model', 'idle', 'sticky'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
 

@@ -10,6 +10,7 @@ import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/task
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { gatewayLimits } from '../../../gateway/limits.ts';
 import { defaultGatewaySettings } from '../../../gateway/model/settings.ts';
+import { isWebPort } from '../../../gateway/model/web-ports.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -51,8 +52,10 @@ import {
   type ProjectService,
 } from '../model/project.ts';
 import { invalidProject, missingPermissions } from '../model/refusal.ts';
+import { shareNetworks } from '../model/shared-networks.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
+import { labelledDomainsOf } from '../model/translate/traefik.ts';
 import { translateProject } from '../model/translate/translate.ts';
 import { checkProjectDirectory, checkSecretProject, volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
@@ -62,8 +65,6 @@ type Placed = Placement['services'][number];
 
 /** The project directory of a pasted file. No project name can be derived from it. */
 const unnamedDirectory = '/_';
-/** Gateways redirect plain HTTP on this port. */
-const httpPort = 80;
 
 const hash = (text: string) => createHash('sha256').update(text).digest('hex');
 
@@ -94,6 +95,8 @@ export class Deployment {
   readonly #project: ComposeProject;
   readonly #version: ProjectVersion;
   readonly #placement: Placement;
+  /** See `shareNetworks`. */
+  readonly #joinedNetworks: readonly string[];
   readonly #permissions: Permission[] = [];
   /** See `bindVolumeChanges`. */
   readonly #superseded: ReadonlyMap<string, boolean>;
@@ -134,6 +137,8 @@ export class Deployment {
     // The request type is read-only, so a deep copy is safe to treat as mutable.
     applyGatewayOptions(this.#scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
     reportGatewayGaps(this.#scope, (service) => deps.services.find(service)?.gateway);
+    const owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
+    this.#joinedNetworks = shareNetworks(this.#scope, owner, deps.services.all);
     this.#version = { project: project.name, digest: deps.secrets.digestOf(contentOf(request)) };
     this.#placement = this.#place();
     this.#superseded = this.#checkBinds();
@@ -299,11 +304,11 @@ export class Deployment {
         ),
       surroundings: {
         hash,
-        gatewayPorts: new Set([
-          httpPort,
-          443,
-          ...nodes.flatMap(({ registration }) => registration?.gateway_port ?? []),
-        ]),
+        gatewayPorts: new Set(
+          nodes
+            .flatMap(({ registration }) => registration?.gateway_port ?? [])
+            .filter((port) => !isWebPort({ port })),
+        ),
         buildContext: (key) => (Object.hasOwn(contexts, key) ? contexts[key] : undefined),
         storedOptions: (name) => services.find(name)?.gateway,
         ignoresEdits: this.#request.ignore_edits,
@@ -363,7 +368,12 @@ export class Deployment {
     const accessOf = (all: readonly { readonly spec: TaskSpec }[]) =>
       new Set(all.flatMap(({ spec }) => outsideAccessOf(spec, context)));
     const current = accessOf(services.inProject(this.#project.name));
-    return [...accessOf(this.#placement.services)].filter((one) => !current.has(one));
+    const domains = [...this.#scope.drafts.values()].flatMap((draft) =>
+      labelledDomainsOf(draft, services.find(draft.name)?.gateway?.domains),
+    );
+    return [...accessOf(this.#placement.services), ...domains, ...this.#joinedNetworks].filter(
+      (one) => !current.has(one),
+    );
   }
 
   /** One permission for each node whose owner has yet to confirm this version. */
@@ -596,6 +606,7 @@ export class Deployment {
         isRequired,
       })),
       isColocated,
+      ...(draft.networks && { networks: draft.networks }),
       isStopFirst: !draft.isStartFirst && draft.replicas === 1,
       isOneOff: dependants.some(({ condition }) => condition === 'service_completed_successfully'),
     };

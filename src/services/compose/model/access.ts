@@ -5,6 +5,8 @@
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { isWebPort } from '../../../gateway/model/web-ports.ts';
+import { publishedPortsOf } from '../../model/published-ports.ts';
 import { pathWithin } from './loader/paths.ts';
 
 /** The command of the permission that a confirmation gives. The console shows its checkbox instead. */
@@ -32,6 +34,10 @@ export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonl
   return [
     ...(isHostUnasked ? ['the host network'] : []),
     ...(isSandboxed(isolation) ? [] : ['the node without a sandbox']),
+    // A router that forwards these ports to a gateway would expose the service to the internet.
+    ...publishedPortsOf(spec)
+      .filter(isWebPort)
+      .map(({ port }) => `port ${port} of the gateways`),
     ...ofOthers('secret', Object.keys(spec.secrets ?? {})),
     ...ofOthers('volume', mountedVolumesOf(spec)),
     ...ofOthers('service', Object.keys(spec.links ?? {})),

@@ -5,7 +5,7 @@ import {
   writesToShare,
   writtenVolumesOf,
 } from '../../../domain/tasks/storage-spec.ts';
-import type { ReplicaState, ServiceRecord } from '../../model/service.ts';
+import { gatewaySettingsOf, type ReplicaState, type ServiceRecord } from '../../model/service.ts';
 import type { Dependency } from './project.ts';
 
 interface Observed {
@@ -20,11 +20,19 @@ export interface DependencyWait {
   readonly isBlocked: boolean;
 }
 
+/** Whether the dependant runs or is about to, and so keeps the named service awake. */
+export function needs(dependant: ServiceRecord, name: string): boolean {
+  const { member, isAsleep, isStopped, isEach, replicas, exits = [] } = dependant;
+  if (isAsleep || isStopped || (!isEach && exits.length >= replicas)) return false;
+  return member?.dependsOn.some((one) => one.name === name) ?? false;
+}
+
 /** Describes the first dependency that keeps the service from starting, or returns null. */
 export function unmetDependency(
-  { member }: ServiceRecord,
+  { member, isAsleep }: ServiceRecord,
   find: (name: string) => Observed | undefined,
 ): DependencyWait | null {
+  if (isAsleep) return null;
   for (const dependency of member?.dependsOn ?? []) {
     const { name, condition, isRequired } = dependency;
     const other = find(name);
@@ -48,7 +56,10 @@ const goals = {
 function obstacleTo({ condition }: Dependency, { service, tasks }: Observed): string | null {
   const { exits = [], generation, replicas, isStopped } = service;
   // A service that is scaled to zero is left out of the project, as in Docker Compose.
-  if (replicas === 0 || service.isAsleep) return null;
+  if (replicas === 0) return null;
+  if (service.isAsleep) return '';
+  // The request that woke the dependant is waiting, so a woken dependency must accept connections first.
+  const mustListen = service.isProven && gatewaySettingsOf(service).idle_ms !== null;
   const hasFailed = exits.some(({ problem }) => problem !== null);
   const current = tasks.filter(
     (one) =>
@@ -59,7 +70,10 @@ function obstacleTo({ condition }: Dependency, { service, tasks }: Observed): st
   const isMet = {
     service_started: () =>
       exits.length > 0 ||
-      current.some(({ state, failures }) => state === 'running' || failures > 0),
+      current.some(
+        ({ state, failures, isReady, isUnhealthy = false }) =>
+          (mustListen ? isReady || isUnhealthy : state === 'running') || failures > 0,
+      ),
     service_healthy: () => current.filter(({ isReady }) => isReady).length >= replicas,
     service_completed_successfully: () =>
       !hasFailed && exits.length >= replicas && current.length === 0,

@@ -212,7 +212,9 @@ export function placeProject(scope: Scope, cluster: Cluster): Placement {
   const drafts = [...scope.drafts.values()];
   const sharesNetwork = ({ key, spec }: Draft) =>
     spec.project_network?.share !== undefined ||
-    drafts.some((other) => other.spec.project_network?.share === key);
+    drafts.some(
+      (other) => other.spec.project_network?.share === (spec.project_network?.names[0] ?? key),
+    );
   const maySpread = ({ replicas, constraints }: Draft) =>
     replicas === 'each' || replicas > 1 || constraints.length > 0;
   const apart = drafts.filter((draft) => maySpread(draft) && !sharesNetwork(draft));

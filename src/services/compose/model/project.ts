@@ -36,6 +36,15 @@ export interface Dependency {
   readonly isRequired: boolean;
 }
 
+/** The settings of a network that also apply to the projects that join it as `external`. */
+export interface NetworkSettings {
+  /** The name that Docker would give the network. */
+  readonly name: string;
+  readonly isInternal: boolean;
+  /** The IPv4 range, in CIDR notation, of the members without a fixed address. */
+  readonly range?: string;
+}
+
 /** What the reconciler needs to know about a service of a project. */
 export interface ProjectService {
   /** The name of the service in the Compose file. */
@@ -47,6 +56,8 @@ export interface ProjectService {
   readonly isStopFirst: boolean;
   /** Another service waits for this one to complete. */
   readonly isOneOff: boolean;
+  /** The service's networks that have settings. */
+  readonly networks?: readonly NetworkSettings[];
 }
 
 /**

@@ -37,7 +37,7 @@ export interface Surroundings {
   /** The gateway settings that a service has from an earlier deployment. */
   storedOptions(name: string): ServiceOptions | undefined;
   hash(text: string): string;
-  /** The gateways listen on these TCP ports themselves. */
+  /** The gateways listen on these TCP ports themselves, and cannot share them. */
   readonly gatewayPorts: ReadonlySet<number>;
 }
 

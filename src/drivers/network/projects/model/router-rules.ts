@@ -1,4 +1,5 @@
 /** The interfaces and the nftables rules of a project's router and members. */
+import { clientMark } from '../../model/client-address.ts';
 import {
   backendsOf,
   hashOf,
@@ -20,14 +21,23 @@ export const egressDevice = 'tap0';
  */
 export const projectMtu = 16_000;
 
+/** Whether a member cannot have the address, because the kernel, the router or slirp4netns uses it. */
+export function isReservedAddress(address: string): boolean {
+  return (
+    address === routerAddress || /^(0|127|22[4-9]|2[3-5]\d|10\.0\.2|192\.0\.0)\./.test(address)
+  );
+}
+
 /** The name of the router's end of a member's veth pair. */
 export function memberDevice(address: string): string {
-  return `m${address.slice('10.'.length)}`;
+  // A name has at most 15 characters.
+  if (address.startsWith('10.')) return `m${address.slice('10.'.length)}`;
+  return `f${address.split('.').reduce((sum, byte) => sum * 256 + Number(byte), 0)}`;
 }
 
 /**
  * Renders a script for `nft -f` that replaces all rules in one transaction. It contains only addresses
- * that were computed here, and no text from a spec.
+ * that were computed here or match `FixedAddress`, and no other text from a spec.
  * @param locals The project's members on this node.
  */
 export function renderRules(
@@ -36,7 +46,7 @@ export function renderRules(
 ): string {
   const members = services.flatMap((service) => service.members);
   const all = members.map(({ address }) => address);
-  const known = [...all, ...services.map(({ address }) => address)];
+  const known = [...all, ...services.flatMap(addressesOf)];
   const remote = members.filter((member) => member.remote).map(({ address }) => address);
   const local = locals.map(({ address }) => address);
   const online = locals.filter(({ internal }) => !internal).map(({ address }) => address);
@@ -92,11 +102,34 @@ export const memberRules = [
   '',
 ].join('\n');
 
+/**
+ * Marks the replies to a socket that has a client's address, so that `clientRoutes` keeps them in the
+ * member's namespace. The member's own connections to that address are not affected.
+ */
+export const clientRules = [
+  'table ip muster {',
+  ...chain('clients', 'route hook output priority -150', [
+    `meta mark ${clientMark} ct mark set ${clientMark}`,
+    `ct mark ${clientMark} meta mark set ${clientMark}`,
+  ]),
+  '}',
+  '',
+].join('\n');
+
+export const clientRoutes = [
+  `route add local default dev lo table ${clientMark}`,
+  `rule add priority 1 fwmark ${clientMark} table ${clientMark}`,
+];
+
+function addressesOf({ address, addresses = [] }: ProjectService): string[] {
+  return [address, ...addresses];
+}
+
 function balancingRule(service: ProjectService): string[] {
   const targets = backendsOf(service).map(({ address }, index) => `${index} : ${address}`);
   if (targets.length === 0) return [];
   const choice = `numgen inc mod ${targets.length} map { ${targets.join(', ')} }`;
-  return [`ip daddr ${service.address} dnat to ${choice}`];
+  return [`ip daddr ${setOf(addressesOf(service))} dnat to ${choice}`];
 }
 
 function chain(name: string, type: string, rules: readonly string[]): string[] {

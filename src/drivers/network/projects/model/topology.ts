@@ -4,10 +4,11 @@
  * Addresses are hashes, so every node derives the same ones without coordination, and they survive
  * restarts. Only the addresses in use are routed, so the rest of 10.0.0.0/8 stays reachable.
  */
-import type {
-  ProjectNetwork,
-  ProjectRoute,
-  RoutedMember,
+import {
+  type ProjectNetwork,
+  type ProjectRoute,
+  type RoutedMember,
+  sharedProjectPrefix,
 } from '../../../../domain/runtimes/project-network.ts';
 
 /** The address of the DNS resolver in every member's network namespace, as in Docker. */
@@ -63,6 +64,10 @@ export interface ProjectService {
   /** In lower case. */
   readonly names: readonly string[];
   readonly networks: readonly string[];
+  /** The fixed addresses, which lead to the members as `address` does. */
+  readonly addresses?: readonly string[];
+  /** Names that only the resolver derives, in lower case. */
+  readonly derivedNames?: readonly string[];
   readonly members: readonly Member[];
 }
 
@@ -92,6 +97,8 @@ export function servicesOf(
       address,
       names: known?.names ?? entry.names.map((name) => name.toLowerCase()),
       networks: known?.networks ?? entry.networks,
+      addresses: known?.addresses ?? entry.addresses ?? [],
+      derivedNames: known?.derivedNames ?? dockerNamesOf(entry),
       members: [...(known?.members ?? []), ...members],
     });
   };
@@ -99,7 +106,7 @@ export function servicesOf(
   for (const route of routes.filter((one) => one.project === project)) {
     const members = route.members.flatMap((member): Member[] => {
       const found = {
-        address: memberAddress(member.task_id, member.attempt),
+        address: member.address ?? memberAddress(member.task_id, member.attempt),
         isReady: member.is_ready,
       };
       if (member.node_id === nodeId) return unlisted.delete(found.address) ? [found] : [];
@@ -114,6 +121,17 @@ export function servicesOf(
   return [...services.values()];
 }
 
+/** The name of a service's first container under Docker Compose, and `NAME.NETWORK`. */
+function dockerNamesOf({ project, names, networks }: ProjectRoute | LocalMember): string[] {
+  // The names and networks in a shared router already have Docker's form.
+  const isShared = project.startsWith(sharedProjectPrefix);
+  const all = isShared ? names : [...names, `${project}-${names[0]}-1`];
+  const domains = networks.map((network) => (isShared ? network : `${project}_${network}`));
+  return all
+    .flatMap((name) => [name, ...domains.map((one) => `${name}.${one}`)])
+    .map((name) => name.toLowerCase());
+}
+
 /**
  * The members that receive connections to the service's address: the ready ones, or else all. The
  * members of a cluster often have to reach each other in order to become ready.
@@ -125,7 +143,8 @@ export function backendsOf({ members }: ProjectService): readonly Member[] {
 
 /**
  * Resolves a name for the member with this address. Returns an empty list for a name that it cannot
- * see. The member's own names resolve to its own address, so that it can listen on them.
+ * see. The member's own names resolve to its own address, so that it can listen on them. Only the first of
+ * its networks that has the name counts, so a service of another project cannot replace one of its own.
  */
 export function resolveName(
   services: readonly ProjectService[],
@@ -133,9 +152,11 @@ export function resolveName(
   name: string,
 ): readonly string[] {
   const own = services.find(({ members }) => members.some(({ address }) => address === from));
-  return services.flatMap((service) => {
-    if (!service.names.includes(name)) return [];
-    if (service === own) return [from];
-    return service.networks.some((one) => own?.networks.includes(one)) ? [service.address] : [];
-  });
+  const named = services.filter(
+    (one) => one.names.includes(name) || one.derivedNames?.includes(name),
+  );
+  const network = own?.networks.find((it) => named.some((one) => one.networks.includes(it))) ?? '';
+  return named
+    .filter(({ networks }) => networks.includes(network))
+    .map((service) => (service === own ? from : (service.addresses?.[0] ?? service.address)));
 }

@@ -4,7 +4,7 @@ import type { TaskSpec, TreeEntry, VolumeMount } from '../../../../domain/tasks/
 import type { GatewaySettings } from '../../../../gateway/model/settings.ts';
 import type { LoadedProject, Workspace } from '../loader/load.ts';
 import type { Value } from '../loader/value.ts';
-import type { Dependency } from '../project.ts';
+import type { Dependency, NetworkSettings } from '../project.ts';
 
 /** A file or directory on the user's machine. */
 export interface LocalPath {
@@ -64,6 +64,9 @@ export interface Draft {
   readonly constraints: string[];
   isStartFirst: boolean;
   alwaysPulls?: boolean;
+  networks?: readonly NetworkSettings[];
+  /** The public host names in the service's Traefik labels. */
+  labelledDomains?: readonly string[];
   hasPerReplicaVolumes?: boolean;
 }
 

@@ -104,3 +104,38 @@ test('a port that is published only on loopback addresses gets no URL', () => {
   );
   assert.deepEqual(publicPortNames(specs['a'] ?? {}), []);
 });
+
+const labelled = (...more: string[]) => {
+  const labels = [
+    'routers.a.rule=Host(`A.example.org`) || Host(`a.lan`)',
+    'services.a.loadbalancer.server.port=3000',
+    ...more,
+  ];
+  return `labels: ${JSON.stringify(labels.map((label) => `traefik.http.${label}`))}`;
+};
+
+test('the host and port labels of Traefik become a route', () => {
+  const redirect = ['routers.a.middlewares=s@docker', 'middlewares.s.redirectScheme.scheme=https'];
+  const { specs, options, problems, notes } = plan({ a: labelled(...redirect) });
+  assert.equal(problems, '');
+  assert.deepEqual(options, [{ domains: ['a.example.org'] }]);
+  assert.deepEqual(specs['a']?.ports, { http: { number: 3000 } });
+  assert.match(notes, /to serve a.lan, set x-muster.name to a/);
+});
+
+test('a Traefik route is never published without its restrictions', () => {
+  for (const services of [
+    { a: labelled('routers.a.middlewares=sso@file') },
+    { a: labelled('Routers.b.Middlewares[0]=m', 'middlewares.m.basicauth.users=x') },
+    { a: labelled('routers.b.rule=Host(`b.example.org`) && ClientIP(`10.0.0.0/8`)') },
+    { a: labelled('routers.a.tls.options=mutual') },
+    { a: labelled(), b: labelled() },
+    { a: labelled(), b: 'command: --entryPoints.web.http.middlewares=sso@file' },
+  ]) {
+    const { specs, options, problems } = plan(services);
+    assert.match(problems, /the Traefik route is not published/, JSON.stringify(services));
+    assert.deepEqual([specs['a']?.ports, options[0]], [undefined, { domains: [] }]);
+  }
+  const replaced = `${labelled('routers.a.middlewares=sso')}, x-muster: {port: 3000, auth: true}`;
+  assert.equal(plan({ a: replaced }).problems, '');
+});

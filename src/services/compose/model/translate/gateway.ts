@@ -2,7 +2,7 @@
 import { clusterRoles } from '../../../../domain/roles.ts';
 import { publicPortNames } from '../../../../domain/tasks/port-spec.ts';
 import { gatewayLimits } from '../../../../gateway/limits.ts';
-import { AccessRule } from '../../../../gateway/model/access.ts';
+import { AccessRule, ExemptPaths, type SignIn } from '../../../../gateway/model/access.ts';
 import { idleMsMax, idleMsMin } from '../../../../gateway/model/idle.ts';
 import { ModelName } from '../../../../gateway/model/model-routing.ts';
 import { defaultGatewaySettings } from '../../../../gateway/model/settings.ts';
@@ -41,14 +41,14 @@ export function readGatewayKeys(
   assign(options, 'sticky', sticky?.boolean());
 }
 
-function readAuth(value: Value): AccessRule | null | undefined {
+function readAuth(value: Value): SignIn | null | undefined {
   if (value.isList) return value.problem('expected true, false, or a mapping with role or users');
   if (!value.isMapping) return value.boolean() === false ? null : {};
-  const { role, users } = value.fields('role', 'users');
+  const { role, users, exempt_paths: exempt } = value.fields('role', 'users', 'exempt_paths');
   // Reject a key without a value. Ignoring it would make the rule admit every user.
   for (const [key, entry] of value.entries())
     if (entry.data === null) entry.problem(`${key} is empty: give it a value, or remove it`);
-  const rule: AccessRule = {};
+  const rule: SignIn = {};
   assign(rule, 'role', role?.choice(...clusterRoles));
   assign(rule, 'users', users?.texts());
   if (users?.isList && findViolation(AccessRule, rule)) {
@@ -56,6 +56,11 @@ function readAuth(value: Value): AccessRule | null | undefined {
       `expected 1 to ${gatewayLimits.admittedUsersMax} user names, or API keys as key:NAME`,
     );
   }
+  assign(rule, 'exempt_paths', exempt?.texts());
+  if (exempt?.isList && findViolation(ExemptPaths, rule.exempt_paths))
+    exempt.problem(
+      `expected at most ${gatewayLimits.exemptPathsMax} paths such as /hooks, without wildcards`,
+    );
   return rule;
 }
 
@@ -161,7 +166,7 @@ export function reportGatewayGaps(
     const { at, key, spec } = draft;
     const dependant = all.find(({ dependsOn }) => dependsOn.some(({ name }) => name === key));
     if (dependant && effective(draft).idle_ms !== null)
-      at.note(`connections from ${dependant.key} do not wake ${key} after its idle timeout`);
+      at.note(`${key} sleeps only while ${dependant.key}, which depends on it, does not run`);
     if (effective(draft).models.length > 0 && effective(draft).auth === null)
       at.problem(
         'a service with models requires sign-in: set x-muster.auth, or deploy with --auth',

@@ -1,5 +1,7 @@
 /** Translates ports, networks and host names. */
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { FixedAddress } from '../../../../domain/runtimes/project-network.ts';
+import { findViolation } from '../../../../lib/validate.ts';
 import { portRange } from '../loader/normalise.ts';
 import type { Value } from '../loader/value.ts';
 import type { Draft, KeyReader, Scope } from './draft.ts';
@@ -89,9 +91,9 @@ const otherProtocols = new Set([
 
 export const isOtherProtocol = (port: number): boolean => otherProtocols.has(port);
 
-/** Puts the port that serves the service's URL first: `x-muster.port`, or else the likeliest HTTP port. */
-export function orderPorts(draft: Draft): void {
-  const chosen = draft.at.get('x-muster')?.get('port')?.integer(1, 65_535);
+/** Puts the port that serves the service's URL first: `x-muster.port`, `labelled`, or the likeliest one. */
+export function orderPorts(draft: Draft, labelled: number | undefined): void {
+  const chosen = draft.at.get('x-muster')?.get('port')?.integer(1, 65_535) ?? labelled;
   const isChosen = (port: Port) => port.number === chosen && port.protocol === undefined;
   const rank = (port: Port) =>
     port.private || port.publish_address || port.protocol
@@ -138,10 +140,6 @@ function readNetwork(key: string, at: Value, { project }: Scope): boolean {
       `the ${driver} driver is not supported: publish ports, or use network_mode: host`,
     );
   }
-  if (fields.external?.isMapping || fields.external?.boolean() || fields.attachable?.boolean()) {
-    definition.note('the network connects only the services of this project');
-  }
-  fields.ipam?.note('Muster assigns the addresses, so services must use each other’s names');
   fields.driver_opts?.note('driver options are not applied');
   fields.labels?.note('labels of networks are not stored');
   if (fields.enable_ipv6?.boolean()) fields.enable_ipv6.note('the network has only IPv4');
@@ -170,6 +168,7 @@ export function joinNetworks(draft: Draft, scope: Scope): void {
     ? listed.entries()
     : new Map([['default', at.part(null)]]);
   const names = [key, at.get('container_name')?.text(), at.get('hostname')?.text()];
+  const addresses: string[] = [];
   const internal = [...attachments].map(([network, attachment]) => {
     const { aliases, ipv4_address, ipv6_address, ...others } = attachment.fields(
       ...(['aliases', 'ipv4_address', 'ipv6_address', 'link_local_ips', 'mac_address'] as const),
@@ -178,8 +177,21 @@ export function joinNetworks(draft: Draft, scope: Scope): void {
     names.push(...(aliases?.texts() ?? []));
     if (aliases && attachments.size > 1)
       aliases.note('an alias is valid on all networks of the service');
-    const address = ipv4_address ?? ipv6_address;
-    address?.note(`the fixed address is not assigned: other services must use the name ${key}`);
+    const address = ipv4_address?.text();
+    if (address && findViolation(FixedAddress, address))
+      ipv4_address?.problem('expected an IPv4 address');
+    else if (address) addresses.push(address);
+    if (addresses.length > 1)
+      ipv4_address?.note(
+        `this address leads to the service, but its interface has only ${addresses[0]}`,
+      );
+    if (ipv6_address?.text()) {
+      if (address) ipv6_address.note('not assigned: the network has only IPv4');
+      else
+        ipv6_address.problem(
+          'the network has only IPv4: set ipv4_address, or use the service’s name',
+        );
+    }
     for (const other of Object.values(others))
       other.note('not applied: Muster configures the interfaces');
     return readNetwork(network, attachment, scope);
@@ -197,6 +209,7 @@ export function joinNetworks(draft: Draft, scope: Scope): void {
     project: scope.project.name,
     names: [...new Set(names.flatMap((name) => name || []))],
     networks: share === undefined ? [...attachments.keys()] : [],
+    ...(addresses.length > 0 && { addresses }),
     ...(isInternal && { internal: true }),
     ...(share !== undefined && { share }),
   };

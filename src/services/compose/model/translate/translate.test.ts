@@ -107,9 +107,9 @@ test('names are qualified by the project', () => {
 
 test('only the ports that Compose publishes are published, and the likeliest HTTP port is first', () => {
   const { specs, notes } = translated(
-    app('ports: ["222:22", "127.0.0.1:81:81", "53:53/udp", "80:3000"]\nexpose: [9200]'),
+    app('ports: ["222:22", "127.0.0.1:81:81", "53:53/udp", "8443:3000"]\nexpose: [9200]'),
     {
-      around: { gatewayPorts: new Set([80]) },
+      around: { gatewayPorts: new Set([8443]) },
     },
   );
   assert.deepEqual(Object.values(specs['app']?.ports ?? {}), [
@@ -119,7 +119,7 @@ test('only the ports that Compose publishes are published, and the likeliest HTT
     { number: 53, protocol: 'udp', publish: 53 },
     { number: 9200, private: true },
   ]);
-  assert.match(notes.join(), /host port 80 is not published/);
+  assert.match(notes.join(), /host port 8443 is not published/);
 });
 
 test('a relative bind mount uses a shared directory, and otherwise a copy', () => {

@@ -9,6 +9,7 @@ import { checkGatewayKeys } from './gateway.ts';
 import { serviceName } from './names.ts';
 import { joinNetworks, orderPorts } from './network.ts';
 import { serviceKeys } from './service-keys.ts';
+import { readTraefikRoute, type TraefikContext, traefikContextOf } from './traefik.ts';
 import { hasImage } from './storage.ts';
 
 /** Several keys compare each item with the earlier ones. No spec could hold more items than this. */
@@ -45,8 +46,9 @@ export function translateProject(source: ProjectSource, options: LoadOptions): S
     root.problem(`a project can have at most ${serviceLimits.projectServicesMax} services`);
     return scope;
   }
+  const traefik = traefikContextOf(project);
   for (const [key, at] of services) {
-    const draft = translateService(key, at, scope);
+    const draft = translateService(key, at, scope, traefik);
     const twin = [...scope.drafts.values()].find(({ name }) => name === draft.name);
     if (twin) at.problem(`${twin.key} also gets the name ${draft.name}: set x-muster.name`);
     scope.drafts.set(key, draft);
@@ -54,7 +56,7 @@ export function translateProject(source: ProjectSource, options: LoadOptions): S
   return scope;
 }
 
-function translateService(key: string, at: Value, scope: Scope): Draft {
+function translateService(key: string, at: Value, scope: Scope, traefik: TraefikContext): Draft {
   const draft: Draft = {
     key,
     at,
@@ -85,7 +87,7 @@ function translateService(key: string, at: Value, scope: Scope): Draft {
       `"${draft.name}" is not a valid host name: set x-muster.name to lower-case letters, digits and "-"`,
     );
   }
-  orderPorts(draft);
+  orderPorts(draft, readTraefikRoute(draft, traefik));
   checkGatewayKeys(draft);
   joinNetworks(draft, scope);
   readDependencies(draft, scope);

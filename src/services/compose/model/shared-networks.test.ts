@@ -1,0 +1,74 @@
+/** Tests the networks that connect projects, from the Compose files to the resolver. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { resolveName, servicesOf } from '../../../drivers/network/projects/model/topology.ts';
+import { checkProjectAddress } from '../../model/project-routes.ts';
+import type { ServiceRecord } from '../../model/service.ts';
+import { serviceRecord } from '../../testing/services.ts';
+import { translated } from '../testing/workspace.ts';
+import { sharedProjectOf, shareNetworks } from './shared-networks.ts';
+
+function deploy(name: string, file: string, stored: ServiceRecord[] = [], owner = 'ann') {
+  const { scope } = translated(file, { name });
+  const access = shareNetworks(scope, owner, stored);
+  const role = { dependsOn: [], isColocated: true, isStopFirst: true, isOneOff: false };
+  const services = [...scope.drafts.values()].map(({ key, spec, networks = [] }) =>
+    serviceRecord({
+      name: `${name}-${key}`,
+      owner,
+      spec,
+      project: { name },
+      member: { ...role, key, networks },
+    }),
+  );
+  return { access, services, problems: JSON.stringify(scope.project.diagnostics.problems) };
+}
+
+const at = (network: string, last: number) =>
+  `{image: a, networks: {${network}: {ipv4_address: 172.20.0.${last}}}}`;
+const edge = `{services: {db: ${at('e', 1)}, hidden: ${at('default', 2)}}, networks: {e: {name: edge}}}`;
+const wiki = `{services: {app: {image: a, networks: [edge, default]}, db: ${at('default', 3)}}, networks: {edge: {external: true}}}`;
+
+test('an external network connects the projects of one owner, and their own names come first', () => {
+  const first = deploy('proxy', edge).services;
+  const { services, access } = deploy('wiki', wiki, first);
+  assert.deepEqual(access, ['the network edge of other projects']);
+  assert.deepEqual(deploy('wiki', wiki, [...first, ...services]).access, []);
+  assert.deepEqual(deploy('wiki', wiki, first, 'eve').access, []);
+  const locals = [...first, ...services].flatMap(({ spec: { project_network: network } }) =>
+    network ? { ...network, address: network.addresses?.[0] ?? '10.192.0.1' } : [],
+  );
+  const all = servicesOf(sharedProjectOf('ann'), { nodeId: '', routes: [] }, locals);
+  assert.deepEqual(
+    ['db', 'db.edge', 'proxy-db-1', 'hidden'].map((name) =>
+      resolveName(all, '10.192.0.1', name).join(),
+    ),
+    ['172.20.0.3', '172.20.0.1', '172.20.0.1', ''],
+  );
+});
+
+test('an external network that cannot be joined is rejected', () => {
+  const { services } = deploy('proxy', 'services: {a: {image: a}}');
+  assert.match(
+    deploy('wiki', wiki.replaceAll('edge', 'proxy_default'), services).problems,
+    /private to the project proxy/,
+  );
+});
+
+test('a fixed address must be valid, and belongs to one replica', () => {
+  for (const address of ['127.0.0.11', '10.0.2.2', '172.20.0.256', '"1.1.1.1 accept"'])
+    assert.equal(translated(edge.replace('172.20.0.1', address)).problems.length, 1, address);
+  const [db = assert.fail()] = deploy('proxy', edge).services;
+  assert.throws(() => checkProjectAddress({ ...db, replicas: 2 }, []), /only one replica/);
+  assert.throws(() => checkProjectAddress(db, deploy('twin', edge).services), /only one replica/);
+});
+
+test('the subnet and the isolation of a network apply to the projects that join it', () => {
+  const settings = 'name: edge, internal: true, ipam: {config: [{subnet: 172.20.0.0/24}]}';
+  const first = deploy('proxy', edge.replace('name: edge', settings)).services;
+  const file = wiki.replace('[edge, default]', '[edge]');
+  const [app = assert.fail()] = deploy('wiki', file, first).services;
+  const { addresses, internal } = app.spec.project_network ?? {};
+  assert.deepEqual([addresses, internal], [['172.20.0.4'], true]);
+  assert.deepEqual(deploy('wiki', file, [app]).services[0]?.spec, app.spec);
+});
