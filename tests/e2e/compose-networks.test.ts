@@ -1,6 +1,6 @@
 /** End-to-end tests of Compose projects that share a network, and of their containers' rights. */
 import assert from 'node:assert/strict';
-import { writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { makeImage, needsBusybox } from '../support/images.ts';
@@ -14,7 +14,12 @@ const base = { image, command: 'httpd -f -p 0.0.0.0:80 -h /www', stop_signal: 'S
 const proxy = {
   name: 'proxy',
   services: {
-    front: { ...base, ports: ['80:80'], networks: { edge: { ipv4_address: '172.29.42.53' } } },
+    front: {
+      ...base,
+      ports: ['80:80'],
+      volumes: ['./data:/data'],
+      networks: { edge: { ipv4_address: '172.29.42.53' } },
+    },
   },
   networks: { edge: { name: 'edge', ipam: { config: [{ subnet: '172.29.42.0/24' }] } } },
 };
@@ -47,10 +52,17 @@ describe('projects with an external network', () => {
         await node.machine.execute('podman', ['pull', '--tls-verify=false', image], { env });
       await node.up({ env });
       await untilOnline(node, 1);
+      const directory = join(bed.directory, `project-${runtime}`);
+      await mkdir(directory);
+      await node.expect('shares', 'create', directory, '--write');
+      const change = async (...args: string[]) => {
+        const { exitCode, stderr } = await node.muster([...args, '--yes'], { cwd: directory });
+        assert.equal(exitCode, 0, stderr);
+      };
       for (const project of [proxy, wiki]) {
-        const file = join(bed.directory, 'compose.yaml');
+        const file = join(directory, 'compose.yaml');
         await writeFile(file, JSON.stringify(project));
-        await node.expect('deploy', '-f', file, '--yes');
+        await change('deploy', '-f', file);
       }
       const inside = async (service: string, script: string) =>
         (await node.expect('attach', service, '--', 'sh', '-ec', script)).trim().split(/\s+/);
@@ -59,14 +71,14 @@ describe('projects with an external network', () => {
         `/usr/bin/id -u; wget -qO- 172.29.42.53/cgi-bin/peer; wget -O/dev/null db/cgi-bin/peer 2>&1 | grep -oE '10(\\.[0-9]+){3}'`,
       );
       assert.deepEqual([uid, source], ['0', '172.29.42.2']);
-      const script = `ping -c1 app >/dev/null; wget -qO- wiki-app-1/cgi-bin/peer; timeout 2 wget -qO- ${db}/cgi-bin/peer || echo closed`;
+      const script = `chmod 2775 /data /www; ping -c1 app >/dev/null; wget -qO- wiki-app-1/cgi-bin/peer; timeout 2 wget -qO- ${db}/cgi-bin/peer || echo closed`;
       assert.deepEqual(await inside('proxy-front', script), ['172.29.42.53', 'closed']);
       const address = bed.lan.addressOf(node.machine);
       const client = await until('port 80 responds', () =>
         node.machine.expect('curl', '-sfm10', `${address}/cgi-bin/peer`),
       );
       assert.equal(client.trim(), address);
-      for (const { name } of [wiki, proxy]) await node.expect('projects', 'remove', name, '--yes');
+      for (const { name } of [wiki, proxy]) await change('projects', 'remove', name);
       await node.powerOff();
     });
   }

@@ -64,11 +64,12 @@ const mountedFiles = 'mounted-files';
 
 /**
  * Whether a container can write to a shared host directory, and so must not set setuid or setgid bits. In
- * the paths that the machine's owner has confirmed for its project, it has the same rights as under Docker.
+ * the paths that root has confirmed for its project, it has the same rights as under Docker.
  */
 export function writesToHost({ mounts = {}, mountOptions = {} }: Launch): boolean {
   return Object.keys(mounts).some(
-    (target) => mountOptions[target]?.writable && !mountOptions[target].project,
+    (target) =>
+      mountOptions[target]?.writable && !(mountOptions[target].project && process.getuid?.() === 0),
   );
 }
 

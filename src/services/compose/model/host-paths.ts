@@ -24,6 +24,7 @@ export interface BindOptions {
   readonly nodeDirectory?: string | undefined;
   /** Copy relative paths, even if the node could mount them. */
   readonly copies?: boolean | undefined;
+  readonly isForImage?: boolean;
 }
 
 export interface HostPath {
@@ -51,7 +52,7 @@ export function hostPathFor(
   bind: Bind,
   { id, shares = {} }: { readonly id: string; readonly shares?: Shares },
   { project, directory }: { readonly project: string; readonly directory: string },
-  { origin, nodeDirectory, copies }: BindOptions,
+  { origin, nodeDirectory, copies, isForImage }: BindOptions,
 ): HostPath | undefined {
   if (bind.access === 'copied' || (copies && bind.access === 'either')) return undefined;
   const writable = !bind.isReadOnly;
@@ -67,6 +68,9 @@ export function hostPathFor(
     const named = Object.entries(shares.named_directories ?? {}).find(([, it]) =>
       isInside(path, it),
     );
+    // A container that writes to a share cannot set the setgid bit anywhere, which breaks s6.
+    if (isForImage && writable && own && !named && source === path)
+      return { source, permission: 'project' };
     return { source: named ? named[0] + path.slice(named[1].length) : path, permission: 'share' };
   }
   if (!mayConfirm) return undefined;

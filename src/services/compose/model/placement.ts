@@ -12,6 +12,7 @@ import { type BindOptions, hostPathFor } from './host-paths.ts';
 import { directoryOf } from './loader/paths.ts';
 import { type Completed, completeSpec, type Surroundings } from './specs.ts';
 import type { Bind, Draft, Scope } from './translate/draft.ts';
+import { hasImage } from './translate/storage.ts';
 
 /** Something that a deployment needs and that a person can grant. */
 export interface Permission {
@@ -66,7 +67,9 @@ function evaluate(
   const origin = drafts.some(({ replicas }) => replicas === 'each')
     ? undefined
     : cluster.binds.origin;
-  const hostPath = (bind: Bind) => hostPathFor(bind, node, home, { ...cluster.binds, origin });
+  const ofImages = new Set(drafts.flatMap((draft) => (hasImage(draft) ? draft.binds : [])));
+  const hostPath = (bind: Bind) =>
+    hostPathFor(bind, node, home, { ...cluster.binds, origin, isForImage: ofImages.has(bind) });
   const { shares = {} } = node;
   const permissions: Permission[] = [];
   const obstacles: { readonly draft: Draft; readonly text: string }[] = [];

@@ -116,6 +116,12 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       ...(mayCreate && (!isReadOnly || permission === 'project') && { create: true }),
       ...(permission === 'project' && { project: project.name }),
     });
+    if (permission === 'share' && !isReadOnly && hasImage(draft))
+      reports.push(() =>
+        at.note(
+          'a container that writes to a share cannot set setuid or setgid bits, which s6 needs; a local path that the node’s owner deploys has no such limit',
+        ),
+      );
     if (host === undefined && access !== 'shared')
       reports.push(() => at.note(`${shown(path)} is too large to copy, so the node must share it`));
   }
