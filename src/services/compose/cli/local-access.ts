@@ -57,6 +57,10 @@ export function localAccessOf({ fileFlags, envFileFlags, ...use }: LocalUse): re
 /** Replaces the value of a withheld variable. It is valid as a name, a tag, a number and a port. */
 export const placeholder = '65001';
 
+/** A path must remain one, or a bind mount would read as a named volume and need a second prompt. */
+const placeholderFor = (value: string) =>
+  /^\.{0,2}\//.test(value) ? `/${placeholder}` : placeholder;
+
 /** Returns the files and variables for a plan, without the content of those that need confirmation. */
 export function withheld(
   source: Pick<LocalSource, 'files' | 'variables'>,
@@ -69,7 +73,7 @@ export function withheld(
     ([path, text]) => [path, isOutside(path) ? '# withheld' : text] as const,
   );
   const variables = [...source.variables].map(
-    ([name, value]) => [name, ordinaryVariables.has(name) ? value : placeholder] as const,
+    ([name, value]) => [name, ordinaryVariables.has(name) ? value : placeholderFor(value)] as const,
   );
   return { files: Object.fromEntries(files), environment: Object.fromEntries(variables) };
 }

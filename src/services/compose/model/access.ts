@@ -44,6 +44,7 @@ export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonl
     ...hostMountsOf(spec)
       .filter(({ source }) => pathWithin(context.directory, source) === undefined)
       .map(({ source, writable }) => describeHostPath(source, writable)),
+    ...(spec.container?.host_paths ?? []).map((it) => describeHostPath(it.source, !it.read_only)),
   ];
 }
 
