@@ -172,6 +172,7 @@ export const stages = [
       'caddy',
       'cargo',
       'cosign',
+      'docker-compose',
       'docker.io',
       'e2fsprogs',
       'etcd-server',

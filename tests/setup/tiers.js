@@ -37,7 +37,7 @@ export const endToEndPaths = {
   pools: ['e2e/pools'],
   privileged: ['e2e/privileges'],
   scheduler: ['e2e/arrays'],
-  services: ['e2e/services', 'e2e/compose', 'e2e/secrets', 'e2e/volumes'],
+  services: ['e2e/services', 'e2e/compose', 'e2e/compose-behaviour', 'e2e/secrets', 'e2e/volumes'],
   sleep: ['e2e/sleep'],
   storage: ['e2e/checkpoints'],
   tasks: ['e2e/arrays', 'e2e/checkpoints', 'e2e/terminal'],
@@ -86,6 +86,7 @@ export const tiers = {
     unusedPackages: [
       'actionlint',
       'cosign',
+      'docker-compose',
       'garage',
       'grpcurl',
       'libmpich-dev',

@@ -1,5 +1,6 @@
 /** Generator of the Compose file reference. */
 import { serviceKeys } from '../../src/services/compose/model/translate/service-keys.ts';
+import { composeDifferences } from './compose-differences.ts';
 import { generatedFrom } from './generated-from.ts';
 
 const sections = [
@@ -36,5 +37,14 @@ export function composePage(): string {
         .map(([name, { description }]) => `| \`${name}\` | ${description} |`),
       '',
     ]),
+    '## Differences in behaviour',
+    '',
+    'A test suite runs the same projects under Docker Compose and under Muster, on a node with root whose owner deploys them. It finds',
+    'these differences.',
+    '',
+    '| Difference | Reason |',
+    '|---|---|',
+    ...composeDifferences.map(({ description, reason }) => `| ${description} | ${reason} |`),
+    '',
   ].join('\n');
 }

@@ -1,5 +1,6 @@
 /** Serves a test image from a registry at 127.0.0.1:5000 on a test machine. */
 import { until } from '../../support/until.ts';
+import type { Running } from './execute.ts';
 import type { Machine } from './machine.ts';
 
 /** A registry that serves the image of an archive from `makeImage` under every name. */
@@ -23,13 +24,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         if self.command == 'GET': self.wfile.write(body)
     do_HEAD = do_GET
-http.server.ThreadingHTTPServer(('127.0.0.1', 5000), Handler).serve_forever()
+http.server.ThreadingHTTPServer(('127.0.0.1', int(sys.argv[2])), Handler).serve_forever()
 `;
 
-export async function serveImage(machine: Machine, archive: string): Promise<void> {
-  machine.start('python3', ['-c', registry, archive]);
+export async function serveImage(machine: Machine, archive: string, port = 5000): Promise<Running> {
+  const server = machine.start('python3', ['-c', registry, archive, String(port)], {
+    isLongRunning: true,
+  });
   await until(
     'the registry responds',
-    async () => (await machine.execute('curl', ['-sf', '127.0.0.1:5000/v2/'])).exitCode === 0,
+    async () => (await machine.execute('curl', ['-sf', `127.0.0.1:${port}/v2/`])).exitCode === 0,
   );
+  return server;
 }

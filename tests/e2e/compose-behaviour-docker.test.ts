@@ -1,0 +1,84 @@
+/** Runs support/compose-rows.ts under Docker Compose and on a node with Docker, and moves a project. */
+import assert from 'node:assert/strict';
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import { findProgram } from '../../src/lib/system/programs.ts';
+import { systemPath } from '../setup/system-packages.js';
+import { needsBusybox } from '../support/images.ts';
+import { until } from '../support/until.ts';
+import {
+  apply,
+  compare,
+  createProject,
+  execute,
+  image,
+  type Subject,
+} from './support/compose-suite.ts';
+import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
+import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
+
+const skip =
+  runtimeSkipReason('dockerd') ||
+  (!findProgram('docker-compose', systemPath()) && 'docker-compose is not installed');
+
+describe('Compose projects and Docker', { skip }, () => {
+  let bed: TestBed;
+  let docker: Subject;
+  async function subjectOf(kind: Subject['kind']): Promise<Subject> {
+    const node = await bed.node(kind);
+    const { DOCKER_HOST = '', ...settings } = (await runtimes['dockerd']?.(node.machine)) ?? {};
+    await node.up({ env: kind === 'dockerd' ? { DOCKER_HOST, ...settings } : {} });
+    await untilOnline(node, 1);
+    return { kind, node, env: { DOCKER_HOST } };
+  }
+  useTestBed(async (created) => {
+    bed = created;
+    docker = await subjectOf('compose');
+  });
+
+  test('the tables describe the real Docker Compose', async (t) => {
+    if (needsBusybox(t)) await compare(t, docker);
+  });
+
+  test('a project moves from Docker with its data, and survives a reboot', async (t) => {
+    const { node } = docker;
+    t.after(() => node.powerOff());
+    const muster = { ...docker, kind: 'runc' } as const;
+    const cwd = await createProject(docker, 'moved');
+    const script = `cd /data; [ -e log ] || { touch log; ln log twin; chown 70:71 . log; chmod 700 .; }
+      echo >>log; stat -c '%u:%g %a' . >>/out/log; stat -c '%u %s' twin >>/out/log; exec sleep 600`;
+    const volumes = ['data:/data', './out:/out'];
+    const db = {
+      image,
+      command: ['sh', '-c', script],
+      stop_signal: 'SIGKILL',
+      restart: 'always',
+      volumes,
+    };
+    await writeFile(
+      join(cwd, 'compose.yaml'),
+      JSON.stringify({ services: { db }, volumes: { data: {} } }),
+    );
+    const untilStarted = (count: number) =>
+      until(`start ${count} has found the earlier data`, async () =>
+        (await readFile(join(cwd, 'out/log'), 'utf8')).endsWith(`70:71 700\n70 ${count}\n`),
+      );
+    await apply(docker, cwd, 'up');
+    await untilStarted(1);
+    assert.match((await execute(muster, cwd, 'up')).stderr, /Docker is still using this project/);
+    await apply(docker, cwd, 'down');
+    const { stderr } = await node.muster(['deploy'], { cwd, env: docker.env });
+    assert.match(stderr, /Docker volume moved_data; \S+out on the node, writable.*--yes/);
+    await apply(muster, cwd, 'up');
+    await untilStarted(2);
+    await node.powerOff();
+    await bed.powerOn(node);
+    await node.up();
+    await untilStarted(3);
+  });
+
+  test('a node with Docker differs only as listed', async (t) => {
+    if (needsBusybox(t)) await compare(t, await subjectOf('dockerd'));
+  });
+});

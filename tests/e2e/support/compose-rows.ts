@@ -1,0 +1,202 @@
+/**
+ * The tables of the differential suite: what can be observed of a project under Docker Compose.
+ *
+ * compose-behaviour-docker.test.ts checks every value against the real Docker Compose. Muster must give the
+ * same values, apart from tools/docs/compose-differences.ts. To compare something else, add a row.
+ */
+
+/** Maps the name of an observation to a shell script and its output under Docker, on one line. */
+type Probes = Readonly<Record<string, readonly [script: string, docker: string]>>;
+
+interface ServiceRow {
+  readonly keys: { readonly volumes?: readonly unknown[]; readonly [key: string]: unknown };
+  /** Run in order by the container's command. Afterwards it serves its name on port 8000. */
+  readonly inside: Probes;
+  /** Run in the project directory on the machine, after all probes inside. */
+  readonly outside?: Probes;
+}
+
+/** Creates the files of the project directory. */
+export const setup = `mkdir -m 700 private; mkdir conf disk; ln -s disk linked
+echo row >private/table; ln -s table private/link; touch -d @1000 private/table; chown -hR 999:998 private
+echo one >app.db; echo token >token; chmod 600 app.db token; echo B=file >app.env; chown 1000:1000 .`;
+
+export const topLevel = {
+  volumes: { filled: {}, bare: {} },
+  networks: { back: { internal: true } },
+  secrets: { token: { file: 'token' } },
+  configs: { inline: { content: 'inline' }, copied: { file: 'token' } },
+};
+
+const succeeds = (script: string) =>
+  `exec 2>/dev/null; (${script}) >/dev/null && echo yes || echo no`;
+const status = (field: string) => `awk '/^${field}:/ { print $2 }' /proc/self/status`;
+const cgroup = (v2: string, v1: string) => `cd /sys/fs/cgroup; cat ${v2} ${v1} 2>/dev/null`;
+const sizeOf = (path: string) => `df -k ${path} | awk 'END { print $2 }'`;
+
+export const services: Readonly<Record<string, ServiceRow>> = {
+  storage: {
+    keys: {
+      volumes: [
+        ...['./private:/private:ro', './conf:/conf', './app.db:/conf/app.db', './new/deep:/new'],
+        ...['./absent:/absent:ro', './linked:/linked', 'filled:/filled:rwz', 'bare:/bare:nocopy'],
+      ],
+      secrets: ['token'],
+      configs: ['inline', 'copied'],
+      healthcheck: { test: 'wget -qO- 127.0.0.1:8000', interval: '1s', retries: 100 },
+      networks: { default: { aliases: ['alias'] } },
+      container_name: 'fixed',
+      ports: ['8080:8000'],
+    },
+    inside: {
+      'private files': ['cd /private; stat -c "%u:%g %Y" table; cat link', '999:998 1000 row'],
+      'writing to a read-only bind': [succeeds('touch /private/new'), 'no'],
+      'a mounted file': [
+        'cd /conf; echo two >>app.db; chown 33:34 app.db; stat -c %a app.db',
+        '600',
+      ],
+      'owner of a created source': ['stat -c "%u:%g %a" /new', '0:0 755'],
+      'a missing read-only source': ['stat -c %F /absent', 'directory'],
+      'special files in a bind': [succeeds('cd /linked; touch a && ln a b && mkfifo c'), 'yes'],
+      'a setgid directory in a bind': [succeeds('mkdir /new/a && chmod 2775 /new/a'), 'yes'],
+      'image files in new volumes': ['find /filled /bare -type f', '/filled/file'],
+      'secrets and configs': ['cat /run/secrets/token /copied /inline', 'token token inline'],
+      'modes of a secret and a config': ['stat -c %a /run/secrets/token /copied', '600 600'],
+    },
+    outside: {
+      'a mounted file on the host': ['stat -c %u:%g app.db; cat app.db', '33:34 one two'],
+      'new files on the host': ['stat -c "%u %a %h" disk/a', '0 644 2'],
+      'a published port': ['curl -s --retry 20 --retry-all-errors 127.0.0.1:8080', 'storage'],
+    },
+  },
+  defaults: {
+    keys: {
+      platform: '',
+      depends_on: { storage: { condition: 'service_healthy' } },
+      links: ['storage:linked'],
+      volumes_from: ['storage'],
+    },
+    inside: {
+      'default process': ['id -u; id -g; pwd; umask; echo $$ $HOME', '0 0 / 0022 1 /'],
+      'default capabilities': [status('CapEff'), '00000000a80425fb'],
+      'default no_new_privs': [status('NoNewPrivs'), '0'],
+      'default shared memory': [sizeOf('/dev/shm'), '65536'],
+      'mounting a file system': [succeeds('mount -t tmpfs a /bare'), 'no'],
+      'names of another service': [
+        'for name in storage alias fixed linked; do wget -qO- $name:8000; done',
+        'storage storage storage storage',
+      ],
+      volumes_from: ['cat /conf/app.db; ls /filled', 'one two file'],
+    },
+  },
+  restricted: {
+    keys: {
+      user: '33:34',
+      group_add: ['77'],
+      working_dir: '/etc',
+      hostname: 'box',
+      environment: { A: 'a $$b' },
+      env_file: 'app.env',
+      init: true,
+      read_only: true,
+      cap_drop: ['ALL'],
+      cap_add: ['CHOWN'],
+      security_opt: ['no-new-privileges:true'],
+      tmpfs: ['/scratch:size=1m'],
+      shm_size: '2m',
+      mem_limit: '64m',
+      pids_limit: 99,
+      cpus: 0.5,
+      ulimits: { nofile: { soft: 100, hard: 200 } },
+      sysctls: { 'net.core.somaxconn': 77 },
+      extra_hosts: ['extra:192.0.2.7'],
+      dns_search: ['example.org'],
+      dns_opt: ['attempts:1'],
+      networks: ['back'],
+      depends_on: { storage: { condition: 'service_healthy' } },
+    },
+    inside: {
+      'user and group_add': ['id -u; id -G', '33 34 77'],
+      'working_dir and hostname': ['pwd; hostname', '/etc box'],
+      'environment and env_file': ['echo "$A $B"', 'a $b file'],
+      init: ['echo $PPID', '1'],
+      read_only: ['touch /new', 'touch: /new: Read-only file system'],
+      'cap_drop and cap_add': [status('CapBnd'), '0000000000000001'],
+      security_opt: [status('NoNewPrivs'), '1'],
+      tmpfs: [`${sizeOf('/scratch')}; stat -c %a /scratch`, '1024 1777'],
+      shm_size: [sizeOf('/dev/shm'), '2048'],
+      mem_limit: [cgroup('memory.max', 'memory/memory.limit_in_bytes'), '67108864'],
+      pids_limit: [cgroup('pids.max', 'pids/pids.max'), '99'],
+      cpus: [cgroup('cpu.max', 'cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us'), '50000 100000'],
+      ulimits: ['ulimit -Sn; ulimit -Hn', '100 200'],
+      sysctls: ['cat /proc/sys/net/core/somaxconn', '77'],
+      extra_hosts: ['grep extra /etc/hosts', '192.0.2.7 extra'],
+      'dns_search and dns_opt': [
+        'grep -oE "example.org|attempts:1" /etc/resolv.conf',
+        'example.org attempts:1',
+      ],
+      'a service in another network': [succeeds('timeout 1 wget -O- storage:8000'), 'no'],
+    },
+  },
+};
+
+/** Arguments of `run` for the project above, which gets `input` on stdin, and the exit code and output. */
+export const oneOffs: Readonly<Record<string, readonly [readonly string[], string]>> = {
+  'a one-off container': [
+    [
+      '-e',
+      'A=b=c',
+      '--user',
+      '33',
+      'defaults',
+      '--',
+      'sh',
+      '-c',
+      'cat - /filled/file; id -u; echo $A; wget -qO- storage:8000; exit 3',
+    ],
+    '3 input 33 b=c storage',
+  ],
+  'a one-off container beside its service': [
+    ['--entrypoint', 'ls', 'storage', '/filled'],
+    '0 file',
+  ],
+};
+
+/** Each kind of storage, with a file in it. The suite combines every kind with every event. */
+export const storage = {
+  'bound directory': { file: '/bound/mark', mount: './bound:/bound' },
+  'bound file': { file: '/app.db', mount: './app.db:/app.db' },
+  'named volume': { file: '/named/mark', mount: 'named:/named' },
+  'anonymous volume': { file: '/anonymous/mark', mount: '/anonymous' },
+  'image volume': { file: '/state/mark', mount: [] },
+  tmpfs: { file: '/scratch/mark', mount: { type: 'tmpfs', target: '/scratch' } },
+  'container files': { file: '/etc/mark', mount: [] },
+} as const;
+
+export type Command = 'up' | 'pull' | 'restart' | 'stop' | 'start' | 'down' | 'purge';
+
+interface EventRow {
+  /** Each event starts the container exactly once. */
+  readonly steps: readonly (Command | 'crash' | 'edit' | 'push')[];
+  readonly loses: readonly (keyof typeof storage)[];
+  /** The version of the image, and whether the last container received its `stop_signal`. */
+  readonly process: string;
+}
+
+const ofContainer = ['tmpfs', 'container files'] as const;
+const unnamed = [...ofContainer, 'anonymous volume', 'image volume'] as const;
+
+/** The events happen in this order. */
+export const events: Readonly<Record<string, EventRow>> = {
+  'a restart': { steps: ['up', 'restart'], loses: ['tmpfs'], process: 'old signalled' },
+  'a stop': { steps: ['stop', 'start'], loses: ['tmpfs'], process: 'old signalled' },
+  'a crash': { steps: ['crash'], loses: ['tmpfs'], process: 'old' },
+  'an update': { steps: ['push', 'edit', 'up'], loses: ofContainer, process: 'old signalled' },
+  'a pull': { steps: ['pull'], loses: ofContainer, process: 'new signalled' },
+  'a removal': { steps: ['down', 'up'], loses: unnamed, process: 'new signalled' },
+  'a removal with volumes': {
+    steps: ['purge', 'up'],
+    loses: [...unnamed, 'named volume'],
+    process: 'new signalled',
+  },
+};

@@ -1,0 +1,206 @@
+/** Runs the rows of compose-rows.ts under Docker Compose or Muster, and compares the observations. */
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import type { TestContext } from 'node:test';
+import { composeDifferences } from '../../../tools/docs/compose-differences.ts';
+import { systemPath } from '../../setup/system-packages.js';
+import { makeImage } from '../../support/images.ts';
+import { until } from '../../support/until.ts';
+import {
+  type Command,
+  events,
+  oneOffs,
+  services,
+  setup,
+  storage,
+  topLevel,
+} from './compose-rows.ts';
+import type { Ended } from './execute.ts';
+import { serveImage } from './image-registry.ts';
+import type { MusterNode } from './muster-node.ts';
+
+export const image = '127.0.0.1:5000/probe:1';
+
+/** The arguments for Docker Compose and for Muster. */
+const commands: Readonly<Record<Command | 'run', readonly [string, string]>> = {
+  up: ['up -d', 'deploy --yes'],
+  pull: ['up -d --pull always', 'deploy --pull'],
+  restart: ['restart', 'projects restart NAME'],
+  stop: ['stop', 'projects stop NAME'],
+  start: ['start', 'projects start NAME'],
+  down: ['down', 'projects remove NAME --yes'],
+  purge: ['down --volumes', 'projects remove NAME --yes --volumes'],
+  run: ['run --rm -T', 'projects run'],
+};
+
+export interface Subject {
+  /** `compose` is Docker Compose on the node's machine. The others are the runtimes of the node. */
+  readonly kind: 'compose' | 'runc' | 'dockerd';
+  readonly node: MusterNode;
+  readonly env: Readonly<Record<string, string>>;
+}
+
+export function execute(
+  { kind, node, env }: Subject,
+  cwd: string,
+  command: Command | 'run',
+  ...more: string[]
+): Promise<Ended> {
+  const words = commands[command][kind === 'compose' ? 0 : 1].replace('NAME', basename(cwd));
+  const args = [...words.split(' '), ...more];
+  const options = {
+    cwd,
+    env: { ...env, PATH: systemPath() },
+    ...(command === 'run' && { stdin: 'input\n' }),
+  };
+  // Docker Compose takes everything after the service as the command.
+  return kind === 'compose'
+    ? node.machine.execute(
+        'docker-compose',
+        args.filter((word) => word !== '--'),
+        options,
+      )
+    : node.muster(args, options);
+}
+
+export async function apply(...args: Parameters<typeof execute>): Promise<string> {
+  const { exitCode, stdout, stderr } = await execute(...args);
+  assert.equal(exitCode, 0, `${args[2]} under ${args[0].kind}: ${stdout}${stderr}`);
+  return stdout;
+}
+
+export async function createProject({ node }: Subject, name: string): Promise<string> {
+  const cwd = join(node.machine.directory, name);
+  await mkdir(cwd);
+  await node.machine.expect('sh', '-ec', `cd "$0"; mkdir -m 777 out; ${setup}`, cwd);
+  return cwd;
+}
+
+type Observation = readonly [name: string, actual: string, docker: string];
+
+const shell = (lines: readonly string[]) => ['sh', '-c', lines.join('\n').replaceAll('$', '$$$$')];
+
+async function observeKeys(t: TestContext, subject: Subject): Promise<Observation[]> {
+  const { machine } = subject.node;
+  await serveImage(machine, await makeImage(t, { files: { 'filled/file': '', 'bare/file': '' } }));
+  const cwd = await createProject(subject, 'keys');
+  const defined = Object.entries(services).map(([key, { keys, inside }]) => {
+    const command = shell([
+      ...Object.entries(inside).map(([name, [script]]) => `(${script}) >'/out/${name}' 2>&1`),
+      `mkdir /out/${key}; echo ${key} >/out/${key}/index.html; exec httpd -f -p 8000 -h /out/${key}`,
+    ]);
+    const volumes = [...(keys.volumes ?? []), './out:/out'];
+    return [key, { image, command, stop_signal: 'SIGKILL', ...keys, volumes }] as const;
+  });
+  await writeFile(
+    join(cwd, 'compose.yaml'),
+    JSON.stringify({ ...topLevel, services: Object.fromEntries(defined) }),
+  );
+  await apply(subject, cwd, 'up');
+  for (const [key] of defined)
+    await until(`the probes of ${key} have run`, () => existsSync(join(cwd, 'out', key)));
+  const seen: Observation[] = [];
+  for (const { inside, outside = {} } of Object.values(services)) {
+    for (const [name, [, docker]] of Object.entries(inside))
+      seen.push([name, await readFile(join(cwd, 'out', name), 'utf8'), docker]);
+    for (const [name, [script, docker]] of Object.entries(outside))
+      seen.push([name, (await machine.execute('sh', ['-c', script], { cwd })).stdout, docker]);
+  }
+  // A one-off container must start its dependencies.
+  await apply(subject, cwd, 'stop');
+  for (const [name, [args, docker]] of Object.entries(oneOffs)) {
+    const { exitCode, stdout, stderr } = await execute(subject, cwd, 'run', ...args);
+    seen.push([name, `${exitCode} ${stdout || stderr}`, docker]);
+  }
+  await apply(subject, cwd, 'purge');
+  return seen;
+}
+
+/** At each start, records in /out/NUMBER which files still have the mark of the previous start. */
+const lifeScript = [
+  'cd /out; last=$(cat count || echo 0); now=$((last + 1)); echo $now >count; mkdir next',
+  ...Object.entries(storage).map(
+    ([kind, { file }]) =>
+      `(grep -qsx $last ${file} && echo kept || echo lost) >'next/${kind}'; echo $now >${file}`,
+  ),
+  'cat /version signal >next/process; rm -f signal crash',
+  'trap "echo signalled >signal; exit" USR1; mv next $now',
+  'until [ -e crash ]; do sleep 0.1; done; exit 1',
+];
+
+async function observeEvents(t: TestContext, subject: Subject): Promise<Observation[]> {
+  const publish = async (version: string) => {
+    const content = { files: { version }, config: { Volumes: { '/state': {} } } };
+    return await serveImage(subject.node.machine, await makeImage(t, content), 5001);
+  };
+  const registry = await publish('old\n');
+  const cwd = await createProject(subject, 'life');
+  const write = (EDITED: string) => {
+    const app = {
+      image: '127.0.0.1:5001/life:1',
+      command: shell(lifeScript),
+      restart: 'unless-stopped',
+      stop_signal: 'SIGUSR1',
+      environment: { EDITED },
+      volumes: ['./out:/out', ...Object.values(storage).map(({ mount }) => mount)].flat(),
+    };
+    return writeFile(
+      join(cwd, 'compose.yaml'),
+      JSON.stringify({ services: { app }, volumes: { named: {} } }),
+    );
+  };
+  let starts = 0;
+  async function nextStart(cause: string) {
+    const directory = join(cwd, 'out', String(++starts));
+    await until(`the container has started after ${cause}`, () => existsSync(directory));
+    assert.equal(
+      Number(await readFile(join(cwd, 'out/count'), 'utf8')),
+      starts,
+      `starts after ${cause}`,
+    );
+    return (name: string) => readFile(join(directory, name), 'utf8');
+  }
+  await write('no');
+  await apply(subject, cwd, 'up');
+  await nextStart('the first deployment');
+  const seen: Observation[] = [];
+  for (const [event, { steps, loses, process: docker }] of Object.entries(events)) {
+    for (const step of steps) {
+      if (step === 'crash') await writeFile(join(cwd, 'out/crash'), '');
+      else if (step === 'edit') await write(event);
+      else if (step === 'push') {
+        registry.signal('SIGKILL');
+        await registry.ended;
+        await publish('new\n');
+      } else await apply(subject, cwd, step);
+    }
+    const read = await nextStart(event);
+    seen.push([`the process after ${event}`, await read('process'), docker]);
+    for (const kind of Object.keys(storage))
+      seen.push([
+        `${kind} after ${event}`,
+        await read(kind),
+        loses.some((one) => one === kind) ? 'lost' : 'kept',
+      ]);
+  }
+  await apply(subject, cwd, 'purge');
+  return seen;
+}
+
+/** Fails with every observation that has neither Docker's value nor that of a listed difference. */
+export async function compare(t: TestContext, subject: Subject): Promise<void> {
+  const seen = (await Promise.all([observeKeys(t, subject), observeEvents(t, subject)])).flat();
+  const listed = composeDifferences
+    .filter(({ only = subject.kind }) => subject.kind !== 'compose' && only === subject.kind)
+    .flatMap(({ observed }) => Object.entries(observed));
+  const expected = new Map([...seen.map(([name, , docker]) => [name, docker] as const), ...listed]);
+  const actual = new Map(seen.map(([name, text]) => [name, text.trim().replace(/\s+/g, ' ')]));
+  const wrong = [...expected].flatMap(([name, value]) =>
+    actual.get(name) === value
+      ? []
+      : `${name}: expected "${value}", observed "${actual.get(name)}"`,
+  );
+  assert.ok(wrong.length === 0, wrong.join('\n'));
+}
