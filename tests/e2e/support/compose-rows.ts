@@ -23,7 +23,10 @@ echo one >app.db; echo token >token; chmod 600 app.db token; echo B=file >app.en
 
 export const topLevel = {
   volumes: { filled: {}, bare: {} },
-  networks: { back: { internal: true } },
+  networks: {
+    back: { internal: true },
+    default: { ipam: { config: [{ subnet: '172.29.7.0/24' }] } },
+  },
   secrets: { token: { file: 'token' } },
   configs: { inline: { content: 'inline' }, copied: { file: 'token' } },
 };
@@ -44,7 +47,7 @@ export const services: Readonly<Record<string, ServiceRow>> = {
       secrets: ['token'],
       configs: ['inline', 'copied'],
       healthcheck: { test: 'wget -qO- 127.0.0.1:8000', interval: '1s', retries: 100 },
-      networks: { default: { aliases: ['alias'] } },
+      networks: { default: { aliases: ['alias'], ipv4_address: '172.29.7.99' } },
       container_name: 'fixed',
       ports: ['8080:8000'],
     },
@@ -86,6 +89,8 @@ export const services: Readonly<Record<string, ServiceRow>> = {
         'for name in storage alias fixed linked; do wget -qO- $name:8000; done',
         'storage storage storage storage',
       ],
+      'a fixed address': ['wget -qO- 172.29.7.99:8000', 'storage'],
+      ping: [succeeds('ping -c 1 -W 5 storage'), 'yes'],
       volumes_from: ['cat /conf/app.db; ls /filled', 'one two file'],
     },
   },
@@ -156,8 +161,8 @@ export const oneOffs: Readonly<Record<string, readonly [readonly string[], strin
     ],
     '3 input 33 b=c storage',
   ],
-  'a one-off container beside its service': [
-    ['--entrypoint', 'ls', 'storage', '/filled'],
+  'a one-off container with another entrypoint': [
+    ['--entrypoint', 'ls', 'defaults', '/filled'],
     '0 file',
   ],
 };
