@@ -44,17 +44,23 @@ export const host = defineEndpoints('node', {
   shutdown: endpoint({
     route: 'POST /node/shutdown',
     summary: 'Stop the daemon',
-    description: 'Tasks keep running unless `kill_tasks` is set.',
+    description: 'Tasks keep running unless `stop_tasks` or `kill_tasks` is set.',
     role: 'local',
     input: {
+      stop_tasks: Type.Optional(
+        Type.Boolean({
+          description:
+            'after responding, stop tasks and replicas in dependency order, with their grace periods; default: false',
+        }),
+      ),
       kill_tasks: Type.Optional(
-        Type.Boolean({ description: 'also stop running tasks; default: false' }),
+        Type.Boolean({ description: 'also kill running tasks; default: false' }),
       ),
     },
     output: refTo(Shutdown),
-    audit: ({ kill_tasks: killTasks = false }) => ({
+    audit: ({ kill_tasks: killTasks = false, stop_tasks: stopTasks = false }) => ({
       action: 'node.shutdown',
-      subject: killTasks ? 'with its tasks' : 'daemon',
+      subject: killTasks || stopTasks ? 'with its tasks' : 'daemon',
     }),
   }),
   restart: endpoint({

@@ -10,6 +10,7 @@ import { isEphemeral, textOf } from '../platform/config/model/config.ts';
 import { type DaemonArguments, ownHome, readArguments } from './config.ts';
 import { type Host, openHost } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
+import { notifyReady } from './notify-ready.ts';
 import { startNode } from './start.ts';
 import { restartInPlace } from './upgrade/upgrader.ts';
 
@@ -46,6 +47,9 @@ async function run(
   const { config } = host;
   const { log, path: logPath } = openLog(home, textOf(config, 'log.level'));
   logUncaughtErrors(log);
+  const notifySocket = process.env['NOTIFY_SOCKET'];
+  // Other programs, such as Podman, would act on the variable too.
+  delete process.env['NOTIFY_SOCKET'];
   const node = await startNode({
     ...args,
     home,
@@ -61,6 +65,7 @@ async function run(
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
       process.on(signal, () => node.end(`the worker received ${signal}`));
   } else stopOnSignals(() => void node.stop());
+  if (notifySocket && !notifyReady(notifySocket)) log.error('cannot report readiness to systemd');
   let exitCode = 0;
   void host.lost.then(() => {
     log.error('stopping, because the privileged process did not restart');

@@ -92,10 +92,12 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(program, 'down', 'stop the local node; its tasks keep running', [
     ['muster down', 'the next `muster up` reattaches to running tasks'],
-    ['muster down --kill-tasks', 'stop its tasks too'],
+    ['muster down --stop-tasks', 'let tasks and services save their data, as before a reboot'],
+    ['muster down --kill-tasks', 'kill its tasks too'],
   ])
-    .option('--kill-tasks', 'also stop the tasks running on this node')
-    .duration('--timeout <duration>', 'how long to wait for the node to stop (default: 30s)')
+    .option('--stop-tasks', 'first stop its tasks in dependency order, with their grace periods')
+    .option('--kill-tasks', 'also kill its tasks, and stop its gateway and memory servers')
+    .duration('--timeout <duration>', 'how long to wait for the node to stop (default: 30s, plus 10m with --stop-tasks)')
     .action(run(async () => (await import('./up-down.ts')).down));
 
   leaf(program, 'restart', 'restart the local node; its tasks keep running', [

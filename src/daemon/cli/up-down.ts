@@ -14,6 +14,7 @@ import { membershipPath, rootHome } from '../../lib/data-directory.ts';
 import { MusterError, reworded, succeeds, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { digitsText } from '../../nodes/cli/views.ts';
+import { stopAllMsMax } from '../../worker/model/stop-order.ts';
 import type { ShutdownView } from '../api.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
@@ -180,7 +181,7 @@ function printFailure(cli: Cli, error: unknown): void {
 export async function down(
   cli: Cli,
   _: Arguments,
-  options: { killTasks?: boolean; timeout?: number },
+  options: { killTasks?: boolean; stopTasks?: boolean; timeout?: number },
 ): Promise<void> {
   const client = await cli.localClient();
   const killTasks = options.killTasks === true;
@@ -188,9 +189,10 @@ export async function down(
   const daemon = await daemonOf(lockPath);
   resume(daemon);
   const running = await client
-    .request('POST /node/shutdown', { kill_tasks: killTasks })
+    .request('POST /node/shutdown', { kill_tasks: killTasks, ...(options.stopTasks && { stop_tasks: true }) })
     .catch(nothingToStop);
-  await waitForExit(lockPath, daemon, options.timeout ?? downTimeoutMs);
+  const defaultMs = downTimeoutMs + (options.stopTasks ? stopAllMsMax : 0);
+  await waitForExit(lockPath, daemon, options.timeout ?? defaultMs);
   await cli.note(['the node is down', ...leftRunning(running)].join('; '));
 }
 

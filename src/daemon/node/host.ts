@@ -23,6 +23,12 @@ import {
   state,
 } from '../api.ts';
 
+export interface ShutdownOptions {
+  readonly killTasks: boolean;
+  /** Stops the workloads gracefully first. */
+  readonly stopTasks: boolean;
+}
+
 /** The operations that a local user can perform on the daemon. */
 export interface Host {
   /** Writes a consistent copy of the cluster state to the directory. */
@@ -30,7 +36,7 @@ export interface Host {
   /**
    * Stops the daemon. The promise resolves before the daemon stops, so that a response can be sent.
    */
-  shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
+  shutdown(options: ShutdownOptions): Promise<ShutdownView>;
   /** Like `shutdown`, but the daemon then starts again. Rejects with INVALID_CONFIG if it could not. */
   restart(): Promise<ShutdownView>;
   /** Resolves when all modules have started. Rejects if the start fails. */
@@ -54,7 +60,7 @@ export interface Host {
 /** Handlers for the endpoints that are available only on the local socket. */
 export function hostOperations(host: Host): Operations<typeof hostEndpoints, unknown> {
   return {
-    shutdown: ({ kill_tasks: killTasks = false }) => host.shutdown({ killTasks }),
+    shutdown: ({ kill_tasks: killTasks = false, stop_tasks: stopTasks = false }) => host.shutdown({ killTasks, stopTasks }),
     restart: () => host.restart(),
     ready: () => host.started().then(() => null),
     leave: ({ force = false }) => host.leave({ force }),

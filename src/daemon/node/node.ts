@@ -4,11 +4,11 @@ import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { ClusterContext } from '../../cluster/node/context.ts';
 import type { PromotionRequest, PromotionView } from '../../controllers/api.ts';
 import type { LendingChange, LendingState } from '../../domain/nodes/lending-rules.ts';
-import { MusterError, reworded } from '../../lib/errors.ts';
+import { MusterError, reworded, uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { LocalWork } from '../../worker/node/local-replicas.ts';
 import type { BackupView, LeaveView, ShutdownView } from '../api.ts';
-import type { Host } from './host.ts';
+import type { Host, ShutdownOptions } from './host.ts';
 import { createNodeModules, type NodeModules, type NodeModulesDeps } from './modules.ts';
 import type { WorkerModules } from './worker-modules.ts';
 
@@ -83,10 +83,20 @@ export class Node implements Host {
     return this.#deps.started;
   }
 
-  async shutdown({ killTasks }: { readonly killTasks: boolean }): Promise<ShutdownView> {
+  async shutdown({ killTasks, stopTasks }: ShutdownOptions): Promise<ShutdownView> {
     // Wait for startup to finish. Otherwise, modules could start after the stop, and no tasks would be
     // found.
     await this.started();
+    if (stopTasks && this.worker) {
+      // The announcement comes first, so that the controller does not place the tasks here again.
+      this.worker.controlLink.link.announceShutdown();
+      // Respond at once, because grace periods can exceed the timeout of a request.
+      void this.worker.tasks.worker
+        .stopAll()
+        .then(() => this.shutdown({ killTasks, stopTasks: false }))
+        .catch((error: unknown) => this.#context.log.error(...uncaughtErrorLogEntry(error)));
+      return { tasks_left_running: 0 };
+    }
     if (killTasks) await this.modules.worker.endWorkloads?.();
     return this.#stopSoon(() => this.#deps.stopDaemon());
   }

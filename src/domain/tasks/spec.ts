@@ -326,6 +326,11 @@ export const TaskSpec = Type.Object(
         },
       ),
       project_network: ProjectNetwork,
+      stop_before: Type.Array(Type.String({ minLength: 1, maxLength: 64 }), {
+        maxItems: 1024,
+        description:
+          'services that a node stops only after this task when it shuts down, in addition to `links`',
+      }),
       health: Type.Object(
         {
           ...optional({

@@ -4,14 +4,17 @@ import { userInfo } from 'node:os';
 import { isAbsolute, join } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
+import { musterHome } from '../../lib/data-directory.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
-import { subprocessArguments } from '../../lib/subprocess.ts';
+import { programArguments } from '../../lib/subprocess.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import {
   createSystemctl,
   hasUnit,
   inspectUnit,
   installUnit,
   isReplaceableByNonRoot,
+  refreshUnit,
   renderUnit,
   type ServiceScope,
   type UnitLocation,
@@ -44,7 +47,7 @@ export async function installService(
   const result = await installUnit(place, text);
   const what = {
     installed: 'installed',
-    replaced: 'updated; the node is restarting',
+    replaced: 'updated; the node has restarted',
     unchanged: 'unchanged',
   };
   await cli.note(`${join(place.directory, unitName)}: ${what[result]}`);
@@ -83,13 +86,24 @@ export async function serviceRemovals(cli: Cli): Promise<readonly Removal[]> {
   return [{ description: join(place.directory, unitName), remove: () => uninstallUnit(place) }];
 }
 
+/** Updates the node's unit, if it has one, to that of a newly installed executable. */
+export async function refreshService(cli: Cli, executable: string): Promise<void> {
+  if ((await serviceState(cli)) === undefined) return;
+  const text = await runProgram(executable, ['daemon', 'install', '--print'], { env: cli.env });
+  await refreshUnit(unitLocation(cli, scopeOf({})), text);
+}
+
+/** Returns a state such as `active`, or undefined without the unit or without systemd. */
+export async function serviceState(cli: Cli): Promise<string | undefined> {
+  const place = unitLocation(cli, scopeOf({}));
+  if (!(await place.systemctl.isRunning())) return undefined;
+  return (await inspectUnit(place)).state?.activeState;
+}
+
 /** Restarts the node's systemd service if it is active. Resolves with whether it was. */
 export async function restartService(cli: Cli): Promise<boolean> {
-  const place = unitLocation(cli, scopeOf({}));
-  if (!(await place.systemctl.isRunning())) return false;
-  const { state } = await inspectUnit(place);
-  if (state?.activeState !== 'active') return false;
-  await place.systemctl.restart();
+  if ((await serviceState(cli)) !== 'active') return false;
+  await createSystemctl(scopeOf({})).restart();
   return true;
 }
 
@@ -115,7 +129,10 @@ const serviceView = viewOf<ServiceView>('state', {
 
 /** Prints the service's status. Returns 1 if it is not active. */
 export async function showService(cli: Cli, _: Arguments, options: ScopeOptions): Promise<number> {
-  const scope = scopeOf(options);
+  const has = (one: ServiceScope) => succeeds(stat(join(unitDirectory(one, cli.env), unitName)));
+  const preferred = scopeOf(options);
+  const hasOnlySystem = !options.user && !(await has(preferred)) && (await has('system'));
+  const scope = hasOnlySystem ? 'system' : preferred;
   const { path, state } = await inspectUnit(unitLocation(cli, scope));
   await cli.showOne(serviceView, {
     unit: path,
@@ -124,7 +141,7 @@ export async function showService(cli: Cli, _: Arguments, options: ScopeOptions)
     at_boot: state?.unitFileState ?? 'no',
     pid: state && state.mainPid > 0 ? state.mainPid : null,
     restarts: state?.restarts ?? 0,
-    home: cli.home,
+    home: hasOnlySystem ? musterHome(cli.env, 0) : cli.home,
   });
   return state?.activeState === 'active' ? 0 : 1;
 }
@@ -148,7 +165,7 @@ function unitLocation(cli: Cli, scope: ServiceScope): UnitLocation {
  */
 const daemonCommand = (): readonly [string, ...string[]] => [
   process.execPath,
-  ...subprocessArguments('__daemon', import.meta.url),
+  ...programArguments(import.meta.url),
 ];
 
 function unitText(cli: Cli, scope: ServiceScope): string {

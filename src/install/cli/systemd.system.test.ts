@@ -21,6 +21,7 @@ import {
   installUnit,
   isOurUnit,
   isReplaceableByNonRoot,
+  refreshUnit,
   renderUnit,
   type UnitOptions,
   uninstallUnit,
@@ -80,6 +81,15 @@ test('a service is installed once, replaced when its unit differs, and removed',
   assert.deepEqual(await readdir(place.directory), []);
   assert.equal(await uninstallUnit(place), false);
   assert.deepEqual(await changes(), []);
+});
+
+test('an upgrade replaces the unit only if it runs the same node', async (t) => {
+  const { place, path } = await setup(t);
+  await installUnit(place, unit('/a').replace('Type=notify', 'Type=exec'));
+  for (const text of [unit('/a'), unit('/b'), unit('/a', '/opt/other')]) {
+    await refreshUnit(place, text);
+    assert.equal(await readFile(path, 'utf8'), unit('/a'));
+  }
 });
 
 test('the service status comes from systemd', async (t) => {
@@ -151,7 +161,7 @@ test('user units go in the user’s configuration directory', () => {
 const system: UnitOptions = {
   scope: 'system',
   home: '/var/lib/muster',
-  command: ['/opt/muster/bun', '/opt/muster/main.ts', '__daemon'],
+  command: ['/opt/muster/bun', '/opt/muster/main.ts'],
 };
 
 const systemText = `# Written by \`muster daemon install\`, which also replaces it.
@@ -159,23 +169,25 @@ const systemText = `# Written by \`muster daemon install\`, which also replaces 
 [Unit]
 Description=Muster node
 Wants=network-online.target
-After=network-online.target
+After=network-online.target remote-fs.target dbus.service docker.service containerd.service
 RequiresMountsFor="/var/lib/muster"
 # Retry indefinitely: the network address may become available later.
 StartLimitIntervalSec=0
 
 [Service]
-Type=exec
+Type=notify
 Environment="MUSTER_HOME=/var/lib/muster"
 Environment="PATH=/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin:/run/current-system/sw/bin:/usr/lib/wsl/lib"
 Environment="BUN_JSC_heapGrowthMaxIncrease=1"
 Environment="MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000"
 ExecStart="/opt/muster/bun" "/opt/muster/main.ts" "__daemon"
+# Stop the workloads too, but only if systemd itself is shutting down.
+ExecStop=-/bin/sh -c "[ \\"$$(systemctl --system is-system-running)\\" != stopping ] || exec \\"$$@\\"" "sh" "/opt/muster/bun" "/opt/muster/main.ts" "down" "--stop-tasks"
 Restart=on-failure
 RestartSec=5
 # Do not restart after a usage or configuration error.
 RestartPreventExitStatus=2 3
-TimeoutStopSec=60
+TimeoutSec=660
 # Running tasks outlive the daemon, which reattaches to them.
 KillMode=process
 Delegate=yes
@@ -183,7 +195,6 @@ DelegateSubgroup=muster-daemon
 # Do not stop the node when a task is OOM-killed.
 OOMPolicy=continue
 TasksMax=infinity
-NoNewPrivileges=yes
 CapabilityBoundingSet=~CAP_SYS_BOOT CAP_SYS_TIME CAP_SYSLOG CAP_AUDIT_CONTROL CAP_AUDIT_READ CAP_MAC_ADMIN CAP_MAC_OVERRIDE
 
 [Install]
@@ -206,7 +217,7 @@ test('systemd’s special characters in paths are escaped', () => {
   const home = '/srv/100% "of" \\ $HOME';
   const text = renderUnit({ ...system, home, command: ['/opt/a b/node', '/opt/$x/main.js'] });
   assert.match(text, /^Environment="MUSTER_HOME=\/srv\/100%% \\"of\\" \\\\ \$HOME"$/m);
-  assert.match(text, /^ExecStart="\/opt\/a b\/node" "\/opt\/\$\$x\/main\.js"$/m);
+  assert.match(text, /^ExecStart="\/opt\/a b\/node" "\/opt\/\$\$x\/main\.js" "__daemon"$/m);
 });
 
 test('a line break in a path cannot add a line to the unit', () => {

@@ -10,6 +10,7 @@ import {
   systemPath,
   userEnvironment,
 } from '../../lib/system/programs.ts';
+import { stopAllMsMax } from '../../worker/model/stop-order.ts';
 
 /** A unit directory and the systemd instance that manages it. */
 export interface UnitLocation {
@@ -46,18 +47,30 @@ export async function installUnit(place: UnitLocation, text: string): Promise<In
   if (before !== undefined) assertOwnUnit(path, before, text);
   // Fail before writing anything if systemd is unavailable.
   await place.systemctl.state();
-  if (before !== text) {
-    await mkdir(place.directory, { recursive: true });
-    const temporary = `${path}.${process.pid}.new`;
-    await writeFile(temporary, text, { mode: 0o644 });
-    await rename(temporary, path);
-  }
+  if (before !== text) await writeUnit(path, text);
   await place.systemctl.reload();
   await place.systemctl.enableAndStart();
   if (before === undefined) return 'installed';
   if (before === text) return 'unchanged';
   await place.systemctl.restart();
   return 'replaced';
+}
+
+async function writeUnit(path: string, text: string): Promise<void> {
+  await mkdir(dirname(path), { recursive: true });
+  const temporary = `${path}.${process.pid}.new`;
+  await writeFile(temporary, text, { mode: 0o644 });
+  await rename(temporary, path);
+}
+
+/** Replaces the unit with that of another version, if both run the same command in the same directory. */
+export async function refreshUnit({ directory, systemctl }: UnitLocation, text: string): Promise<void> {
+  const path = join(directory, unitName);
+  const before = await readUnit(path);
+  const identity = (unit: string) => `${homeLine(unit)}${/^ExecStart=.*/m.exec(unit)?.[0]}`;
+  if (before === undefined || before === text || identity(before) !== identity(text)) return;
+  await writeUnit(path, text);
+  await systemctl.reload();
 }
 
 /**
@@ -171,7 +184,9 @@ interface Systemctl {
   state(): Promise<UnitState>;
 }
 
-const timeoutMs = 90_000;
+/** The unit's limit for a start or a stop. */
+const unitTimeoutMs = stopAllMsMax + 60_000;
+const timeoutMs = 2 * unitTimeoutMs;
 /** sd_booted(3): this directory exists if and only if the system was booted with systemd. */
 const bootedDirectory = '/run/systemd/system';
 
@@ -250,7 +265,7 @@ export type ServiceScope = 'system' | 'user';
 export interface UnitOptions {
   readonly scope: ServiceScope;
   readonly home: string;
-  /** The daemon's command line. */
+  /** The command that runs Muster, without a subcommand. */
   readonly command: readonly [string, ...string[]];
 }
 
@@ -265,6 +280,10 @@ const legacyMark = mark.replace('daemon', 'service');
 const droppedCapabilities =
   'CAP_SYS_BOOT CAP_SYS_TIME CAP_SYSLOG CAP_AUDIT_CONTROL CAP_AUDIT_READ CAP_MAC_ADMIN CAP_MAC_OVERRIDE';
 
+/** Units stop in the reverse of their start order, so these are still available while workloads stop. */
+const neededByWorkloads =
+  'network-online.target remote-fs.target dbus.service docker.service containerd.service';
+
 /** systemd's default PATH, plus the directory of nvidia-smi on WSL. */
 const servicePath = `${systemPath}:/usr/lib/wsl/lib`;
 
@@ -275,13 +294,17 @@ const servicePath = `${systemPath}:/usr/lib/wsl/lib`;
  * Attempts and their supervisors stay in the unit's cgroup and outlive its main process, so
  * hardening options that would affect them are omitted: a private /tmp is removed when the unit
  * stops, locked mounts under /proc break sandboxes, device restrictions hide GPUs, and system call
- * filters are inherited.
+ * filters are inherited. Under `NoNewPrivileges`, some kernels reset the effective uid of slirp4netns. The
+ * daemon and the attempts set that flag themselves.
  *
  * @throws INVALID_ARGUMENT if a path cannot be represented in a unit.
  */
 export function renderUnit({ scope, home, command }: UnitOptions): string {
   const isSystem = scope === 'system';
   const [program, ...args] = command;
+  // `$` expands variables only in arguments, so it is escaped only there.
+  const words = (...all: string[]) => all.map((arg) => quote(arg).replaceAll('$', '$$$$')).join(' ');
+  const atShutdown = `[ "$(systemctl --${scope} is-system-running)" != stopping ] || exec "$@"`;
   const variables = {
     MUSTER_HOME: home,
     ...(isSystem ? { PATH: servicePath } : {}),
@@ -292,21 +315,22 @@ export function renderUnit({ scope, home, command }: UnitOptions): string {
     '# Override with `systemctl edit`. Configure the node in MUSTER_HOME/muster.toml.',
     '[Unit]',
     'Description=Muster node',
-    ...(isSystem ? ['Wants=network-online.target', 'After=network-online.target'] : []),
+    ...(isSystem ? ['Wants=network-online.target', `After=${neededByWorkloads}`] : []),
     ...(isSystem ? [`RequiresMountsFor=${quote(home)}`] : []),
     '# Retry indefinitely: the network address may become available later.',
     'StartLimitIntervalSec=0',
     '',
     '[Service]',
-    'Type=exec',
+    'Type=notify',
     ...Object.entries(variables).map(([name, value]) => `Environment=${quote(`${name}=${value}`)}`),
-    // `$` expands variables only in arguments, so it is escaped only there.
-    `ExecStart=${[quote(program), ...args.map((arg) => quote(arg).replaceAll('$', '$$$$'))].join(' ')}`,
+    `ExecStart=${quote(program)} ${words(...args, '__daemon')}`,
+    '# Stop the workloads too, but only if systemd itself is shutting down.',
+    `ExecStop=-/bin/sh -c ${words(atShutdown, 'sh', ...command, 'down', '--stop-tasks')}`,
     'Restart=on-failure',
     'RestartSec=5',
     '# Do not restart after a usage or configuration error.',
     'RestartPreventExitStatus=2 3',
-    'TimeoutStopSec=60',
+    `TimeoutSec=${unitTimeoutMs / 1000}`,
     '# Running tasks outlive the daemon, which reattaches to them.',
     'KillMode=process',
     'Delegate=yes',
@@ -314,7 +338,7 @@ export function renderUnit({ scope, home, command }: UnitOptions): string {
     '# Do not stop the node when a task is OOM-killed.',
     'OOMPolicy=continue',
     'TasksMax=infinity',
-    ...(isSystem ? ['NoNewPrivileges=yes', `CapabilityBoundingSet=~${droppedCapabilities}`] : []),
+    ...(isSystem ? [`CapabilityBoundingSet=~${droppedCapabilities}`] : []),
     '',
     '[Install]',
     `WantedBy=${isSystem ? 'multi-user.target' : 'default.target'}`,

@@ -18,7 +18,7 @@ import { describeFailure, runProgram, userEnvironment } from '../../lib/system/p
 import { version } from '../../lib/version.ts';
 import type { ExecutableView } from '../api.ts';
 import { allowRemoteUpgrades } from './consent.ts';
-import { restartService } from './system-service.ts';
+import { refreshService, restartService } from './system-service.ts';
 import { upgradeAll } from './upgrade-all.ts';
 
 /** Timeout for `--version`. Even the slowest machines need only a few seconds. */
@@ -98,6 +98,7 @@ async function upgradeThisNode(
     replace(cli, executable, { candidate, verify, signal }),
   );
   await cli.note(`upgraded ${executable} from Muster ${version} to ${installed}`);
+  await refreshService(cli, executable);
   if (restart && (await restartService(cli))) return cli.note('restarted the local node');
   await cli.note(
     `a running node keeps the old version until restarted: ${commandName()} down && ${commandName()} up -d`,

@@ -52,6 +52,8 @@ export async function replacePrivilegedProcess(
     MUSTER_JOIN: _code,
     MUSTER_GOSSIP_KEY: _key,
     OTEL_EXPORTER_OTLP_HEADERS: _headers,
+    // Podman would pass systemd's socket on to containers.
+    NOTIFY_SOCKET: _socket,
     ...env
   } = process.env;
   const child = startProgram('/bin/sh', ['-c', script, 'muster-supervisor', ...command], {

@@ -259,7 +259,7 @@ function planReplicas(state: PlannerInput, steps: ReplicaSteps): ServicePlan {
   return {
     service: next,
     memory: { ...memory, rebalancing: steps.rebalancing },
-    start: mayStart ? steps.start.map((slot) => specForSlot(service, slot, nodeId)) : [],
+    start: mayStart ? steps.start.map((slot) => specForSlot(state, slot, nodeId)) : [],
     stop: withReasons(state, stop),
     dueAtMs: at.nowMs + (startsIdleTimer ? 0 : Math.min(steps.reconcileAfterMs, ...readyInMs)),
   };
@@ -293,13 +293,24 @@ export function waitReasonOf(
 
 /** @param nodeId The node of the service's project or data, or null if it has neither. */
 function specForSlot(
-  service: ServiceRecord,
+  { service, project }: PlannerInput,
   slot: string | null,
   nodeId: string | null,
 ): AdmittedSpec {
   const spec = pinnedTo(replicaSpec(service), nodeId);
   const own = service.isEach ? pinnedTo(spec, slot) : specForReplicaNumber(spec, Number(slot ?? 1));
-  return derivedSpec(service.spec, own);
+  const needed = allDependencies(service, project?.services ?? []);
+  return derivedSpec(service.spec, needed.length > 0 ? { ...own, stop_before: needed } : own);
+}
+
+/** Includes indirect dependencies, because the service in between may have exited or run elsewhere. */
+function allDependencies(service: ServiceRecord, others: readonly ObservedService[]): string[] {
+  const names = new Set(service.member?.dependsOn.map(({ name }) => name));
+  for (const name of names) {
+    const { member } = others.find((other) => other.service.name === name)?.service ?? {};
+    for (const dependency of member?.dependsOn ?? []) names.add(dependency.name);
+  }
+  return [...names];
 }
 
 function pinnedTo(spec: TaskSpec, nodeId: string | null): TaskSpec {

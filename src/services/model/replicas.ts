@@ -124,7 +124,10 @@ export function replicasOf(
       ageMs: at.wallMs - record.createdAt,
       spec: record.spec,
       nodeId: record.nodeId,
-      wasLost: record.losses > 0,
+      // An attempt that its node returned, as at a reboot, counts as neither a loss nor a retry.
+      wasLost:
+        record.losses > 0 ||
+        (record.state === 'queued' && record.attempt > 0 && record.retries === 0),
       hasOwnNetwork: isPlaced && hasOwnNetwork(tasks, task),
       readyInMs: task.isServing
         ? remainingMinReadyMs(record, at.wallMs, task.readiness?.lacks_check)

@@ -58,6 +58,9 @@ import {
   type LocalReplicaStatus,
   offlineMsMin,
 } from './local-restart.ts';
+import { nextToStop, staysDuringReboot } from './stop-order.ts';
+
+const shutdownReason = 'the node is shutting down';
 
 type Phase = 'starting' | 'running' | 'exited' | 'ended';
 
@@ -140,6 +143,7 @@ export class Executor {
   /** Since when the node has had no controller. Infinity while it has one. */
   #offlineSinceMs = Number.POSITIVE_INFINITY;
   #commands: ExecutorCommand[] = [];
+  #isStoppingAll = false;
 
   constructor(lending: Lending, timing: Timing = defaultTiming) {
     this.#lending = lending;
@@ -222,6 +226,15 @@ export class Executor {
       .length;
   }
 
+  /** What `stop_all` still waits for. Without a controller, only the exits of processes can be awaited. */
+  get awaited(): 'attempts' | 'acknowledgements' | null {
+    const all = [...this.#tracked.values()];
+    if (all.some(mayRun)) return 'attempts';
+    if (Number.isFinite(this.#offlineSinceMs)) return null;
+    if (this.activeCount > 0) return 'attempts';
+    return all.every((one) => this.#withholdsResult(one)) ? null : 'acknowledgements';
+  }
+
   handle(nowMs: number, input: ExecutorInput): void {
     switch (input.type) {
       case 'adopted':
@@ -275,6 +288,8 @@ export class Executor {
       case 'shutdown':
         for (const tracked of this.#tracked.values()) this.#keepStopped(tracked);
         return;
+      case 'stop_all':
+        return this.#stopAll(nowMs, input.isOrdered);
       case 'lent':
         return this.#onLendingChanged(nowMs, input.lent);
       case 'tick':
@@ -292,6 +307,18 @@ export class Executor {
     const commands = this.#commands;
     this.#commands = [];
     return commands;
+  }
+
+  #stopAll(nowMs: number, isOrdered: boolean): void {
+    this.#isStoppingAll = true;
+    const running = [...this.#tracked.values()].filter(mayRun);
+    for (const tracked of isOrdered ? nextToStop(running) : running)
+      if (!tracked.ending) this.#end(nowMs, tracked, 'returned', shutdownReason, 'SIGTERM');
+  }
+
+  /** Whether the result is left to the next daemon. Its acknowledgement would delete the saved replica. */
+  #withholdsResult({ isRestartable, assignment }: TrackedAttempt): boolean {
+    return this.#isStoppingAll && isRestartable && staysDuringReboot(assignment.spec);
   }
 
   #wakeOf(tracked: TrackedAttempt): number {
@@ -467,6 +494,7 @@ export class Executor {
     const { spec, gpus = [] } = assignment;
     const { resources, driver, isolationLevels: needed } = demand;
     const { capacity, closedReason, drivers, isolationLevels, policy } = this.#lending;
+    if (this.#isStoppingAll) return shutdownReason;
     if (closedReason !== null) return closedReason;
     const total = addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
@@ -628,6 +656,7 @@ export class Executor {
   #sendResult(nowMs: number, tracked: TrackedAttempt): void {
     if (!tracked.result) return;
     tracked.resendAtMs = nowMs + this.#timing.resendMs;
+    if (this.#withholdsResult(tracked)) return;
     const { task_id: taskId, attempt } = tracked.result;
     this.#send({
       message_type: 'task_result',
@@ -894,6 +923,8 @@ export type ExecutorInput =
   | { readonly type: 'disconnected' }
   /** The node is being stopped together with its workloads. */
   | { readonly type: 'shutdown' }
+  /** Stops the next attempts before the machine shuts down. Repeat it until `awaited` is null. */
+  | { readonly type: 'stop_all'; readonly isOrdered: boolean }
   | { readonly type: 'lent'; readonly lent: CurrentLending }
   | { readonly type: 'tick' };
 

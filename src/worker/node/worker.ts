@@ -40,6 +40,7 @@ import {
   reusableValues,
   type SavedReplica,
 } from '../model/local-restart.ts';
+import { orderedStopMsMax, stopAllMsMax } from '../model/stop-order.ts';
 import { type Attempt, InitFailure, type Prepared } from './attempt-hook.ts';
 import { type AttemptReport, readReport, reasonLengthMax } from './attempt-report.ts';
 import { HookRunner } from './hook-runner.ts';
@@ -95,6 +96,9 @@ const retryableCodes: ReadonlySet<ErrorCode> = new Set([
  * How long `endAll` waits for attempts to exit. A busy container engine can take 10 s per removal.
  */
 const endAllTimeoutMs = 20_000;
+const stopAllPollMs = 50;
+/** How long `stopAll` waits for acknowledgements. The next daemon resends the remaining results. */
+const acknowledgementMsMax = 5000;
 
 /** Manages the directories, inputs, processes, outputs and results of this node's attempts. */
 export class Worker {
@@ -187,6 +191,25 @@ export class Worker {
     for (const assignment of this.#executor?.returned ?? []) {
       await directories.retire(assignment, { output: true, work: false }).catch(() => undefined);
     }
+  }
+
+  /**
+   * Stops every attempt in dependency order, with its signal and grace period, and accepts no new ones.
+   * Resolves when the machine can shut down.
+   */
+  async stopAll(): Promise<void> {
+    const { clock, log } = this.#deps;
+    const startMs = clock.now();
+    let busyAtMs = startMs;
+    log.info('stopping all workloads', { attempts: this.activeCount });
+    while (!this.#isStopped && clock.now() - startMs < stopAllMsMax) {
+      this.#handle({ type: 'stop_all', isOrdered: clock.now() - startMs < orderedStopMsMax });
+      const awaited = this.#executor?.awaited ?? null;
+      if (awaited === 'attempts') busyAtMs = clock.now();
+      if (awaited === null || clock.now() - busyAtMs > acknowledgementMsMax) return;
+      await new Promise<void>((resolve) => clock.after(stopAllPollMs, resolve));
+    }
+    log.warn('some workloads did not stop in time', { attempts: this.activeCount });
   }
 
   /** Stops every attempt gracefully and accepts no new ones. Their tasks are requeued without a retry. */

@@ -8,23 +8,12 @@ export function prepareBoot(kind: MachineKind, root: string): Promise<string> {
   return kind.host === 'vm' ? prepareVm(kind, root) : prepareContainer(kind, root);
 }
 
-/**
- * Keeps the known failure `noOutboundAccess` out of containers, where it would depend on the host's kernel.
- * Under no_new_privs, older kernels reset the effective uid at exec. Delete this together with that failure.
- */
-const olderKernelScript = `
-  if [ "$(setpriv --no-new-privs --ruid 1 --euid 2 id -u)" = 1 ]; then
-    printf '%s\\n' '[Service]' NoNewPrivileges=no |
-      install -D -m 644 /dev/stdin "$root/etc/systemd/system/muster.service.d/kernel.conf"
-  fi`;
-
 async function prepareContainer({ host }: MachineKind, root: string): Promise<string> {
   // nspawn hides parts of /proc and /sys. A sandbox can mount them only if a complete copy is visible.
   await shell(
     `for type in proc sysfs; do echo "$type /run/whole/$type $type nofail"; done >"$root/etc/fstab"`,
     { root },
   );
-  await shell(olderKernelScript, { root });
   const ids =
     host === 'container' ? '' : '--private-users=131072:65536 --private-users-ownership=chown';
   // The new cgroup has no controllers on any host, so the outcomes do not depend on the host's cgroups.
