@@ -53,17 +53,20 @@ async function directoryOf(t: TestContext, programs: readonly string[]): Promise
   return directory;
 }
 
-test('without bubblewrap, the sandbox is unavailable and a note names the package', async (t) => {
+test('the sandbox is unavailable, with a note, until bubblewrap is installed', async (t) => {
   const programs = await directoryOf(t, ['sh', 'env', 'mkfifo', 'setsid', 'setpriv', 'unshare']);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
   assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits']);
-  assert.match(
-    world.capabilities?.notes.join() ?? '',
-    /bubblewrap is not installed; apt install bubblewrap/,
-  );
+  assert.match(world.capabilities?.notes.join() ?? '', /bubblewrap is not installed/);
   await assert.rejects(world.launch(['true'], { isolationLevel: 'sandbox' }), {
     code: 'UNSATISFIABLE',
   });
+  await symlink('/usr/bin/bwrap', join(programs, 'bwrap'));
+  await until('the driver finds bubblewrap', () =>
+    world.capabilities?.isolationLevels.includes('sandbox'),
+  );
+  assert.doesNotMatch(world.capabilities?.notes.join() ?? '', /bubblewrap is not installed/);
+  assert.equal((await world.run(['true'], { isolationLevel: 'sandbox' })).exit.exitCode, 0);
 });
 
 test('a broken sandbox is not advertised until it works, and a note includes its error', async (t) => {

@@ -10,6 +10,7 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { sendRequest } from '../../lib/net/http-request.ts';
 import {
   describeFailure,
+  findProgram,
   ProgramError,
   runProgram,
   startProgram,
@@ -335,8 +336,8 @@ export async function findEngine(
   const otherProblem = await tryPodman(podman, directory).then(() => null, detailsOf);
   if (otherProblem === null) return podman;
   // Report only the errors of engines that are installed.
-  const problems = [problem, otherProblem].filter((one) => !one.includes('ENOENT'));
-  return problems[0] ?? null;
+  if (findProgram('docker', env['PATH'])) return `docker: ${problem}`;
+  return findProgram('podman', env['PATH']) ? `podman: ${otherProblem}` : null;
 }
 
 /**

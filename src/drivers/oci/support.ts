@@ -34,9 +34,9 @@ export async function findOciRuntime(
 ): Promise<OciPrograms | string> {
   if (uid === undefined) return 'the node does not run as root';
   const { runc, sh, nsenter, unshare, setpriv, setsid, mkfifo } = programs;
-  if (!runc) return 'runc is not installed; apt install runc';
+  if (!runc) return 'runc is not installed';
   if (!sh || !nsenter || !unshare || !setpriv || !setsid || !mkfifo)
-    return 'util-linux is not installed; apt install util-linux';
+    return 'util-linux is not installed';
   const found = { runc, sh, nsenter, unshare, setpriv, setsid, mkfifo };
   using directory = Directory.open(driverDirectory);
   const probe = 'oci-probe';

@@ -42,7 +42,7 @@ import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
 import { earlierRunnerDirectory } from './earlier-attempts.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
-import { prepareHost } from './host.ts';
+import { addNewPrograms, type HostSettings, prepareHost } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import {
   checkLaunch,
@@ -93,6 +93,7 @@ const holdStartMs = 25;
 /** Bounds of the delay before a failed self-test is repeated. It doubles after each failure. */
 const retestMsMin = 2000;
 const retestMsMax = 600_000;
+const programsPollMs = 10_000;
 
 export interface ExecDriverOptions {
   /**
@@ -176,6 +177,7 @@ export class ExecDriver implements Driver {
   /** What the tests of the runtimes have found, in the order of the runtimes. */
   #support = new Map<Runtime, Support>();
   #cancelRetest: () => void = () => {};
+  #cancelPoll: () => void = () => {};
   #isStopped = true;
 
   constructor(options: ExecDriverOptions) {
@@ -189,17 +191,18 @@ export class ExecDriver implements Driver {
     MountStage.removeStale(resolve(this.#options.attemptsDirectory));
     const { uidBase, programDirectories, clock, hiddenDirectories = [] } = this.#options;
     const attemptsDirectory = resolve(this.#options.attemptsDirectory);
+    const settings = {
+      attemptsDirectory,
+      uidBase,
+      hiddenDirectories,
+      optDirectories: this.#options.optDirectories,
+      programDirectories,
+      usesOciRuntime: this.#options.usesOciRuntime ?? true,
+      clock,
+    };
     let host: ExecHost;
     try {
-      host = await prepareHost({
-        attemptsDirectory,
-        uidBase,
-        hiddenDirectories,
-        optDirectories: this.#options.optDirectories,
-        programDirectories,
-        usesOciRuntime: this.#options.usesOciRuntime ?? true,
-        clock,
-      });
+      host = await prepareHost(settings);
     } catch (error) {
       return this.#unavailableCapabilities(toMusterError(error));
     }
@@ -207,7 +210,27 @@ export class ExecDriver implements Driver {
     this.#cgroups = host.cgroups;
     this.#isStopped = false;
     await this.#recoverHostState();
-    return await this.#use(await this.#test(retestMsMin));
+    const capabilities = await this.#use(await this.#test(retestMsMin));
+    this.#watchPrograms(settings);
+    return capabilities;
+  }
+
+  /** Repeats the self-test whenever a helper program has been installed. */
+  #watchPrograms(settings: HostSettings): void {
+    const poll = async () => {
+      if (!(await addNewPrograms(this.#parts.host, settings)) || this.#isStopped) return;
+      this.#cancelRetest();
+      const latest = await this.#use(await this.#test(retestMsMin));
+      this.#parts.events.changed?.(latest);
+    };
+    if (this.#isStopped) return;
+    this.#cancelPoll = this.#clock.after(programsPollMs, () => {
+      void poll()
+        .catch((error: unknown) =>
+          this.#log.warn('the self-test failed', { problem: String(error) }),
+        )
+        .finally(() => this.#watchPrograms(settings));
+    });
   }
 
   /** Tests the runtimes that require no other. A failed test is repeated after `retestMs`. */
@@ -391,6 +414,7 @@ export class ExecDriver implements Driver {
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancelRetest();
+    this.#cancelPoll();
     this.#parts.watch.stop();
     this.#parts.homes.stop();
     const closed = this.#parts.pool.close();

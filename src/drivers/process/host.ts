@@ -17,7 +17,7 @@ import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
 import { CpuPins, usableCpus } from './cpu-pins.ts';
 import { findDaemonCgroups } from './daemon-cgroups.ts';
-import type { ExecHost, Programs, SandboxHost } from './host-types.ts';
+import { type ExecHost, type Programs, programNames, type SandboxHost } from './host-types.ts';
 import { renderUlimits } from './launch-script.ts';
 import { findPrograms } from './programs.ts';
 import runnerScript from './runner.sh' with { type: 'text' };
@@ -46,7 +46,7 @@ export const imagesDirectory = `${driverDirectoryName}/images`;
  */
 const mountPoint = '/run/muster-attempts';
 
-interface HostSettings {
+export interface HostSettings {
   /** An absolute path. */
   readonly attemptsDirectory: string;
   readonly uidBase: number | undefined;
@@ -80,20 +80,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
     cgroups: await findDaemonCgroups(attemptsDirectory, settings.clock),
   };
-  const imageRuntime = async (uid: number | undefined, notes: readonly string[]) => {
-    const found = settings.usesOciRuntime
-      ? await findOciRuntime(programs, driverDirectory, uid)
-      : 'the OCI runtime is disabled';
-    const oci = typeof found === 'string' ? undefined : found;
-    const directory = join(attemptsDirectory, imagesDirectory);
-    return {
-      oci,
-      images: new ImageStore(directory, settings.clock, oci ? 'container' : 'sandbox'),
-      notes: typeof found === 'string' ? [...notes, `images: ${found}`] : notes,
-    };
-  };
   if (!isRoot) {
-    const { sandbox, notes } = await prepareSandbox(settings, programs, attemptsDirectory);
     const runnerCommand = () => [sh, `${driverDirectoryName}/runner.sh`, ''] as const;
     return {
       ...common,
@@ -101,8 +88,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
       mountAttemptsPrefix: [],
       uids: undefined,
       runnerCommand,
-      sandbox,
-      ...(await imageRuntime(undefined, notes)),
+      ...(await findRuntimes(settings, { programs, visibleDirectory: attemptsDirectory })),
     };
   }
   const isClosed = findPrivateDirectory(dirname(await realpath(attemptsDirectory))) !== undefined;
@@ -114,15 +100,48 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     ? mountAttemptsCommand({ programs, sh, attemptsDirectory })
     : [];
   const runnerCommand = uidRunnerCommand({ programs, sh, mountAttemptsPrefix, uids });
-  const { sandbox, notes } = await prepareSandbox(settings, programs, visibleDirectory);
   return {
     ...common,
     visibleDirectory,
     mountAttemptsPrefix,
     uids,
     runnerCommand,
+    ...(await findRuntimes(settings, { programs, visibleDirectory, uids })),
+  };
+}
+
+/** Adds newly installed programs to the host, with their runtimes. Returns false if none is new. */
+export async function addNewPrograms(host: ExecHost, settings: HostSettings): Promise<boolean> {
+  const programs = findPrograms(settings.programDirectories);
+  if (!programNames.some((name) => programs[name] && !host.programs[name])) return false;
+  Object.assign(host, { programs }, await findRuntimes(settings, { ...host, programs }));
+  return true;
+}
+
+/** Keeps the parts that the host already has, because attempts may be using them. */
+async function findRuntimes(
+  settings: HostSettings,
+  host: Pick<ExecHost, 'programs' | 'visibleDirectory'> & Partial<ExecHost>,
+): Promise<Pick<ExecHost, 'sandbox' | 'oci' | 'images' | 'notes'>> {
+  const { attemptsDirectory, usesOciRuntime, clock } = settings;
+  const { sandbox, notes = [] } = host.sandbox
+    ? host
+    : await prepareSandbox(settings, host.programs, host.visibleDirectory);
+  const directory = join(attemptsDirectory, driverDirectoryName);
+  const uid = await host.uids?.firstUidOf('sandbox');
+  const found = usesOciRuntime
+    ? (host.oci ?? (await findOciRuntime(host.programs, directory, uid)))
+    : 'the OCI runtime is disabled';
+  const oci = typeof found === 'string' ? undefined : found;
+  const images =
+    (oci === host.oci ? host.images : undefined) ??
+    new ImageStore(join(attemptsDirectory, imagesDirectory), clock, oci ? 'container' : 'sandbox');
+  const others = notes.filter((note) => !note.startsWith('images: '));
+  return {
     sandbox,
-    ...(await imageRuntime(await uids.firstUidOf('sandbox'), notes)),
+    oci,
+    images,
+    notes: typeof found === 'string' ? [...others, `images: ${found}`] : others,
   };
 }
 
@@ -200,7 +219,7 @@ async function prepareSandbox(
   const none = (note: string) => ({ sandbox: undefined, notes: [note] });
   const { bwrap } = programs;
   if (bwrap === undefined) {
-    return none('sandbox: bubblewrap is not installed; apt install bubblewrap');
+    return none('sandbox: bubblewrap is not installed');
   }
   const architecture = process.arch;
   if (!isSeccompArchitecture(architecture)) {

@@ -65,7 +65,7 @@ export interface SandboxSettings {
 }
 
 /**
- * Returns the options of bubblewrap (bwrap(1), 0.5 or later) for one attempt. Pass them with
+ * Returns the options of bubblewrap (bwrap(1), 0.4 or later) for one attempt. Pass them with
  * `--args FD`, because they include the environment and any local user can read a command line.
  *
  * bwrap must be started by an unprivileged uid. If root starts it, the sandbox runs as root
@@ -111,7 +111,8 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],
     ...['--json-status-fd', String(settings.statusFd)],
-    '--clearenv',
+    // Old versions lack --clearenv. A runner starts without variables, and exports only this one.
+    ...(settings.supportsTmpfsSize ? ['--clearenv'] : ['--unsetenv', 'MUSTER_ATTEMPT']),
     ...Object.entries(settings.env).flatMap(([name, value]) => ['--setenv', name, value]),
   ];
 }

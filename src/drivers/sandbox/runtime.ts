@@ -43,15 +43,14 @@ const expectedSandboxOutput = 'NoNewPrivs:1\nSeccomp:2\ndevice lo:\npid 2\n';
 export function bubblewrapRuntime(context: RuntimeContext): Runtime {
   const { host, clock } = context;
   const processes = (attempt: Attempt) => sandboxProcesses(host, attempt);
-  // With an older bwrap, /dev is writable, and an item could leave files there.
-  const mayShare = host.sandbox?.supportsTmpfsSize ?? false;
   let canShare = false;
   return {
     traits: bubblewrapTraits,
     secretFormat: 'bubblewrap',
     sharing: bubblewrapSharing(host, () => canShare),
     async test() {
-      const isTested = mayShare && isSandboxed(context.levelMax);
+      // With an older bwrap, /dev is writable, and an item could leave files there.
+      const isTested = host.sandbox?.supportsTmpfsSize === true && isSandboxed(context.levelMax);
       canShare = isTested;
       const [support, works] = await Promise.all([
         testSandboxes(context),

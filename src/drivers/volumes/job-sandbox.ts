@@ -7,7 +7,7 @@ import { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Ids } from '../../lib/linux/mount-api.ts';
 import { sendSignal } from '../../lib/system/process-table.ts';
-import { startProgram, systemPath } from '../../lib/system/programs.ts';
+import { findProgram, startProgram, systemPath } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 
@@ -52,6 +52,7 @@ const notFoundStatus = 127;
 export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): Promise<void> {
   if (!isSeccompArchitecture(process.arch))
     throw new MusterError('UNSATISFIABLE', `there is no sandbox for ${process.arch}`);
+  if (!findProgram('bwrap', systemPath)) throw missingProgram('bubblewrap');
   const { options, wrapper } = sandboxOf(job);
   // A shell reports a missing program with a distinct exit status.
   const command = [...wrapper, 'sh', '-c', 'exec "$@"', 'sh', ...job.command];
@@ -160,10 +161,10 @@ function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: Sandboxed
     // Use a unique host name. restic considers a lock stale if it has the local host name and its pid
     // does not exist, and each job has its own PID namespace.
     ...['--hostname', crypto.randomUUID(), '--die-with-parent'],
-    ...['--perms', '755', '--dir', '/etc', ...shown.flatMap((it) => ['--ro-bind-try', it, it])],
+    ...['--dir', '/etc', ...shown.flatMap((it) => ['--ro-bind-try', it, it])],
     // A link in a hostile archive must not let the command change the owner of a device of the host.
     ...(setsOwners ? [] : ['--dev', '/dev']),
-    ...['--proc', '/proc', '--remount-ro', '/proc', '--perms', '1777', '--tmpfs', '/tmp'],
+    ...['--proc', '/proc', '--remount-ro', '/proc', '--tmpfs', '/tmp'],
     ...[...mounts, '--remount-ro', '/', '--chdir', '/', '--seccomp', String(seccompFd)],
     ...Object.entries(env).flatMap(([name, value]) => ['--setenv', name, value]),
   ];
@@ -171,11 +172,13 @@ function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: Sandboxed
   const list = kept.map((name) => `+${name}`).join();
   const ids = [`--reuid=${uid}`, `--regid=${gid}`, '--clear-groups'];
   const wrapper = ['setpriv', ...ids, `--inh-caps=-all,${list}`, `--ambient-caps=${list}`, '--'];
-  return { options, wrapper: isRoot ? wrapper : [] };
+  // Before version 0.5, bubblewrap cannot set the mode of a tmpfs.
+  const openTmp = ['sh', '-c', 'chmod 1777 /tmp && exec "$@"', 'sh'];
+  return { options, wrapper: isRoot ? [...openTmp, ...wrapper] : [] };
 }
 
 function missingProgram(name: string, title = name): MusterError {
   return new MusterError('UNSATISFIABLE', `${title} is not installed on the node`, {
-    details: `install it there: apt install ${name}`,
+    details: `install it there: apt install ${name}, or sudo muster setup`,
   });
 }

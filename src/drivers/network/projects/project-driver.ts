@@ -55,6 +55,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
       const started = new ProjectNetworks({ ...deps, host });
       networks = started;
       const problem = await findProblem(host);
+      let tested = Promise.resolve(problem);
       const capabilities = await driver.start({
         ...events,
         exited(key, exit) {
@@ -62,7 +63,11 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
           // A restarted attempt has the same address, so the old namespace must be gone first.
           void release(key).then(() => events.exited(key, exit));
         },
-        changed: (latest) => events.changed?.(withFeature(latest, problem)),
+        changed(latest) {
+          host.programs = findPrograms();
+          tested = tested.then((before) => (before === null ? null : findProblem(host)));
+          void tested.then((now) => events.changed?.(withFeature(latest, now)));
+        },
       });
       await started.recover();
       return withFeature(capabilities, problem);
@@ -149,7 +154,7 @@ function withFeature(capabilities: DriverCapabilities, problem: string | null): 
 
 /** Tests the programs and kernel features that a router needs. Resolves with null if they work. */
 async function findProblem(host: NamespaceHost): Promise<string | null> {
-  if (host.programs.nft === undefined) return 'nft is not installed; apt install nftables';
+  if (host.programs.nft === undefined) return 'nft is not installed';
   const members = [{ address: '10.192.0.1', isReady: true }];
   const rules = renderRules([{ address: '10.128.0.1', names: [], networks: [], members }], []);
   try {
