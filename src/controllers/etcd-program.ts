@@ -36,7 +36,7 @@ export function etcdEnvironment(): NodeJS.ProcessEnv {
   const isExperimental = process.arch === 'arm64' || process.arch === 'arm';
   return {
     PATH: userEnvironment()['PATH'],
-    ...(isExperimental && { ETCD_UNSATISFIABLE_ARCH: process.arch }),
+    ...(isExperimental && { ETCD_UNSUPPORTED_ARCH: process.arch }),
   };
 }
 
