@@ -21,6 +21,7 @@ import { etcdVersion } from '../controllers/etcd-program.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
 import { toMusterError } from '../lib/errors.ts';
+import { portableSystem } from '../lib/operating-system.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type HelperProcess, startUnprivileged } from '../lib/system/confined-process.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
@@ -44,7 +45,6 @@ import type { scanOperations } from './scan/protocol.ts';
 export { pinKey, readPinnedKey } from '../install/pinned-key.ts';
 export { hashOf as hashOfFile, verifyExecutable } from '../install/signed-file.ts';
 export { localBuildPublicKey } from '../install/signing-keys.ts';
-export { missingIsolation } from '../observability/doctor/machine-facts.ts';
 export { withApproval } from '../privileged/approve-rules.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 
@@ -58,18 +58,36 @@ export function hasDroppedRoot(): boolean {
   return process.getuid?.() === serviceUids.daemon;
 }
 
+/** Resolves with null on Windows and macOS, and if the test cannot start, as on a full disk. */
+async function runSelfTest() {
+  if (portableSystem !== null) return null;
+  return await (await import('./self-test.ts')).runSelfTest().catch(() => null);
+}
+
+/** Describes the isolation that a node on this machine cannot provide, or returns null. */
+export async function missingIsolation(): Promise<string | null> {
+  const found = await runSelfTest();
+  if (!found?.isolation_levels.includes('sandbox'))
+    return 'This machine has no sandbox, so tasks could read its files and use its network.';
+  const onHost = 'would use the host network, including its loopback servers.';
+  if (!found.has_own_uids) return `Without root, tasks and services with ports ${onHost}`;
+  if (found.network_features.includes('outbound')) return null;
+  return `Without a working slirp4netns, tasks with network access ${onHost}`;
+}
+
 /** Records an owner's decision in the configuration file, and returns its path. */
 export async function recordConsent(
   home: string,
   configPath: string | null,
-  key: 'upgrade.remote' | 'worker.allow_unisolated',
+  key: 'upgrade.remote' | 'worker.allow_unisolated' | 'socket_group',
+  value = 'on',
 ): Promise<string> {
   await mkdir(home, { recursive: true, mode: 0o700 });
   const { path, text } = (await readConfigFile(home, configPath)) ?? {
     path: join(home, 'muster.toml'),
     text: '',
   };
-  await replaceConfigFile(path, withSetting(text, key, 'on'));
+  await replaceConfigFile(path, withSetting(text, key, value));
   return path;
 }
 
@@ -182,15 +200,12 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
     etcdProblem: async () =>
       isPostgresUrl(store) ? null : await etcdVersion().then(() => null, toMusterError),
     readMachine: async (isController) => ({
-      ...(await readMachineFacts(
-        home,
-        process.env,
-        config['worker.microvm_kernel'].text ?? undefined,
-      )),
+      ...(await readMachineFacts(home, config['worker.microvm_kernel'].text ?? undefined)),
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,
     }),
     isPortTaken: (port) => isPortTaken(textOf(config, 'bind'), port),
     queryNode,
+    runSelfTest,
     queryTimeServer: (host) => scanner.call('queryTimeServer', { host }),
     probeNetwork: (query) => scanner.call('probeNetwork', { home, config, query }),
   };

@@ -1,5 +1,6 @@
-/** Endpoints for the replicas on the responding node. They work without a controller. */
+/** Endpoints for the replicas and the self-test of the responding node. They work without a controller. */
 
+import { SelfTest } from '../domain/runtimes/self-test.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import { Count, nullable, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
@@ -32,6 +33,13 @@ const OutputChunk = namedObject('OutputChunk', {
 });
 
 export const localReplicas = defineEndpoints('node', {
+  selfTest: endpoint({
+    route: 'GET /node/self-test',
+    summary: 'Show the latest results of the self-test of this node',
+    description: 'The result is null if the node is not a worker, or is still starting.',
+    role: 'local',
+    output: nullable(SelfTest),
+  }),
   list: endpoint({
     route: 'GET /node/replicas',
     summary: 'List the replicas on this node',

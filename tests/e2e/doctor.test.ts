@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { DoctorReport, Finding } from '../../src/observability/doctor/model/diagnose.ts';
+import type { DoctorReport } from '../../src/observability/doctor/model/diagnose.ts';
+import type { Finding } from '../../src/observability/doctor/model/finding.ts';
 import { until } from '../support/until.ts';
 import { copyHome } from './support/copy-home.ts';
 import type { Ended } from './support/execute.ts';

@@ -44,7 +44,9 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'doctor', 'diagnose problems with this machine and its network', [
     ['muster doctor', 'works while the node is down; exits with 1 if it finds a blocker'],
     ['muster doctor --format json', 'machine-readable output'],
-  ]).action(run(async () => (await import('../../observability/doctor/cli.ts')).runDoctorCommand));
+  ])
+    .option('--report', 'also write a redacted file for a bug report to the current directory')
+    .action(run(async () => (await import('../../observability/doctor/cli.ts')).runDoctorCommand));
 
   leaf(program, 'backup <directory>', 'write a consistent backup of the cluster state', [
     ['muster backup /mnt/usb/muster-today', 'runs online; the directory must not exist'],

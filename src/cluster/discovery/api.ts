@@ -1,4 +1,5 @@
 /** API schemas and endpoint for peer discovery on the local network. */
+import type { SelfTest } from '../../domain/runtimes/self-test.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import { Count, nullable, Texts, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
@@ -102,6 +103,8 @@ export interface RunningNodeView {
   readonly controllerWarnings: readonly string[];
   /** The ids of the controllers that do not report to the leader. */
   readonly offlineControllerIds: readonly string[];
+  /** Null unless the node is a worker and belongs to the caller. */
+  readonly selfTest?: SelfTest | null;
   /** What recent upgrades have restricted. Only admins receive this list. */
   readonly restrictions?: readonly { readonly summary: string; readonly suggestion: string }[];
 }

@@ -1,4 +1,6 @@
 /** Handler for `muster doctor`. */
+import { readFile, writeFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
 import { setTimeout as after } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import type { Paint, Tone } from '../../cli/output.ts';
@@ -6,8 +8,11 @@ import { columnsOf, type View } from '../../cli/render/column.ts';
 import type { RunningNodeView } from '../../cluster/discovery/api.ts';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import { version } from '../../lib/version.ts';
 import type { LocalReplicasView } from '../../worker/api.ts';
-import type { DoctorReport, Finding, FindingLevel } from './model/diagnose.ts';
+import type { DoctorReport } from './model/diagnose.ts';
+import type { Finding, FindingLevel } from './model/finding.ts';
+import { redactFindings } from './model/redact.ts';
 
 /** A node that does not respond within this time is treated as not running. */
 const responseTimeoutMs = 3000;
@@ -23,7 +28,11 @@ const findingView: View<Finding> = {
 };
 
 /** Runs the checks and prints the report. Returns 1 if a problem prevents the node from working. */
-export async function runDoctorCommand(cli: Cli): Promise<number> {
+export async function runDoctorCommand(
+  cli: Cli,
+  _: readonly string[],
+  options: { readonly report?: boolean },
+): Promise<number> {
   const { runDiagnostics: run } = await cli.daemonCode.commands();
   const report = await run(() => queryNode(cli));
   if (cli.format === 'json') {
@@ -33,7 +42,21 @@ export async function runDoctorCommand(cli: Cli): Promise<number> {
   } else {
     await cli.showList(findingView, report.findings, '');
   }
+  if (options.report) await writeReport(cli, report);
   return report.healthy ? 0 : 1;
+}
+
+async function writeReport(cli: Cli, { findings }: DoctorReport): Promise<void> {
+  const release = await readFile('/etc/os-release', 'utf8').catch(() => '');
+  const users = ['USER', 'SUDO_USER', 'USERNAME'].flatMap((name) => cli.env[name] ?? []);
+  const content = {
+    version,
+    distribution: /^PRETTY_NAME="?([^"\n]*)/m.exec(release)?.[1] ?? null,
+    findings: redactFindings(findings, [hostname(), ...users.filter((name) => name !== 'root')]),
+  };
+  const path = `muster-report-${Date.now()}.json`;
+  await writeFile(path, `${JSON.stringify(content, null, 2)}\n`, { flag: 'wx' });
+  await cli.note(`wrote ${path}; read it before you attach it to a bug report`);
 }
 
 /** Queries the local node. Returns null if it does not respond. */
@@ -45,6 +68,7 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
   const statusRequest = client.request('GET /status').then(() => 'ok' as const, toMusterError);
   // Only the owner of the node may list its replicas.
   const replicasRequest = client.request('GET /node/replicas').catch(() => null);
+  const selfTestRequest = client.request('GET /node/self-test').catch(() => null);
   const controllersRequest = client.request('GET /controllers').catch(() => null);
   const restrictionsRequest = client.request('GET /cluster/restrictions').catch(() => null);
   try {
@@ -52,6 +76,7 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
     const responses = await Promise.race([requests, timeout]);
     if (responses === null) return null;
     const [members, network] = responses;
+    const selfTest = await Promise.race([selfTestRequest, timeout]);
     const status = await Promise.race([statusRequest, timeout]);
     if (status === 'ok') {
       const { warnings = [], controllers = [] } =
@@ -59,6 +84,7 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
       return {
         members,
         network,
+        selfTest,
         refusal: null,
         outage: null,
         controllerWarnings: warnings,
@@ -70,6 +96,7 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
     return {
       members,
       network,
+      selfTest,
       refusal,
       controllerWarnings: [],
       offlineControllerIds: [],

@@ -1,16 +1,15 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
 
 import { constants } from 'node:fs';
-import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
+import { access, open, readFile, realpath, statfs } from 'node:fs/promises';
 import { connect } from 'node:net';
-import { arch, platform, release, tmpdir } from 'node:os';
+import { arch, homedir, platform, release } from 'node:os';
 import { join } from 'node:path';
 import type { ServerFacts } from '../../cluster/gossip/model/doctor-query.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
-import { findEngine } from '../../drivers/container/engine.ts';
 import { findMicrovmRequirements } from '../../drivers/microvm/requirements.ts';
-import { findOciRuntime } from '../../drivers/oci/support.ts';
 import { findPrograms } from '../../drivers/process/programs.ts';
+import { hasTaskUids } from '../../install/model/uid-map.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import { sendRequest } from '../../lib/net/http-request.ts';
@@ -18,26 +17,16 @@ import { portableSystem } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { describeFailure, findProgram, runProgram } from '../../lib/system/programs.ts';
-import { isDivided } from '../../lib/system/service-users.ts';
+import { findProgram, runProgram } from '../../lib/system/programs.ts';
 import { MachineGpus } from '../../nodes/inventory/probes/machine-gpus.ts';
 import { PciGpus } from '../../nodes/inventory/probes/pci-gpus.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
 import { type MachineFacts, programNames } from './model/facts.ts';
 
-/** Install commands, keyed by package manager. */
-const installers = {
-  'apt-get': 'apt-get install',
-  dnf: 'dnf install',
-  apk: 'apk add',
-  pacman: 'pacman -S',
-  zypper: 'zypper install',
-};
 /**
  * Sysctls that can disable unprivileged user namespaces, as [name, blocking value, allowing value].
  */
 const namespaceSettings = [
-  ['kernel.apparmor_restrict_unprivileged_userns', '1', '0'],
   ['kernel.unprivileged_userns_clone', '0', '1'],
   ['user.max_user_namespaces', '0', '15000'],
 ] as const;
@@ -46,30 +35,32 @@ const commandTimeoutMs = 2000;
 /** Collects the host information that the current user can read. Never rejects. */
 export async function readMachineFacts(
   home: string,
-  env: NodeJS.ProcessEnv,
   microvmKernel?: string,
 ): Promise<
   Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts' | 'hostSignin'>
 > {
-  const [disk, sandboxProblem, cgroups, driver, gpuProblems, chains, engine] = await Promise.all([
+  const [disk, driver, gpuProblems, chains, uidMap, unit] = await Promise.all([
     readDisk(home),
-    trySandbox(),
-    hasCgroups(),
     readText('/proc/driver/nvidia/version'),
     findGpuProblems(),
     defaultDropChains(),
-    tryEngine(env),
+    readText('/proc/self/uid_map'),
+    readText(
+      process.getuid?.() === 0
+        ? '/etc/systemd/system/muster.service'
+        : join(homedir(), '.config/systemd/user/muster.service'),
+    ),
   ]);
   const programs = Object.fromEntries(
     programNames.map((name) => [name, findProgram(name) !== undefined]),
   );
-  const found = Object.entries(installers).find(([name]) => findProgram(name));
-  const sudo = process.getuid?.() === 0 ? '' : 'sudo ';
   const pci = await new PciGpus(new KernelFiles()).find().catch(() => []);
   return {
     sandboxSettings: await blockingSysctls(),
     hasNvidiaCard: pci.some(({ vendor }) => vendor === 'nvidia'),
-    installCommand: `${sudo}${found?.[1] ?? installers['apt-get']}`,
+    hasApt: findProgram('apt-get') !== undefined,
+    hasTaskUids: hasTaskUids(uidMap),
+    isUnitOutdated: unit !== undefined && !unit.includes('--stop-tasks'),
     system: `${platform()} ${release()} ${arch()}`,
     portableSystem,
     runtimeVersion: process.versions['bun'] ?? 'unknown',
@@ -77,40 +68,15 @@ export async function readMachineFacts(
     home,
     ...disk,
     programs,
-    ...engine,
-    ociProblem: await tryOciRuntime(home),
     microvm: await findMicrovmFacts(microvmKernel),
-    sandboxProblem,
     canOpenTun: await succeeds(open('/dev/net/tun', 'r+').then((file) => file.close())),
-    hasCgroups: cgroups,
+    isResolverHidden: !/^\/(etc|run)\//.test(
+      await realpath('/etc/resolv.conf').catch(() => '/etc/'),
+    ),
     gpuDriver: /Kernel Module\s+(?:for \S+\s+)?(\S+)/.exec(driver ?? '')?.[1] ?? null,
     gpuProblems,
     defaultDropChains: chains,
   };
-}
-
-/** An empty directory at /sys/fs/cgroup is writable too, so this also checks the mounts. */
-async function hasCgroups(): Promise<boolean> {
-  const mounts = (await readText('/proc/self/mounts')) ?? '';
-  const paths = [...mounts.matchAll(/^\S+ (\/sys\/fs\/cgroup\S*) cgroup2? /gm)];
-  const checks = paths.map(([, path = '']) => isWritable(join(path, 'cgroup.procs')));
-  return (await Promise.all(checks)).includes(true);
-}
-
-/** Looks for a container engine as the daemon does. Only nodes that run as root use containers. */
-async function tryEngine(
-  env: NodeJS.ProcessEnv,
-): Promise<Pick<MachineFacts, 'engine' | 'engineProblem'>> {
-  if (process.getuid?.() !== 0) return { engine: null, engineProblem: null };
-  const directory = await mkdtemp(join(tmpdir(), 'muster-doctor-'));
-  try {
-    const found = await findEngine(env, directory);
-    return typeof found === 'string'
-      ? { engine: null, engineProblem: found }
-      : { engine: found?.program ?? null, engineProblem: null };
-  } finally {
-    await rm(directory, { recursive: true, force: true });
-  }
 }
 
 async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFacts['microvm']> {
@@ -118,24 +84,6 @@ async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFact
   return 'problem' in found
     ? found
     : { kernel: found.kernel, hasKvm: await isWritable('/dev/kvm') };
-}
-
-/** An unused uid just below those of attempts. */
-const probeUid = 1_999_999_999;
-
-/** Tests the OCI runtime as the daemon does, on the file system of the data directory if it exists. */
-async function tryOciRuntime(home: string): Promise<string | null> {
-  if (process.getuid?.() !== 0) return 'the node does not run as root';
-  const makeIn = (path: string) => mkdtemp(join(path, '.muster-doctor-'));
-  // In a data directory of another user, that user could replace the new directory with a link.
-  const parent = (await isDivided(home)) ? home : tmpdir();
-  const directory = await makeIn(parent).catch(() => makeIn(tmpdir()));
-  try {
-    const found = await findOciRuntime(findPrograms(), directory, probeUid);
-    return typeof found === 'string' ? found : null;
-  } finally {
-    await rm(directory, { recursive: true, force: true });
-  }
 }
 
 async function blockingSysctls(): Promise<readonly string[]> {
@@ -158,30 +106,6 @@ async function readDisk(
   } catch {
     // The directory is created on the first start.
     return { homeProblem: null, diskFreeBytes: null };
-  }
-}
-
-/** Describes the isolation that a node on this machine cannot provide, or returns null. */
-export async function missingIsolation(): Promise<string | null> {
-  if ((await trySandbox()) !== null)
-    return 'This machine has no sandbox, so tasks could read its files and use its network.';
-  const onHost = 'would use the host network, including its loopback servers.';
-  if (process.getuid?.() !== 0) return `Without root, tasks and services with ports ${onHost}`;
-  const missing = ['slirp4netns', 'ip'].find((name) => findProgram(name) === undefined);
-  return missing === undefined ? null : `Without ${missing}, tasks with network access ${onHost}`;
-}
-
-/** Runs `true` in a sandbox, as the driver would. Returns the error message, or null on success. */
-async function trySandbox(): Promise<string | null> {
-  const unprivileged = ['--reuid=65534', '--regid=65534', '--clear-groups'];
-  const sandbox = ['bwrap', '--ro-bind', '/', '/', '--unshare-all', '--die-with-parent', 'true'];
-  const [program = '', ...args] =
-    process.getuid?.() === 0 ? ['setpriv', ...unprivileged, ...sandbox] : sandbox;
-  try {
-    await runProgram(program, args, { timeoutMs: commandTimeoutMs });
-    return null;
-  } catch (error) {
-    return describeFailure(error).split('\n').at(-1) ?? '';
   }
 }
 
@@ -208,7 +132,7 @@ interface Chain {
   readonly policy?: string;
 }
 
-/** Lists the nftables input chains whose policy is `drop`. Returns null if they cannot be read. */
+/** Lists the nftables input chains that drop or reject by default. Null if they cannot be read. */
 async function defaultDropChains(): Promise<readonly string[] | null> {
   if (process.getuid?.() !== 0) return null;
   try {
@@ -218,7 +142,7 @@ async function defaultDropChains(): Promise<readonly string[] | null> {
     // This is nft's JSON output format. Missing fields are read as undefined.
     const { nftables = [] } = JSON.parse(stdout) as { nftables?: { chain?: Chain }[] };
     return nftables.flatMap(({ chain }) =>
-      chain?.hook === 'input' && chain.policy === 'drop'
+      chain?.hook === 'input' && (chain.policy === 'drop' || chain.table === 'firewalld')
         ? [`${chain.family} ${chain.table} ${chain.name}`]
         : [],
     );

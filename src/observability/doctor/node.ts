@@ -16,9 +16,11 @@ import type { ClusterDeps } from '../../cluster/node/context.ts';
 import { caPermitsName, lanNames } from '../../domain/cluster/certificates.ts';
 import type { NodeIdentity, TlsCredentials } from '../../domain/cluster/credentials.ts';
 import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
+import type { SelfTest } from '../../domain/runtimes/self-test.ts';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import { gossipKeys, listOf, outboundCauseOf, textOf } from '../../platform/config/model/config.ts';
+import { inboundPorts } from '../../platform/config/model/inbound-ports.ts';
 import { type DoctorReport, diagnose } from './model/diagnose.ts';
 import type {
   ClockFacts,
@@ -75,6 +77,7 @@ export interface DoctorTools {
   readMachine(
     isController: boolean,
   ): Promise<Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts'>>;
+  runSelfTest(): Promise<SelfTest | null>;
   isPortTaken(port: number): Promise<boolean>;
   queryTimeServer(
     host: string,
@@ -121,6 +124,9 @@ export async function runDoctorChecks(
     live && !live.offlineControllerIds.includes(joined?.identity.nodeId ?? '');
   const found = readError ?? (isRunningNormally ? live.refusal : await tools.stateProblem(joined));
   const problem = found && identityProblem(found);
+  const isOtherUser = problem?.isForbidden === true;
+  // A running node's own results count, because its unit and its user can differ from this command's.
+  const selfTest = live || isOtherUser ? (live?.selfTest ?? null) : await tools.runSelfTest();
   const [machineFacts, clock, network, controllers] = await Promise.all([
     gatherMachine(machine, tools, joined, {
       isDaemonRunning: live !== null,
@@ -132,6 +138,8 @@ export async function runDoctorChecks(
   ]);
   return diagnose({
     machine: machineFacts,
+    selfTest,
+    inboundPorts: inboundPorts(machine.config),
     clock,
     network,
     outage: live?.outage ?? null,

@@ -238,6 +238,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/node/restart', 'local', {}],
   ['GET', '/api/v1/node/ready', 'local'],
   ['POST', '/api/v1/node/leave', 'local', {}],
+  ['GET', '/api/v1/node/self-test', 'local'],
   ['GET', '/api/v1/node/replicas', 'local'],
   ['GET', '/api/v1/node/replicas/none/output?stream=stdout', 'local'],
   ['GET', '/api/v1/node/lending', 'local'],

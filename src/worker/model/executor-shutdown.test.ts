@@ -7,7 +7,16 @@ import { TestWorker } from '../testing/worker.ts';
 function running(specs: Record<string, Partial<TaskSpec>>) {
   const worker = new TestWorker();
   for (const [name, spec] of Object.entries(specs)) {
-    worker.handle({ type: 'adopted', restarts: 0, assignment: { taskId: name, attempt: 1, leaseMs: 30_000, spec: { command: ['true'], name, lifetime: 'service', ...spec } } });
+    worker.handle({
+      type: 'adopted',
+      restarts: 0,
+      assignment: {
+        taskId: name,
+        attempt: 1,
+        leaseMs: 30_000,
+        spec: { command: ['true'], name, lifetime: 'service', ...spec },
+      },
+    });
     worker.start(name);
   }
   const stopNext = (isOrdered = true) => {

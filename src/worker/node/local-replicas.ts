@@ -1,6 +1,8 @@
 /** Handlers for the endpoints of the replicas on this node. */
 
+import type { SelfTest } from '../../domain/runtimes/self-test.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { DriverCapabilities } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { localReplicas } from '../api.ts';
@@ -9,14 +11,29 @@ import type { Worker } from './worker.ts';
 /** The node's view of its own work. */
 export interface LocalWork {
   /** Null before the worker starts, and on a node without the worker role. */
-  readonly worker: Pick<Worker, 'replicas' | 'readLog'> | null;
+  readonly worker: Pick<Worker, 'replicas' | 'readLog' | 'capabilities'> | null;
   readonly isConnected: boolean;
+}
+
+export function selfTestOf(found: DriverCapabilities): SelfTest {
+  return {
+    isolation_levels: [...found.isolationLevels],
+    has_own_uids: found.ownUid,
+    limits: found.limits,
+    network_features: [...(found.networkFeatures ?? [])],
+    oci_features: [...(found.ociFeatures ?? [])],
+    notes: [...found.notes],
+  };
 }
 
 export function localReplicaOperations(
   local: () => LocalWork,
 ): Operations<typeof localReplicas, unknown> {
   return {
+    selfTest() {
+      const capabilities = local().worker?.capabilities;
+      return capabilities ? selfTestOf(capabilities) : null;
+    },
     list() {
       const { worker, isConnected } = local();
       const replicas = (worker?.replicas() ?? []).map(({ assignment, ...status }) => ({

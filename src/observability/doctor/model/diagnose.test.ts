@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { PeerFacts } from '../../../cluster/gossip/model/doctor-query.ts';
-import { diagnose, type Finding } from './diagnose.ts';
+import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
+import { diagnose } from './diagnose.ts';
 import type { Facts, MachineFacts } from './facts.ts';
+import type { Finding } from './finding.ts';
 
 const day = 24 * 3_600_000;
 const now = Date.parse('2026-11-21T00:00:00Z');
@@ -20,7 +22,18 @@ const peer: PeerFacts = {
   servers: { gossip: { port: 7946, problem: null, clockAheadMs: null } },
 };
 
+const passed: SelfTest = {
+  isolation_levels: ['none', 'limits', 'sandbox', 'container', 'microvm'],
+  has_own_uids: true,
+  limits: 'cgroup-v2',
+  network_features: ['outbound', 'ports', 'projects'],
+  oci_features: ['container'],
+  notes: [],
+};
+
 const healthyFacts: Facts = {
+  selfTest: passed,
+  inboundPorts: [],
   machine: {
     system: 'linux 6.1 x64',
     runtimeVersion: '1.5.0',
@@ -28,19 +41,17 @@ const healthyFacts: Facts = {
     home: '/var/lib/muster',
     homeProblem: null,
     diskFreeBytes: 2 ** 40,
-    programs: { bwrap: true, slirp4netns: true, ip: true, nft: true },
+    programs: { unshare: true, restic: true },
     canOpenTun: true,
-    engine: 'docker',
-    engineProblem: null,
-    sandboxProblem: null,
-    ociProblem: 'runc is not installed',
+    isResolverHidden: false,
     microvm: { kernel: '/boot/vmlinuz-6.1.0', hasKvm: true },
     sandboxSettings: [],
-    hasCgroups: true,
+    hasTaskUids: true,
+    isUnitOutdated: false,
     gpuDriver: null,
     gpuProblems: [],
     hasNvidiaCard: false,
-    installCommand: 'dnf install',
+    hasApt: true,
     hostSignin: null,
     isDaemonRunning: true,
     identityProblem: null,
@@ -71,12 +82,15 @@ function findingFor(
   check: string,
   changed: {
     machine?: Partial<Facts['machine']>;
+    selfTest?: Partial<SelfTest>;
     clock?: Partial<Facts['clock']>;
     network?: Partial<Facts['network']>;
     peer?: Partial<PeerFacts>;
   },
 ): Finding {
   const { findings } = diagnose({
+    ...healthyFacts,
+    selfTest: { ...passed, ...changed.selfTest },
     machine: { ...healthyFacts.machine, ...changed.machine },
     clock: { ...healthyFacts.clock, ...changed.clock },
     network: { ...healthyFacts.network, peers: [{ ...peer, ...changed.peer }], ...changed.network },
@@ -127,37 +141,28 @@ test('the disk level depends on free space', () => {
   assert.deepEqual([2 ** 20, 2 ** 28, 2 ** 31].map(level), ['blocker', 'warning', 'ok']);
 });
 
-test('the sandbox check requires a working bubblewrap', () => {
-  assert.equal(findingFor('isolation', { machine: { programs: { sh: false } } }).level, 'blocker');
-  assert.match(
-    findingFor('isolation', { machine: { programs: {} } }).suggestion ?? '',
-    /dnf install b/,
-  );
-  const { level, details } = findingFor('isolation', {
-    machine: { sandboxProblem: 'no namespaces' },
-  });
-  assert.equal(level, 'warning');
-  assert.deepEqual(details, ['no namespaces']);
-});
-
-test('reports what is missing for tasks to get their own network', () => {
-  const text = (machine: Partial<MachineFacts>) =>
-    JSON.stringify(findingFor('task network', { machine }));
-  assert.match(text({}), /"ok".*its own network namespace/);
-  assert.match(
-    text({ isRoot: false }),
-    /with ports use the host network, because Muster does not run as root/,
-  );
-  assert.match(text({ programs: { bwrap: true } }), /"warning".*dnf install slirp4netns/);
-  assert.match(text({ programs: { bwrap: true, slirp4netns: true } }), /"warning".*iproute2/);
-  const withoutNft = { bwrap: true, slirp4netns: true, ip: true };
-  assert.match(text({ programs: withoutNft }), /"warning".*dnf install nftables/);
-  assert.match(text({ canOpenTun: false }), /"warning".*chmod 666 \/dev\/net\/tun/);
-});
-
-test('reports reduced confinement if unshare is missing', () => {
-  const finding = findingFor('confinement', { machine: { programs: { unshare: false } } });
-  assert.match(JSON.stringify(finding), /"warning".*reduced confinement.*dnf install util-linux/);
+test('a feature that fails its self-test is reported with the reason and a remedy', () => {
+  const noSandbox = { isolation_levels: ['none'], notes: ['sandbox: no namespaces'] };
+  const noEngine = { isolation_levels: ['none', 'sandbox'] };
+  const cases: [string, Partial<SelfTest>, Partial<MachineFacts>, RegExp][] = [
+    ['isolation', noSandbox, {}, /warning.*no namespaces.*muster setup/],
+    ['isolation', noSandbox, { sandboxSettings: ['a=1'] }, /add a=1 to .etc.sysctl.d/],
+    ['isolation', { isolation_levels: [] }, { hasTaskUids: false }, /blocker.*ordinary user/],
+    ['limits', { limits: 'rlimit' }, {}, /note.*cgroup_enable=memory/],
+    ['confinement', {}, { programs: {} }, /warning.*unshare is missing/],
+    ['task network', { network_features: [] }, { canOpenTun: false }, /warning.*modprobe tun/],
+    ['task network', { network_features: ['outbound'] }, {}, /with ports use the host network/],
+    ['task network', {}, { isResolverHidden: true }, /warning.*DNS may fail/],
+    ['projects', { network_features: [], notes: ['project networks: no nft'] }, {}, /no nft/],
+    ['containers', noSandbox, {}, /images cannot run/],
+    ['containers', noEngine, {}, /"ok".*in runc containers/],
+    ['containers', { ...noEngine, notes: ['container: podman: x'] }, {}, /podman: x.*repair/],
+    ['containers', {}, { hasNvidiaCard: true }, /cannot pass GPUs/],
+    ['microvm', { ...noEngine, notes: ['microvm: no boot'] }, {}, /note.*no boot/],
+    ['unit', {}, { isUnitOutdated: true }, /warning.*sudo muster daemon install/],
+  ];
+  for (const [check, selfTest, machine, expected] of cases)
+    assert.match(JSON.stringify(findingFor(check, { selfTest, machine })), expected);
 });
 
 test('an unusable GPU is named, and the suggestion depends on the cause', () => {
@@ -175,37 +180,15 @@ test('an unusable GPU is named, and the suggestion depends on the cause', () => 
   );
 });
 
-test('suggests the sysctl command when the kernel blocks sandboxes', () => {
-  const sandboxSettings = ['user.max_user_namespaces=15000'];
-  const machine = { sandboxProblem: 'No permissions', sandboxSettings };
-  const todo = 'allow user namespaces: sysctl -w user.max_user_namespaces=15000';
-  assert.equal(findingFor('isolation', { machine }).suggestion, todo);
-});
-
 test('warns about a GPU without a driver', () => {
   const card = { hasNvidiaCard: true };
   assert.match(verdict(findingFor('gpu', { machine: card })), /warning: .*no driver/);
 });
 
-test('a missing container prerequisite is a note with an install suggestion', () => {
-  const none = findingFor('containers', { machine: { engine: null } });
-  assert.deepEqual([none.level, /dnf install runc/.test(none.suggestion ?? '')], ['note', true]);
-  const machine = { hasNvidiaCard: true };
-  assert.match(verdict(findingFor('containers', { machine })), /note: docker cannot pass GPUs/);
-  const unresponsive = { engine: null, engineProblem: 'Is the docker daemon running?' };
-  const { level, details } = findingFor('containers', { machine: unresponsive });
-  assert.deepEqual(
-    [level, details?.slice(0, 2)],
-    ['note', ['Is the docker daemon running?', 'runc is not installed']],
-  );
-  const withRunc = findingFor('containers', { machine: { engine: null, ociProblem: null } });
-  assert.equal(verdict(withRunc), 'ok: images run in runc containers');
-});
-
 test('the microVM check names the missing packages', () => {
   const microvm = { problem: 'QEMU is not installed', packages: ['qemu-system-x86'] };
   assert.equal(
-    verdict(findingFor('microvm', { machine: { microvm, installCommand: 'apt-get install' } })),
+    verdict(findingFor('microvm', { machine: { microvm } })),
     'ok: microVMs are not available; to enable them: apt-get install qemu-system-x86',
   );
 });
@@ -385,7 +368,7 @@ test('Windows and macOS get none of the checks that apply only to Linux', () => 
   const machine = {
     ...healthyFacts.machine,
     portableSystem: 'windows',
-    programs: { sh: false },
+    programs: {},
   } as const;
   const problems = (facts: Partial<Facts>) =>
     diagnose({ ...healthyFacts, machine, ...facts })

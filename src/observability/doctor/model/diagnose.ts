@@ -6,26 +6,27 @@
 import type { HostSigninFacts } from '../../../accounts/model/host-signin.ts';
 import type { PeerFacts } from '../../../cluster/gossip/model/doctor-query.ts';
 import { isValidAt } from '../../../domain/cluster/certificates.ts';
-import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { type PortableSystem, portableSystems } from '../../../lib/operating-system.ts';
 import { type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { allowUnisolatedCommand } from '../../../scheduler/placement/isolation-gap.ts';
-import {
-  type ClockFacts,
-  type ControllerFacts,
-  type Facts,
-  type IdentityProblem,
-  type MachineFacts,
-  type NetworkFacts,
-  programNames,
+import type {
+  ClockFacts,
+  ControllerFacts,
+  Facts,
+  IdentityProblem,
+  MachineFacts,
+  NetworkFacts,
 } from './facts.ts';
+import { diagnoseFeatures } from './features.ts';
+import { type Finding, issue, ok } from './finding.ts';
 
 /** Evaluates the facts and returns the report. */
 export function diagnose({
   machine,
+  selfTest,
+  inboundPorts,
   clock,
   network,
   outage,
@@ -37,7 +38,9 @@ export function diagnose({
   // On Windows and macOS, `muster up` fails until the machine has joined a cluster.
   const irrelevant = outbound ? 'firewall' : machine.portableSystem && 'daemon';
   const findings = [
-    ...diagnoseMachine(machine).filter(({ check }) => check !== irrelevant),
+    ...diagnoseMachine({ machine, selfTest, inboundPorts }).filter(
+      ({ check }) => check !== irrelevant,
+    ),
     ...diagnoseClock(clock),
     ...diagnoseReach(outbound, machine, network),
     ...(controllers ? diagnoseControllers(controllers) : []),
@@ -198,16 +201,17 @@ const renew = 'start the node: it renews the certificate when it reaches a contr
 const diskBlockerBytes = 64 << 20;
 const diskWarningBytes = 1 << 30;
 
+type MachineInput = Pick<Facts, 'machine' | 'selfTest' | 'inboundPorts'>;
+
 /** Checks whether this machine can run a node. */
-function diagnoseMachine(machine: MachineFacts): readonly Finding[] {
+function diagnoseMachine(input: MachineInput): readonly Finding[] {
+  const { machine } = input;
   return [
     ok('system', `${machine.system}, Bun ${machine.runtimeVersion}`),
     ...(machine.identityProblem === null ? [] : [identityFinding(machine.identityProblem)]),
     daemonFinding(machine),
     homeFinding(machine),
-    ...(machine.portableSystem
-      ? [portableFinding(machine.portableSystem)]
-      : diagnoseLinux(machine)),
+    ...(machine.portableSystem ? [portableFinding(machine.portableSystem)] : diagnoseLinux(input)),
     ...(machine.takenPorts.length === 0 ? [] : [portsFinding(machine)]),
   ];
 }
@@ -217,16 +221,16 @@ function portableFinding(system: PortableSystem): Finding {
   return issue('note', 'isolation', summary, 'run the node under a dedicated account');
 }
 
-function diagnoseLinux(machine: MachineFacts): readonly Finding[] {
+function diagnoseLinux({ machine, selfTest, inboundPorts }: MachineInput): readonly Finding[] {
+  const killed =
+    'a reboot kills services before they save their data: the systemd unit is outdated';
+  const update = `update it: ${machine.isRoot ? 'sudo ' : ''}muster daemon install`;
   return [
-    isolationFinding(machine),
-    ...confinementFindings(machine),
-    ...taskNetworkFindings(machine),
+    ...(machine.isUnitOutdated ? [issue('warning', 'unit', killed, update)] : []),
+    ...diagnoseFeatures(selfTest, machine),
     ...gpuFindings(machine),
-    containerFinding(machine),
-    microvmFinding(machine),
     ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin, machine.isRoot)]),
-    firewallFinding(machine),
+    firewallFinding(machine, inboundPorts),
   ];
 }
 
@@ -257,88 +261,6 @@ function homeFinding({ home, homeProblem, diskFreeBytes }: MachineFacts): Findin
   return issue(level, 'disk', `only ${free}`, 'free some space, or move MUSTER_HOME');
 }
 
-function isolationFinding(machine: MachineFacts): Finding {
-  const { programs, sandboxProblem, hasCgroups, isRoot, installCommand } = machine;
-  const missing = programNames.filter((name) => programs[name] === false);
-  const details = missing.length === 0 ? [] : [`not installed: ${missing.join(', ')}`];
-  const limits = hasCgroups ? 'cgroups' : 'no cgroups (memory is limited per process)';
-  const uid = isRoot ? 'a separate user per attempt' : 'tasks run as the daemon user';
-  if (programs.sh === false) {
-    const fix = 'install a shell as /bin/sh; busybox is sufficient';
-    return issue('blocker', 'isolation', 'tasks cannot run: sh is not installed', fix, details);
-  }
-  if (programs.bwrap !== true) {
-    const fix = `install it: ${installCommand} bubblewrap`;
-    const summary = 'tasks cannot be sandboxed: bubblewrap is missing';
-    return issue('warning', 'isolation', summary, fix, details);
-  }
-  if (sandboxProblem !== null) {
-    const { sandboxSettings: settings } = machine;
-    const fix =
-      settings.length > 0
-        ? `allow user namespaces: ${isRoot ? '' : 'sudo '}sysctl -w ${settings.join(' ')}`
-        : 'allow user namespaces; in a container, use the settings in deploy/compose.yaml';
-    return issue('warning', 'isolation', 'tasks cannot be sandboxed', fix, [
-      sandboxProblem,
-      ...details,
-    ]);
-  }
-  return ok('isolation', `sandbox, ${limits}, ${uid}`, details);
-}
-
-/** Reports that the helpers that parse untrusted files cannot get their own namespaces. */
-function confinementFindings({
-  programs,
-  isRoot,
-  installCommand,
-}: MachineFacts): readonly Finding[] {
-  if (programs.unshare !== false) return [];
-  const kept = isRoot ? 'the host network' : 'the host network and file system';
-  const summary = 'helper processes have reduced confinement: unshare is missing';
-  const details = `the processes that unpack images and copy task files keep ${kept}, limited only by a seccomp filter`;
-  return [
-    issue('warning', 'confinement', summary, `install it: ${installCommand} util-linux`, [details]),
-  ];
-}
-
-/** Reports whether sandboxes get their own network namespace, or fall back to the host network. */
-function taskNetworkFindings(machine: MachineFacts): readonly Finding[] {
-  const { programs, sandboxProblem, canOpenTun, isRoot, installCommand } = machine;
-  // `isolationFinding` reports a missing sandbox.
-  if (programs.bwrap !== true || sandboxProblem !== null) return [];
-  const rule = `only your own work falls back to the host network, unless you run: ${allowUnisolatedCommand}`;
-  const ports = isRoot
-    ? []
-    : ['tasks and services with ports use the host network, because Muster does not run as root'];
-  const warn = (cause: string, fix: string) => [
-    issue('warning', 'task network', `--network uses the host network: ${cause}`, fix, [
-      ...ports,
-      rule,
-    ]),
-  ];
-  if (programs.slirp4netns !== true)
-    return warn('slirp4netns is missing', `install it: ${installCommand} slirp4netns`);
-  if (programs.ip !== true) return warn('ip is missing', 'install the iproute2 package');
-  if (!canOpenTun) {
-    const sudo = isRoot ? '' : 'sudo ';
-    return warn(
-      '/dev/net/tun cannot be opened',
-      `run ${sudo}modprobe tun && ${sudo}chmod 666 /dev/net/tun; in a container, add --device /dev/net/tun`,
-    );
-  }
-  if (programs.nft !== true) {
-    const fix = `install it with ${installCommand} nftables, then restart the node`;
-    return [issue('warning', 'task network', 'Compose projects cannot run: nft is missing', fix)];
-  }
-  return [
-    ok(
-      'task network',
-      '--network gives a task its own network namespace',
-      isRoot ? [] : [...ports, rule],
-    ),
-  ];
-}
-
 function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): readonly Finding[] {
   const [first] = gpuProblems;
   if (first === undefined && gpuDriver === null && hasNvidiaCard) {
@@ -352,55 +274,6 @@ function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): r
     ? 'the driver was updated while loaded: restart the machine or the container'
     : 'install the GPU driver or reboot; in a container, pass the GPU through again';
   return [issue('warning', 'gpu', summary, fix, gpuProblems.length === 1 ? [] : gpuProblems)];
-}
-
-/** Reports whether images run in containers or in sandboxes. */
-function containerFinding(machine: MachineFacts): Finding {
-  const { engine, engineProblem, isRoot, programs, hasNvidiaCard, installCommand } = machine;
-  const { ociProblem } = machine;
-  // The runtime that placement and the driver select for an image if there is no engine.
-  const { summary: fallback, imageLimits } = runtimeFor('sandbox', isRoot && ociProblem === null);
-  const limits = imageLimits === undefined ? [] : [imageLimits];
-  if (!isRoot)
-    return ok(
-      'containers',
-      `images run ${fallback}: containers require the daemon to run as root`,
-      limits,
-    );
-  const ociDetails = ociProblem === null ? limits : [ociProblem, ...limits];
-  if (engineProblem !== null) {
-    const fix =
-      'start or repair the container engine; Docker is detected automatically, Podman when Muster restarts';
-    const summary = `the container engine is not responding, so images run ${fallback}`;
-    return issue('note', 'containers', summary, fix, [engineProblem, ...ociDetails]);
-  }
-  if (engine === null && ociProblem === null)
-    return ok('containers', 'images run in runc containers');
-  if (engine === null) {
-    const fix = `to use containers: ${installCommand} ${programs.runc ? 'podman' : 'runc'}; then restart Muster`;
-    const summary = `no container engine was found, so images run ${fallback}`;
-    return issue('note', 'containers', summary, fix, ociDetails);
-  }
-  if (hasNvidiaCard && programs['nvidia-ctk'] !== true) {
-    const fix = 'install the NVIDIA Container Toolkit (nvidia-container-toolkit)';
-    return issue('note', 'containers', `${engine} cannot pass GPUs to containers`, fix);
-  }
-  return ok('containers', `images run in ${engine} containers`);
-}
-
-/** MicroVMs are optional, so a machine without them has no issue. */
-function microvmFinding({ microvm, installCommand }: MachineFacts): Finding {
-  if ('problem' in microvm) {
-    const { problem, packages } = microvm;
-    const install = installCommand.includes('apt-get')
-      ? installCommand
-      : 'install the equivalent of';
-    if (packages.length === 0) return ok('microvm', `microVMs are not available: ${problem}`);
-    const summary = `microVMs are not available; to enable them: ${install} ${packages.join(' ')}`;
-    return ok('microvm', summary, [problem]);
-  }
-  const mode = microvm.hasKvm ? 'KVM if a test boot succeeds' : 'emulation (no access to /dev/kvm)';
-  return ok('microvm', `microVMs boot ${microvm.kernel} with ${mode}`);
 }
 
 function signinFinding(
@@ -433,14 +306,14 @@ function portsFinding({ takenPorts }: MachineFacts): Finding {
   return issue('blocker', 'ports', summary, 'stop those processes, or configure other ports');
 }
 
-function firewallFinding({ defaultDropChains }: MachineFacts): Finding {
+function firewallFinding({ defaultDropChains }: MachineFacts, ports: readonly string[]): Finding {
   if (defaultDropChains === null) {
     return ok('firewall', 'firewall rules were not checked (requires root and nft)');
   }
   if (defaultDropChains.length === 0)
     return ok('firewall', 'no firewall chain drops inbound traffic by default');
   const summary = `the firewall drops inbound traffic by default: ${defaultDropChains.join(', ')}`;
-  const fix = 'allow inbound 7443/tcp, 7946/tcp+udp, 47100:47101/udp; on controllers 7947/tcp';
+  const fix = `allow inbound ${ports.join(', ')} (sudo muster setup does this for ufw and firewalld), and the ports that services publish`;
   return issue('note', 'firewall', summary, fix);
 }
 
@@ -694,40 +567,9 @@ function healthyPeerFinding(
   return ok(check, `${name} (${host}): ${open}${caveat}`);
 }
 
-/** Severity of a finding. A blocker prevents the node from working, and causes exit code 1. */
-export type FindingLevel = 'ok' | 'note' | 'warning' | 'blocker';
-
-/** The result of one check. */
-export interface Finding {
-  /** Machine-readable check name, such as `clock`, `multicast` or `peer:nas`. */
-  readonly check: string;
-  readonly level: FindingLevel;
-  /** Human-readable, one-line result. */
-  readonly summary: string;
-  /** Supporting details. */
-  readonly details: readonly string[];
-  /** Suggested fix, or null if there is none. */
-  readonly suggestion: string | null;
-}
-
 /** The result of `muster doctor`. */
 export interface DoctorReport {
   /** True if no finding is a blocker. */
   readonly healthy: boolean;
   readonly findings: readonly Finding[];
-}
-
-function ok(check: string, summary: string, details: readonly string[] = []): Finding {
-  return { check, level: 'ok', summary, details, suggestion: null };
-}
-
-/** Creates a note, warning or blocker. */
-function issue(
-  level: Exclude<FindingLevel, 'ok'>,
-  check: string,
-  summary: string,
-  suggestion: string | null,
-  details: readonly string[] = [],
-): Finding {
-  return { check, level, summary, details, suggestion };
 }

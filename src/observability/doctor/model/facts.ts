@@ -3,12 +3,16 @@
 import type { HostSigninFacts } from '../../../accounts/model/host-signin.ts';
 import type { PeerFacts } from '../../../cluster/gossip/model/doctor-query.ts';
 import type { Validity } from '../../../domain/cluster/certificates.ts';
+import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import type { PortableSystem } from '../../../lib/operating-system.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 
 /** Facts about this machine and its network. Values that the current user cannot read are null. */
 export interface Facts {
   readonly machine: MachineFacts;
+  readonly selfTest: SelfTest | null;
+  /** The ports that other machines connect to, such as `7443/tcp`. */
+  readonly inboundPorts: readonly string[];
   readonly clock: ClockFacts;
   readonly network: NetworkFacts;
   /** Details of the outage if the running daemon cannot reach a controller. */
@@ -31,20 +35,8 @@ export interface ControllerFacts {
   readonly warnings: readonly string[];
 }
 
-/** Executables that the drivers use to run tasks. Only `sh` is required. */
-export const programNames = [
-  'sh',
-  'bwrap',
-  'setpriv',
-  'unshare',
-  'slirp4netns',
-  'ip',
-  'nft',
-  'runc',
-  'python3',
-  'qemu-system-x86_64',
-  'nvidia-ctk',
-] as const;
+/** The programs that the self-test does not cover. */
+export const programNames = ['unshare', 'restic', 'nvidia-ctk'] as const;
 type ProgramName = (typeof programNames)[number];
 
 export interface MachineFacts {
@@ -58,8 +50,6 @@ export interface MachineFacts {
   /** Why MUSTER_HOME is unusable, or null if it is usable. */
   readonly homeProblem: string | null;
   readonly diskFreeBytes: number | null;
-  /** Why images cannot run as OCI containers without an engine, or null if they can. */
-  readonly ociProblem: string | null;
   /**
    * Either the missing requirements of microVMs and their Debian packages, or the kernel that microVMs
    * would boot.
@@ -69,26 +59,24 @@ export interface MachineFacts {
     | { readonly kernel: string; readonly hasKvm: boolean };
   /** Whether each executable is installed. */
   readonly programs: Readonly<Partial<Record<ProgramName, boolean>>>;
-  /** The container engine (Docker or Podman) that runs images, or null if there is none. */
-  readonly engine: string | null;
-  /** Why an installed engine is unusable. Null if it works or none is installed. */
-  readonly engineProblem: string | null;
-  /** The error from a test run of the sandbox, or null if it succeeded. */
-  readonly sandboxProblem: string | null;
   /**
    * Sysctls that currently block sandboxes. Each is given as `name=value`, with the value to set.
    */
   readonly sandboxSettings: readonly string[];
   /** Whether this user can open /dev/net/tun, which slirp4netns needs. */
   readonly canOpenTun: boolean;
-  readonly hasCgroups: boolean;
+  /** Whether /etc/resolv.conf is a link that slirp4netns cannot follow in its sandbox, as on WSL 2. */
+  readonly isResolverHidden: boolean;
+  /** False in a container whose user namespace lacks the ids of tasks. */
+  readonly hasTaskUids: boolean;
+  /** Whether the node has a systemd unit that does not stop the workloads at shutdown. */
+  readonly isUnitOutdated: boolean;
   readonly gpuDriver: string | null;
   /** One message per unusable GPU, with the reason. */
   readonly gpuProblems: readonly string[];
   /** True if an NVIDIA GPU is on the PCI bus, regardless of its driver. */
   readonly hasNvidiaCard: boolean;
-  /** The package install command for this system, such as `apt-get install`. */
-  readonly installCommand: string;
+  readonly hasApt: boolean;
   /** State of PAM sign-in for host accounts, or null if it is disabled. */
   readonly hostSignin: HostSigninFacts | null;
   readonly isDaemonRunning: boolean;

@@ -1,0 +1,36 @@
+/** Runs the self-tests of the runtimes while no node is running. */
+import { chmod, mkdtemp } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { SelfTest } from '../domain/runtimes/self-test.ts';
+import { findEngine } from '../drivers/container/engine.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { userEnvironment } from '../lib/system/programs.ts';
+import { removeTree } from '../lib/system/remove-tree.ts';
+import { loadConfig } from '../platform/config/model/config.ts';
+import { createWorkloads } from '../privileged/workloads.ts';
+import { selfTestOf } from '../worker/node/local-replicas.ts';
+
+/** Starts a driver in a temporary directory. It boots no microVM, and creates no network in an engine. */
+export async function runSelfTest(): Promise<SelfTest> {
+  // Unlike /tmp, /var/tmp is usually on the same file system as the data directory.
+  const makeIn = (parent: string) => mkdtemp(join(parent, 'muster-self-test-'));
+  const home = await makeIn('/var/tmp').catch(() => makeIn(tmpdir()));
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => removeTree(home));
+  await chmod(home, 0o711);
+  const { driver } = createWorkloads({
+    home,
+    attemptsDirectory: join(home, 'attempts'),
+    config: loadConfig({ flags: {}, env: { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' }, file: null }),
+    clock: createSystemClock(),
+    log: { debug() {}, info() {}, warn() {}, error() {} },
+  });
+  cleanup.defer(() => driver.stop());
+  const found = selfTestOf(await driver.start({ started() {}, exited() {} }));
+  const engine = found.has_own_uids ? await findEngine(userEnvironment(), home) : null;
+  if (engine === null) return found;
+  return typeof engine === 'string'
+    ? { ...found, notes: [...found.notes, `container: ${engine}`] }
+    : { ...found, isolation_levels: [...found.isolation_levels, 'container'] };
+}

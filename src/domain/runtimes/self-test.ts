@@ -1,0 +1,12 @@
+/** The results of the tests that the runtimes run on a node. */
+import { Texts, Type, type Wire } from '../../lib/schema.ts';
+
+export const SelfTest = Type.Object({
+  isolation_levels: Texts,
+  has_own_uids: Type.Boolean({ description: 'whether each attempt runs as a separate user' }),
+  limits: Type.String({ description: 'cgroup-v2, cgroup-v1, rlimit or none' }),
+  network_features: Texts,
+  oci_features: Texts,
+  notes: Type.Array(Type.String(), { description: 'why features are missing, as `TOPIC: REASON`' }),
+});
+export type SelfTest = Wire<typeof SelfTest>;

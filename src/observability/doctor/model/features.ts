@@ -1,0 +1,157 @@
+/** Turns the self-test of the runtimes into one finding for each feature, with its remedy. */
+import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
+import { runtimeFor } from '../../../drivers/model/runtimes.ts';
+import { tooFewUids } from '../../../install/model/uid-map.ts';
+import { allowUnisolatedCommand } from '../../../scheduler/placement/isolation-gap.ts';
+import type { MachineFacts } from './facts.ts';
+import { type Finding, issue, ok } from './finding.ts';
+
+const setup = 'run: sudo muster setup';
+
+export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): readonly Finding[] {
+  if (test === null) {
+    const fix =
+      'run muster doctor on a running worker, as the user who started it; after an upgrade, restart it first';
+    return [issue('note', 'isolation', 'the results of the self-test are not available', fix)];
+  }
+  if (!test.isolation_levels.includes('none')) {
+    const { message, suggestion } =
+      machine.isRoot && !machine.hasTaskUids
+        ? tooFewUids
+        : { message: 'tasks cannot run', suggestion: setup };
+    return [issue('blocker', 'isolation', message, suggestion, test.notes)];
+  }
+  const hasSandbox = test.isolation_levels.includes('sandbox');
+  const unconfined = 'helper processes have reduced confinement: unshare is missing';
+  return [
+    sandboxFinding(test, machine),
+    limitsFinding(test),
+    ...(machine.programs.unshare ? [] : [issue('warning', 'confinement', unconfined, setup)]),
+    ...(hasSandbox ? [networkFinding(test, machine)] : []),
+    projectFinding(test),
+    imageFinding(test, machine),
+    machine.programs.restic
+      ? ok('volume backups', 'restic is installed for volume backups')
+      : issue('note', 'volume backups', 'volumes cannot be backed up: restic is missing', setup),
+    microvmFinding(test, machine),
+  ];
+}
+
+function notesOn({ notes }: SelfTest, topic: string): string[] {
+  const prefix = `${topic}: `;
+  return notes.filter((note) => note.startsWith(prefix)).map((note) => note.slice(prefix.length));
+}
+
+function sandboxFinding(test: SelfTest, { sandboxSettings }: MachineFacts): Finding {
+  const uid = test.has_own_uids ? 'a separate user per attempt' : 'tasks run as the daemon user';
+  if (test.isolation_levels.includes('sandbox')) return ok('isolation', `sandbox, ${uid}`);
+  const summary = 'tasks cannot be sandboxed';
+  const reasons = notesOn(test, 'sandbox');
+  if (reasons.length === 0)
+    return issue('warning', 'isolation', summary, 'raise worker.isolation_max', test.notes);
+  const fix =
+    sandboxSettings.length > 0
+      ? `allow user namespaces: add ${sandboxSettings.join(' and ')} to /etc/sysctl.d/muster.conf, and run: sudo sysctl --system`
+      : `${setup}; in LXC, enable nesting; in Docker, use the settings in deploy/compose.yaml`;
+  return issue('warning', 'isolation', summary, fix, reasons);
+}
+
+function limitsFinding(test: SelfTest): Finding {
+  const reasons = notesOn(test, 'limits');
+  if (test.limits.startsWith('cgroup'))
+    return ok('limits', `CPU and memory limits use ${test.limits}`, reasons);
+  const fix = test.has_own_uids
+    ? 'enable the cgroup controllers cpu, memory and pids; on Raspberry Pi OS, add cgroup_enable=memory to cmdline.txt'
+    : setup;
+  return issue('note', 'limits', 'CPU and memory limits do not cover a whole task', fix, reasons);
+}
+
+function networkFinding(test: SelfTest, { canOpenTun, isResolverHidden }: MachineFacts): Finding {
+  const rule = `only your own work falls back to the host network, unless you run: ${allowUnisolatedCommand}`;
+  if (!test.network_features.includes('outbound')) {
+    const fix = canOpenTun
+      ? setup
+      : 'run sudo modprobe tun && sudo chmod 666 /dev/net/tun, or pass that device to the container; then run muster restart';
+    return issue('warning', 'task network', '--network uses the host network', fix, [
+      ...notesOn(test, 'network'),
+      rule,
+    ]);
+  }
+  if (isResolverHidden) {
+    const summary = 'DNS may fail in tasks: /etc/resolv.conf links to a file outside /etc and /run';
+    const fix =
+      'replace the link with a copy; on WSL 2, also set generateResolvConf = false in /etc/wsl.conf';
+    return issue('warning', 'task network', summary, fix);
+  }
+  return test.network_features.includes('ports')
+    ? ok('task network', '--network gives a task its own network namespace')
+    : issue('note', 'task network', 'tasks and services with ports use the host network', setup, [
+        rule,
+      ]);
+}
+
+function projectFinding(test: SelfTest): Finding {
+  if (test.network_features.includes('projects'))
+    return ok('projects', 'Compose projects get their own networks');
+  const [reason = 'project networks need a sandbox with outbound access'] = notesOn(
+    test,
+    'project networks',
+  );
+  return issue('warning', 'projects', 'Compose projects cannot run', setup, [reason]);
+}
+
+function imageFinding(test: SelfTest, { hasNvidiaCard, programs }: MachineFacts): Finding {
+  const engineProblems = notesOn(test, 'container');
+  const repair = 'start or repair the container engine';
+  if (test.isolation_levels.includes('container')) {
+    if (engineProblems.length > 0)
+      return issue(
+        'warning',
+        'containers',
+        'the container engine works only in part',
+        repair,
+        engineProblems,
+      );
+    const fix = 'install the NVIDIA Container Toolkit (nvidia-container-toolkit)';
+    return hasNvidiaCard && !programs['nvidia-ctk']
+      ? issue('note', 'containers', 'the container engine cannot pass GPUs to containers', fix)
+      : ok('containers', 'images run in the container engine');
+  }
+  if (!test.isolation_levels.includes('sandbox'))
+    return issue('warning', 'containers', 'images cannot run', setup, engineProblems);
+  const hasRunc = test.oci_features.includes('container');
+  const { summary, imageLimits } = runtimeFor('sandbox', hasRunc);
+  const details = [
+    ...engineProblems,
+    ...notesOn(test, 'images'),
+    ...(imageLimits ? [imageLimits] : []),
+  ];
+  if (engineProblems.length > 0)
+    return issue(
+      'note',
+      'containers',
+      `the container engine does not work, so images run ${summary}`,
+      repair,
+      details,
+    );
+  if (hasRunc) return ok('containers', 'images run in runc containers');
+  const fix = `${setup}; if runc or the kernel is too old, install Docker or Podman`;
+  return issue('note', 'containers', `images run ${summary}`, fix, details);
+}
+
+/** MicroVMs are optional, so a machine without their packages has no issue. */
+function microvmFinding(test: SelfTest, { microvm, hasApt }: MachineFacts): Finding {
+  if ('problem' in microvm) {
+    const { problem, packages } = microvm;
+    if (packages.length === 0) return ok('microvm', `microVMs are not available: ${problem}`);
+    const install = hasApt ? 'apt-get install' : 'install the equivalent of';
+    const summary = `microVMs are not available; to enable them: ${install} ${packages.join(' ')}`;
+    return ok('microvm', summary, [problem]);
+  }
+  if (!test.isolation_levels.includes('microvm')) {
+    const fix = 'they need a running node with a sandbox, and worker.isolation_max = "microvm"';
+    return issue('note', 'microvm', 'microVMs are not offered', fix, notesOn(test, 'microvm'));
+  }
+  const mode = microvm.hasKvm ? 'KVM if a test boot succeeds' : 'emulation (no access to /dev/kvm)';
+  return ok('microvm', `microVMs boot ${microvm.kernel} with ${mode}`);
+}
