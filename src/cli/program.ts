@@ -50,7 +50,7 @@ export const files: readonly (readonly [
   ['Cluster:', 'login logout clusters', () => import('../accounts/cli/login-commands.ts')],
   [
     'This machine:',
-    'up join down restart leave upgrade signing-key uninstall lab daemon',
+    'setup up join down restart leave upgrade signing-key uninstall lab daemon',
     () => import('../daemon/cli/commands.ts'),
   ],
   ['This machine:', 'lend shares share unshare', () => import('../nodes/lending/cli/commands.ts')],
@@ -60,6 +60,7 @@ export const files: readonly (readonly [
 const helpFooter = `
 Getting started:
   muster up                    # start a single-node cluster on this machine
+  sudo muster setup            # install the helper programs, and start the node at boot
   muster run -- uname -a       # run a command on the cluster
   muster nodes invite          # add another machine
   muster lab                   # or try a three-node cluster on this machine
@@ -72,6 +73,8 @@ Environment variables:
   MUSTER_API_KEY   API key for that node; create one with: muster keys create
   MUSTER_CA_FILE   CA certificate to trust instead of the one pinned by the API key
   NO_COLOR         disable colour
+
+Experimental: Windows, macOS, Android, microVMs with KVM, and GPU memory regions.
 
 Exit codes: 0 ok, 1 failed, 2 usage, 3 configuration, 4 network, 5 authentication, 6 not found,
 7 permission denied, 8 timeout. 'muster run' exits with the exit code of the command.`;

@@ -14,7 +14,7 @@ const [unixFamily, datagramType] = [1, 2];
 export function notifyReady(path: string): boolean {
   const { socket, sendto } = openCLibrary({
     socket: { args: ['int', 'int', 'int'], returns: 'int' },
-    sendto: { args: ['int', 'ptr', 'u64', 'int', 'ptr', 'u32'], returns: 'int' },
+    sendto: { args: ['int', 'ptr', 'u64', 'int', 'ptr', 'int'], returns: 'int' },
   });
   const address = Buffer.from(`\0\0${path.replace(/^@/, '\0')}`);
   address.writeUInt16LE(unixFamily);

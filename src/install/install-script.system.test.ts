@@ -20,7 +20,7 @@ const invitation = '0123456789';
  * code.
  */
 const program = `#!/bin/sh
-[ "$1" = --version ] && exit
+case $1 in --version | setup) exit ;; esac
 cd "$(dirname "$0")"
 echo "$MUSTER_JOIN $@" >>started
 echo "$MUSTER_JOIN" >code
@@ -63,6 +63,18 @@ describe('the install command', () => {
     responses = { script: installScript, offers: [validOffer], file: program };
   });
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
+
+  test('rejects a processor without SSE4.2 before the download', async () => {
+    const standIns = {
+      uname: '[ "$1" = -s ] && echo Linux || echo x86_64',
+      grep: 'echo "flags : fpu sse2 ssse3 sse4_1" | /bin/grep "$1" "$2"',
+    };
+    for (const [name, script] of Object.entries(standIns))
+      writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    const line = buildInstallCommand([node], invitation, code);
+    assert.match(await paste(`PATH=${directory}:$PATH; ${line}`), /lacks SSE4.2.*\nexit code 1/);
+    assert.deepEqual(responses.offers, [validOffer]);
+  });
 
   test('waits for the build, installs the executable and joins with the code', async () => {
     responses.offers = ['making\n', 'making\n', validOffer];

@@ -34,6 +34,9 @@ case $(uname -s)/$(uname -m) in
   Darwin/arm64) processor=arm64 ;;
   *) stop "Muster needs Linux, Android or macOS on 64-bit Intel, AMD or ARM; this is $(uname -sm)" ;;
 esac
+if [ $processor = x64 ] && grep -qs '^flags' /proc/cpuinfo && ! grep -qw sse4_2 /proc/cpuinfo; then
+  stop 'this processor lacks SSE4.2, which Muster needs; in a virtual machine, select the CPU type host or x86-64-v2'
+fi
 if [ "$(uname -s)" = Darwin ]; then
   platform=darwin-$processor
 elif [ -e /system/bin/linker64 ]; then
@@ -98,6 +101,13 @@ case :$PATH: in
   *) echo "muster: add $directory to PATH to run muster by name" >&2 ;;
 esac
 
+# Prepare the machine first, because joining tests its sandbox and its inbound ports.
+if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
+  "$directory/muster" setup --yes --no-start || echo "muster: joining without a complete setup" >&2
+elif [ "${platform%%-*}" = linux ]; then
+  echo "muster: to install the helper programs, run: sudo $directory/muster setup --no-start" >&2
+fi
+
 # Standard input held the join code. `join` needs the terminal to prompt on a machine without a sandbox.
 if [ -t 2 ] && (: </dev/tty) 2>/dev/null; then exec </dev/tty; fi
 MUSTER_JOIN=$code "$directory/muster" join --detach "$@"
@@ -106,7 +116,7 @@ if [ -z "$direct" ]; then
 elif [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
 # Install the systemd service so that the node starts at boot.
   "$directory/muster" down
-  "$directory/muster" daemon install
+  "$directory/muster" setup --yes
 elif [ -d /run/systemd/system ] || [ $platform = darwin-$processor ]; then
   echo "muster: to start the node at boot, run: muster down && muster daemon install" >&2
 else

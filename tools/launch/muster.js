@@ -18,7 +18,7 @@ const root = dirname(dirname(dirname(launcher)));
 const isClone = existsSync(join(root, 'package-lock.json'));
 
 /** Commands that start a node, which serves the console. */
-const startsNode = ['up', 'join', 'lab', 'daemon'];
+const startsNode = ['up', 'join', 'lab', 'daemon', 'setup'];
 /** `daemon` is omitted, because a build would count towards the limits of its systemd unit. */
 const buildsSite = ['up', 'join', 'lab'];
 

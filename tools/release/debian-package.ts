@@ -42,7 +42,7 @@ export async function buildDebianPackage(
   ];
   const control = String(await read('deploy/debian/control'));
   await add('DEBIAN/control', `${control}${fields.join('\n')}\n`);
-  for (const script of ['postinst', 'prerm', 'postrm'])
+  for (const script of ['preinst', 'postinst', 'prerm', 'postrm'])
     await add(`DEBIAN/${script}`, await read(`deploy/debian/${script}`), 0o755);
   await add('usr/bin/muster', executable, 0o755);
   await add('usr/share/lintian/overrides/muster', await read('deploy/debian/lintian-overrides'));

@@ -43,6 +43,16 @@ const unisolatedHelp =
 
 /** Defines `up`, `join`, `down`, `restart` and the other commands for the local node. */
 export function define(program: MusterCommand, run: Run): void {
+  leaf(program, 'setup', 'install what this machine needs, and run its node at boot', [
+    ['sudo muster setup', 'show the changes, prompt once, and run the self-test'],
+    ['sudo muster setup --dry-run', 'only show the changes'],
+    ['sudo muster setup --no-start', 'prepare a machine that will join a cluster'],
+  ])
+    .option('-y, --yes', 'skip the confirmation prompt')
+    .option('--dry-run', 'show the changes without making them')
+    .option('--no-start', 'only install packages, the AppArmor profile and firewall rules')
+    .action(run(async () => (await import('../../install/cli/setup.ts')).setup));
+
   addDaemonOptions(
     leaf(program, 'up', 'start the local node; the first start creates a cluster', [
       ['muster up', 'in the foreground, until Ctrl-C'],
@@ -97,7 +107,10 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('--stop-tasks', 'first stop its tasks in dependency order, with their grace periods')
     .option('--kill-tasks', 'also kill its tasks, and stop its gateway and memory servers')
-    .duration('--timeout <duration>', 'how long to wait for the node to stop (default: 30s, plus 10m with --stop-tasks)')
+    .duration(
+      '--timeout <duration>',
+      'how long to wait for the node to stop (default: 30s, plus 10m with --stop-tasks)',
+    )
     .action(run(async () => (await import('./up-down.ts')).down));
 
   leaf(program, 'restart', 'restart the local node; its tasks keep running', [
@@ -178,7 +191,7 @@ function defineDaemon(program: MusterCommand, run: Run): void {
   const daemon = group(
     program,
     'daemon',
-    'run the local node at boot, with systemd, launchd or the Windows Task Scheduler',
+    'run the local node at boot, with systemd (experimental: launchd, Windows Task Scheduler)',
   );
   const actions = () =>
     portableSystem === null

@@ -60,11 +60,12 @@ interface CommandsModule {
   pinKey(executable: string, key: string): Promise<void>;
   /** Whether root has already run this command, and has recorded the owner's decisions. */
   hasDroppedRoot(): boolean;
-  /** Turns a setting on, and returns the path of the configuration file. */
+  /** Changes a setting, by default to `on`, and returns the path of the configuration file. */
   recordConsent(
     home: string,
     configPath: string | null,
-    key: 'upgrade.remote' | 'worker.allow_unisolated',
+    key: 'upgrade.remote' | 'worker.allow_unisolated' | 'socket_group',
+    value?: string,
   ): Promise<string>;
   /** Describes the isolation that this machine cannot provide, or returns null. */
   missingIsolation(): Promise<string | null>;

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { join as joinPath } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import type { SigninLinkView } from '../../accounts/api/sessions.ts';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { confirm } from '../../cli/prompt.ts';
@@ -13,6 +14,7 @@ import { defaultTiming } from '../../domain/tasks/timing.ts';
 import { membershipPath, rootHome } from '../../lib/data-directory.ts';
 import { MusterError, reworded, succeeds, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import { runtimeFlags } from '../../lib/subprocess.ts';
 import { digitsText } from '../../nodes/cli/views.ts';
 import { stopAllMsMax } from '../../worker/model/stop-order.ts';
 import type { ShutdownView } from '../api.ts';
@@ -189,7 +191,10 @@ export async function down(
   const daemon = await daemonOf(lockPath);
   resume(daemon);
   const running = await client
-    .request('POST /node/shutdown', { kill_tasks: killTasks, ...(options.stopTasks && { stop_tasks: true }) })
+    .request('POST /node/shutdown', {
+      kill_tasks: killTasks,
+      ...(options.stopTasks && { stop_tasks: true }),
+    })
     .catch(nothingToStop);
   const defaultMs = downTimeoutMs + (options.stopTasks ? stopAllMsMax : 0);
   await waitForExit(lockPath, daemon, options.timeout ?? defaultMs);
@@ -271,6 +276,26 @@ async function daemonOf(lockPath: string): Promise<DaemonProcess | undefined> {
   return (await isRunning(daemon)) ? daemon : undefined;
 }
 
+/** Names the flags and environment variables that configure the running daemon, apart from its saved name. */
+export async function unsavedSettings(home: string): Promise<readonly string[]> {
+  const daemon = await daemonOf(joinPath(home, lockName));
+  if (daemon === undefined) return [];
+  const read = (name: string) => readFile(`/proc/${daemon.pid}/${name}`, 'utf8');
+  const words = `${await read('cmdline')}${await read('environ')}`.split('\0');
+  const { loadConfig } = await import('../../platform/config/model/config.ts');
+  const isSetting = (name: string, value: string) =>
+    !isDeepStrictEqual(
+      loadConfig({ flags: {}, env: { [name]: value }, file: null }),
+      loadConfig({ flags: {}, env: {}, file: null }),
+    );
+  return words.flatMap((word) => {
+    const [, name = '', value = ''] = /^([^=]*)=?(.*)/s.exec(word) ?? [];
+    if (name === 'MUSTER_NAME' || runtimeFlags.includes(word)) return [];
+    const isFlag = /^--(bind|advertise|reach|config|(no-)?gossip-\w+|\w+-port)$/.test(name);
+    return isFlag || (name.startsWith('MUSTER_') && isSetting(name, value)) ? [name] : [];
+  });
+}
+
 /** Sends SIGCONT in case the daemon was suspended with SIGSTOP and cannot receive the request. */
 function resume(daemon: DaemonProcess | undefined): void {
   try {
@@ -336,6 +361,8 @@ interface Welcome {
   readonly cluster: string | null;
   /** The role of this machine's users, if it does not let them run tasks. */
   readonly limitedRole?: 'none' | 'viewer';
+  /** The features that `muster setup` would add. */
+  readonly unavailable?: readonly string[];
   readonly signin?: SigninLinkView;
   readonly join?: JoinCodeView;
   /** Set for a new cluster. Null if the key is not shown. */
@@ -375,9 +402,30 @@ export async function gatherWelcome(
   return { node, cluster, ...limited, ...invitation, problems: [...problems] };
 }
 
+async function unavailableFeatures(client: MusterClient): Promise<readonly string[]> {
+  const test = await client.request('GET /node/self-test').catch(() => null);
+  if (test === null || process.platform !== 'linux') return [];
+  const { isolation_levels: levels, network_features: network, oci_features: oci } = test;
+  return [
+    ...(levels.includes('sandbox') ? [] : ['the sandbox']),
+    ...([...levels, ...oci].includes('container') ? [] : ['containers']),
+    ...(network.includes('ports') ? [] : ['private networks for services']),
+    ...(network.includes('projects') ? [] : ['Compose projects']),
+  ];
+}
+
 /** Formats the welcome message as labelled links and commands. */
 export function welcomeText(
-  { node, cluster, limitedRole, signin, join, recovery_key: recoveryKey, problems }: Welcome,
+  {
+    node,
+    cluster,
+    limitedRole,
+    signin,
+    join,
+    recovery_key: recoveryKey,
+    problems,
+    unavailable = [],
+  }: Welcome,
   stop: string,
   wallNow: number,
 ): string {
@@ -409,6 +457,8 @@ export function welcomeText(
       ['', `an admin can change that: muster nodes local-role ${node} submitter`],
     );
   }
+  if (unavailable.length > 0)
+    lines.push(['Setup', `sudo ${commandName()} setup  (adds ${unavailable.join(', ')})`]);
   lines.push(['Stop', stop]);
   for (const problem of problems) lines.push(['Warning', problem]);
   const title =
@@ -444,7 +494,8 @@ async function showWelcome(
   const problems = warning === undefined ? found.problems : [warning, ...found.problems];
   const welcome = { ...found, ...recovery, problems };
   if (cli.format === 'table') {
-    return cli.out.write(welcomeText(welcome, options.stop, Date.now()));
+    const unavailable = await unavailableFeatures(client);
+    return cli.out.write(welcomeText({ ...welcome, unavailable }, options.stop, Date.now()));
   }
   await cli.writeJson(welcome);
 }

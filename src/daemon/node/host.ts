@@ -60,7 +60,8 @@ export interface Host {
 /** Handlers for the endpoints that are available only on the local socket. */
 export function hostOperations(host: Host): Operations<typeof hostEndpoints, unknown> {
   return {
-    shutdown: ({ kill_tasks: killTasks = false, stop_tasks: stopTasks = false }) => host.shutdown({ killTasks, stopTasks }),
+    shutdown: ({ kill_tasks: killTasks = false, stop_tasks: stopTasks = false }) =>
+      host.shutdown({ killTasks, stopTasks }),
     restart: () => host.restart(),
     ready: () => host.started().then(() => null),
     leave: ({ force = false }) => host.leave({ force }),

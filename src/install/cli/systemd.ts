@@ -64,7 +64,10 @@ async function writeUnit(path: string, text: string): Promise<void> {
 }
 
 /** Replaces the unit with that of another version, if both run the same command in the same directory. */
-export async function refreshUnit({ directory, systemctl }: UnitLocation, text: string): Promise<void> {
+export async function refreshUnit(
+  { directory, systemctl }: UnitLocation,
+  text: string,
+): Promise<void> {
   const path = join(directory, unitName);
   const before = await readUnit(path);
   const identity = (unit: string) => `${homeLine(unit)}${/^ExecStart=.*/m.exec(unit)?.[0]}`;
@@ -303,7 +306,8 @@ export function renderUnit({ scope, home, command }: UnitOptions): string {
   const isSystem = scope === 'system';
   const [program, ...args] = command;
   // `$` expands variables only in arguments, so it is escaped only there.
-  const words = (...all: string[]) => all.map((arg) => quote(arg).replaceAll('$', '$$$$')).join(' ');
+  const words = (...all: string[]) =>
+    all.map((arg) => quote(arg).replaceAll('$', '$$$$')).join(' ');
   const atShutdown = `[ "$(systemctl --${scope} is-system-running)" != stopping ] || exec "$@"`;
   const variables = {
     MUSTER_HOME: home,

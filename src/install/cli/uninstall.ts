@@ -12,12 +12,14 @@ import { requireConfirmation } from '../../cli/prompt.ts';
 import { caTrustRemovals } from '../../cluster/pki/cli/actions.ts';
 import { down, leave, type Membership, readLocalMembership } from '../../daemon/cli/up-down.ts';
 import { shellWords } from '../../lib/command-text.ts';
+import { rootHome } from '../../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { pinnedKeyPath } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
+import { recordedUndos, runUndo } from './setup-record.ts';
 import { type Removal, serviceRemovals } from './system-service.ts';
 import { removeUpgradeTemporaries } from './upgrade.ts';
 
@@ -46,11 +48,18 @@ export async function uninstall(
   if (!force) assertSafeToRemove(node);
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation();
+  const service = await serviceRemovals(cli);
+  // The changes belong to the machine's system node, and only root can read their record.
+  const undos = service.length > 0 || cli.home === rootHome ? await recordedUndos() : [];
   const removals = [
     // Stop the node first, so that nothing has been removed yet if stopping fails.
     ...nodeRemovals(cli, node, { data, force }),
     ...(membership === null ? [] : await caTrustRemovals(cli, membership.ca_pem)),
-    ...(await serviceRemovals(cli)),
+    ...service,
+    ...undos.map((line) => ({
+      description: `a change of muster setup: ${line}`,
+      remove: () => runUndo(cli, line),
+    })),
     ...(data && hasData ? [await dataRemoval(cli)] : []),
     ...(await linksTo(cli, program.path)),
     ...program.removals,
@@ -168,7 +177,7 @@ function nodeRemovals(
     : [
         {
           description: `the local node${withTasks}`,
-          remove: () => down(cli, [], { killTasks: true }),
+          remove: () => down(cli, [], { stopTasks: !data, killTasks: true }),
         },
       ];
 }

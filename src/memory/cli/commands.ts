@@ -28,7 +28,7 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--on, --node <selector>', "node name or selector, e.g. 'cpus>=4 rack:2'")
     .number('--replicas <count>', 'number of nodes that hold a copy (default: 1)', range)
     .option('--allow-untrusted', 'also use untrusted nodes, unless the region is replicated')
-    .option('--gpu', 'allocate in NVIDIA GPU memory')
+    .option('--gpu', 'allocate in NVIDIA GPU memory (experimental)')
     .option('--persist', 'keep an encrypted copy on disk, so that the region survives a reboot')
     .action(run(async () => (await actions()).allocate));
 

@@ -174,9 +174,9 @@ function isolationRemedy(
 ): string {
   if (isHost) return 'remove --host-network';
   if (!isSandboxed(level))
-    return 'use --isolation sandbox, on a node that has bubblewrap and was started as root (sudo muster up)';
+    return 'use --isolation sandbox, on a node that has bubblewrap and was started as root (sudo muster up, or sudo muster setup)';
   if (features.includes('ports'))
-    return 'install slirp4netns and iproute2 on the node, then run muster doctor and muster restart there';
+    return 'install slirp4netns and iproute2 on the node: sudo muster setup';
   const orProject = features.includes('projects') ? ', or deploy an image from a Compose file' : '';
   return `use a node that was started as root (sudo muster up)${orProject}`;
 }

@@ -150,7 +150,7 @@ export const rules: readonly Rule[] = [
       if (missing.includes('links'))
         return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
       if (missing.includes('project_network'))
-        return 'project networks require a current node with a sandbox, slirp4netns and nftables: run muster doctor on it';
+        return 'project networks require a current node with a sandbox, slirp4netns and nftables: run sudo muster setup on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },
@@ -166,7 +166,11 @@ export const rules: readonly Rule[] = [
       if (needed.includes('microvm'))
         return 'the node cannot run microVMs: run muster doctor on it';
       const isRefused = needed.every((one) => [...levels].every((level) => !isAtLeast(one, level)));
-      const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : '';
+      const remedy =
+        needed.includes('sandbox') && !levels.has('sandbox')
+          ? ' (it has no sandbox: run sudo muster setup on it)'
+          : '';
+      const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : remedy;
       return `needs level ${formatLevels(needed, ' or ')}, the node has ${formatLevels(levels)}${setting}`;
     },
   },

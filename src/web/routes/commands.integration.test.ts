@@ -96,6 +96,7 @@ test('commands and options that use the host, its files or a keyboard are unavai
     ['join'],
     ['leave'],
     ['lab'],
+    ['setup', '--dry-run'],
     ['daemon', 'install'],
     ['backup', '/tmp/x'],
     ['restore', '/tmp/x'],

@@ -41,7 +41,14 @@ export function reuseObstacle(spec: TaskSpec): string | undefined {
 /** The fields that cannot change a successful result. Any other field, also a future one, is compared. */
 const ignored: ReadonlySet<string> = new Set<keyof TaskSpec>([
   ...(['name', 'driver', 'notify', 'priority', 'placement', 'after', 'start_at'] as const),
-  ...(['timeout_ms', 'grace_ms', 'stop_before', 'max_retries', 'retry_on', 'retry_delay_ms'] as const),
+  ...([
+    'timeout_ms',
+    'grace_ms',
+    'stop_before',
+    'max_retries',
+    'retry_on',
+    'retry_delay_ms',
+  ] as const),
   ...(['on_disconnect', 'replace_after_ms', 'queue_if_unsatisfiable', 'receipt', 'reuse'] as const),
   ...(['preemptible', 'fresh_sandbox'] as const),
 ]);

@@ -1,0 +1,153 @@
+/** Plans the changes of `muster setup` to the operating system: packages, AppArmor and the firewall. */
+import { existsSync, realpathSync } from 'node:fs';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { networkInterfaces } from 'node:os';
+import { basename, dirname } from 'node:path';
+import type { Cli } from '../../cli/cli.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import { MusterError, succeeds } from '../../lib/errors.ts';
+import { isLoopback } from '../../lib/ip-address.ts';
+import {
+  describeFailure,
+  findProgram,
+  helperEnvironment,
+  runProgram,
+} from '../../lib/system/programs.ts';
+import { type Config, configuredReach, textOf } from '../../platform/config/model/config.ts';
+import { inboundPorts } from '../../platform/config/model/inbound-ports.ts';
+import { firewalldRules, localNetwork, type Reversible, ufwRules } from '../model/firewall.ts';
+import { missingPackages, packageManagers } from '../model/packages.ts';
+import { recordedUndos, recordUndo, runUndo } from './setup-record.ts';
+
+/** One step of the plan. Planning changes nothing, and every step can be repeated. */
+export interface Change {
+  readonly description: string;
+  /** Whether a running daemon is restarted afterwards. */
+  readonly needsRestart?: boolean;
+  apply(): Promise<unknown>;
+}
+
+export async function applyReversible({
+  apply: [program, ...args],
+  undo,
+}: Reversible): Promise<void> {
+  await recordUndo(undo);
+  await runProgram(program, args);
+}
+
+export async function packageChanges(cli: Cli): Promise<readonly Change[]> {
+  const manager = packageManagers.find(({ program }) => findProgram(program));
+  const packages = missingPackages(manager, (program) => {
+    const path = findProgram(program);
+    // The versions in BusyBox lack options that Muster needs.
+    return path !== undefined && basename(realpathSync(path)) !== 'busybox';
+  });
+  if (packages.length === 0) return [];
+  if (manager === undefined) {
+    await cli.note(
+      `no supported package manager was found; install these yourself: ${packages.join(' ')}`,
+    );
+    return [];
+  }
+  const { program, install, refresh } = manager;
+  // Keep the proxy settings, and keep needrestart from restarting the owner's services.
+  const env = {
+    ...cli.env,
+    ...helperEnvironment,
+    DEBIAN_FRONTEND: 'noninteractive',
+    NEEDRESTART_MODE: 'l',
+  };
+  const run = (...args: string[]) =>
+    runProgram(program, args, { env, timeoutMs: null, outputBytesMax: 64 << 20 });
+  const apply = async () => {
+    if (await succeeds(run(...install, ...packages))) return;
+    if (refresh) await succeeds(run(...refresh));
+    // A package that the distribution lacks must not keep the others from being installed.
+    const failures = new Map<string, string>();
+    for (const name of packages)
+      await run(...install, name).catch((error: unknown) =>
+        failures.set(name, describeFailure(error)),
+      );
+    if (failures.size > 0)
+      throw new MusterError(
+        'UNAVAILABLE',
+        `${program} cannot install ${[...failures.keys()].join(' ')}`,
+        {
+          details: [...failures.values()].at(-1),
+        },
+      );
+  };
+  return [
+    { description: `install with ${program}: ${packages.join(' ')}`, needsRestart: true, apply },
+  ];
+}
+
+const profilePath = '/etc/apparmor.d/muster';
+/** The profile is attached to the unit. On bubblewrap, it would lift the restriction for all users. */
+const appArmorFiles = {
+  [profilePath]: 'abi <abi/4.0>,\n\nprofile muster flags=(unconfined) {\n  userns,\n}\n',
+  '/etc/systemd/system/muster.service.d/muster-apparmor.conf':
+    '[Service]\nAppArmorProfile=-muster\n',
+};
+
+/** Ubuntu 24.04 moves a program into the profile `unprivileged_userns` if it creates a user namespace. */
+export async function appArmorChanges(): Promise<readonly Change[]> {
+  if (!existsSync('/etc/apparmor.d/unprivileged_userns')) return [];
+  if (!(await succeeds(runProgram('aa-enabled', [])))) return [];
+  const missing = Object.entries(appArmorFiles).filter(([path]) => !existsSync(path));
+  const apply = async () => {
+    for (const [path, text] of missing) {
+      await recordUndo(['rm', '-f', path]);
+      await mkdir(dirname(path), { recursive: true });
+      await writeFile(path, `# Written by \`muster setup\`.\n${text}`, { mode: 0o644 });
+    }
+    await applyReversible({
+      apply: ['apparmor_parser', '--replace', profilePath],
+      undo: ['apparmor_parser', '--remove', profilePath],
+    });
+  };
+  const description = `allow user namespaces for the node, with the AppArmor profile ${profilePath}`;
+  return [{ description, needsRestart: missing.length > 0, apply }];
+}
+
+/** Adds rules only to a firewall that is active, and removes the rules for earlier networks and ports. */
+export async function firewallChanges(cli: Cli, config: Config): Promise<readonly Change[]> {
+  const query = async (program: string, arg: string) =>
+    (await runProgram(program, [arg]).catch(() => '')).trim();
+  const hasUfw = (await query('ufw', 'status')).startsWith('Status: active');
+  if (!hasUfw && (await query('firewall-cmd', '--state')) !== 'running') return [];
+  const zoneOf = async (name: string) =>
+    (await query('firewall-cmd', `--get-zone-of-interface=${name}`)) ||
+    (await query('firewall-cmd', '--get-default-zone'));
+  const isClosed = configuredReach(config) === 'outbound' || isLoopback(textOf(config, 'bind'));
+  const ports = inboundPorts(config);
+  const changes: Change[] = [];
+  const wanted = new Set<string>();
+  for (const [name, addresses = []] of isClosed ? [] : Object.entries(networkInterfaces())) {
+    for (const network of new Set(
+      addresses.flatMap(({ cidr }) => localNetwork(name, cidr ?? '') ?? []),
+    )) {
+      const rules = hasUfw
+        ? ufwRules(network, ports)
+        : firewalldRules(network, ports, await zoneOf(name));
+      for (const { undo } of rules) wanted.add(shellWords(undo));
+      changes.push({
+        description: `allow ${network} in ${hasUfw ? 'ufw' : 'firewalld'}: ${ports.join(' ')}`,
+        async apply() {
+          for (const rule of rules) await applyReversible(rule);
+        },
+      });
+    }
+  }
+  if (changes.length === 0 && !isClosed)
+    await cli.note(
+      `this machine is on no private network, so no port is opened; other nodes need: ${ports.join(' ')}`,
+    );
+  const obsolete = (await recordedUndos())
+    .filter((line) => /^(ufw|firewall-cmd) /.test(line) && !wanted.has(line))
+    .map((line) => ({
+      description: `remove an earlier rule: ${line}`,
+      apply: () => runUndo(cli, line),
+    }));
+  return [...obsolete, ...changes];
+}

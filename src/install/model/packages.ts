@@ -1,0 +1,69 @@
+/** The helper programs that `muster setup` installs, and their packages on each distribution. */
+
+interface PackageManager {
+  readonly program: string;
+  /** The arguments that install packages without a prompt, and without removing others. */
+  readonly install: readonly string[];
+  /** The arguments that update the package index, if `install` does not. */
+  readonly refresh?: readonly string[];
+  /** The packages whose names differ from Debian's, by program. */
+  readonly packages: Readonly<Record<string, string>>;
+}
+
+export const packageManagers: readonly PackageManager[] = [
+  {
+    program: 'apt-get',
+    install: [
+      'install',
+      '-qy',
+      '--no-remove',
+      '--no-install-recommends',
+      '-oDPkg::Lock::Timeout=120',
+    ],
+    refresh: ['update', '-q'],
+    packages: {},
+  },
+  {
+    program: 'dnf',
+    install: ['install', '-y'],
+    packages: { ip: 'iproute', 'tini-static': 'catatonit' },
+  },
+  // Arch Linux does not support updating the index without upgrading the whole system.
+  {
+    program: 'pacman',
+    install: ['-S', '--needed', '--noconfirm'],
+    packages: { 'tini-static': 'catatonit' },
+  },
+  {
+    program: 'apk',
+    install: ['add', '--no-cache'],
+    packages: { setpriv: 'setpriv', 'tini-static': 'tini-static' },
+  },
+  {
+    program: 'zypper',
+    install: ['--non-interactive', 'install'],
+    packages: { 'tini-static': 'catatonit' },
+  },
+];
+
+/** Each Debian package, followed by the programs of which one is needed. */
+const helpers = [
+  ['bubblewrap', 'bwrap'],
+  ['iproute2', 'ip'],
+  ['nftables', 'nft'],
+  ['restic', 'restic'],
+  ['runc', 'runc'],
+  ['slirp4netns', 'slirp4netns'],
+  ['tar', 'tar'],
+  ['tini', 'tini-static', 'catatonit', 'docker-init'],
+  ['util-linux', 'setpriv'],
+  ['util-linux', 'unshare'],
+] as const;
+
+export function missingPackages(
+  manager: PackageManager | undefined,
+  isInstalled: (program: string) => boolean,
+): readonly string[] {
+  const missing = helpers.filter(([, ...programs]) => !programs.some(isInstalled));
+  return [...new Set(missing.map(([name, program]) => manager?.packages[program] ?? name))];
+}
