@@ -198,6 +198,17 @@ describe('checkpoints', () => {
     await worker.expect('lend', 'on');
   });
 
+  test('a task saves when its node shuts down, and resumes without a retry', async () => {
+    const flags = ['--checkpoint', 'ckpt', '--retries', '0', '--node', 'worker'];
+    const id = await submit(flags, savesOnTerm);
+    await untilReady(id);
+    await worker.down('--stop-tasks');
+    await untilSaved(id, 1);
+    await worker.up();
+    const { attempts } = await untilState(id, 'completed');
+    assert.deepEqual([attempts?.[0]?.state, await stdoutOf(id)], ['returned', 'saved\n']);
+  });
+
   test('the last periodic save survives the loss of the node, and replaced files are deleted', async () => {
     const script = `cat ckpt/step 2>/dev/null && exit
       save() { echo $1 >ckpt/step.tmp; mv ckpt/step.tmp ckpt/step; }

@@ -6,42 +6,18 @@ function rejected(remedy: string, summary: string): Outcome {
   return { type: 'rejected', remedy, summary };
 }
 
-function knownFailure(symptom: RegExp, summary: string): Outcome {
-  return { type: 'known failure', symptom, summary };
-}
-
-const unexplainedLevels = knownFailure(
-  /needs level 2( or 3)?, the node has 0, 1\n( .*\n)*Suggestion: (change the task|nothing was deployed)/,
-  'The node has no sandbox. The error lists isolation levels, but not how to get a sandbox.',
-);
-const killedAtShutdown = knownFailure(
-  /^the database was killed before it saved/,
-  'A shutdown kills services in bubblewrap without a grace period, so they lose unsaved data. Stop them first.',
-);
-const noOutboundAccess = knownFailure(
-  /^(?!.*needs level).*project networks require a current node with a sandbox/s,
-  "On Linux 6.1 and 6.12, the system unit's `NoNewPrivileges=yes` breaks outbound access and project networks. " +
-    'This also affects the other machines with a system unit, if they have such a kernel. ' +
-    'Set `NoNewPrivileges=no` with `systemctl edit muster`.',
-);
-const tooFewIds = knownFailure(
-  /the node cannot run commands: run muster doctor on it$/m,
-  "Nothing runs, because the user ids for tasks are outside the container's range.",
-);
-
-const brokenSandbox = {
-  task: knownFailure(
-    /^bubblewrap is installed, but the task had no sandbox/,
-    'bubblewrap is installed but does not work, and tasks run without a sandbox.',
-  ),
-  image: unexplainedLevels,
-  auth: knownFailure(
-    /^ERROR: no node.*on a node that has bubblewrap and was started as root/s,
-    'The service is refused, but the error advises bubblewrap and root, which the node already has.',
-  ),
-  compose: unexplainedLevels,
-  volumeBackup: unexplainedLevels,
-};
+const withoutRoot = {
+  installation: 'user',
+  // A container has no udev, which gives every user access to the TUN device.
+  customise: `install -D -m 644 /dev/null /var/lib/systemd/linger/user
+    echo 'z /dev/net/tun 0666' >/etc/tmpfiles.d/tun.conf`,
+  outcomes: {
+    auth: rejected(
+      'sudo muster up',
+      'Start the node as root, or deploy an image from a Compose file.',
+    ),
+  },
+} as const;
 
 const debian = {
   host: 'container',
@@ -55,44 +31,25 @@ export const matrix = {
   'debian-bare': {
     ...debian,
     title: 'Bare Debian',
-    description: 'No optional package',
+    description: 'No optional package before `muster setup`',
     packages: [],
-    outcomes: {
-      image: unexplainedLevels,
-      auth: rejected('a node that has bubblewrap', 'Install bubblewrap.'),
-      compose: rejected(
-        'a sandbox, slirp4netns and nftables',
-        'Install bubblewrap, iproute2, nftables and slirp4netns.',
-      ),
-      volumeBackup: unexplainedLevels,
-    },
+    outcomes: {},
   },
   'debian-package': {
     ...debian,
     title: 'Debian package',
-    description: 'The `.deb` with only the packages that it recommends',
+    description:
+      "The `.deb` with the packages that it recommends; `muster setup` adopts a user's cluster",
     packages: [],
     installation: 'package',
-    outcomes: {
-      volumeBackup: rejected('apt install restic', 'The package does not install restic.'),
-      reboot: killedAtShutdown,
-    },
+    hasQuickStart: true,
+    outcomes: {},
   },
   'no-root': {
     ...debian,
+    ...withoutRoot,
     title: 'No root',
     description: 'A user unit with lingering enabled',
-    installation: 'user',
-    // A container has no udev, which gives every user access to the TUN device.
-    customise: `install -D -m 644 /dev/null /var/lib/systemd/linger/user
-      echo 'z /dev/net/tun 0666' >/etc/tmpfiles.d/tun.conf`,
-    outcomes: {
-      auth: rejected(
-        'sudo muster up',
-        'Start the node as root, or deploy an image from a Compose file.',
-      ),
-      reboot: killedAtShutdown,
-    },
   },
   docker: {
     ...debian,
@@ -116,27 +73,31 @@ export const matrix = {
   'restricted-namespaces': {
     ...debian,
     title: 'Restricted user namespaces',
-    description: 'Wrappers make `bwrap` and `unshare` fail without root; AppArmor is not involved',
+    description:
+      'ufw, and stand-ins for AppArmor that make `bwrap` and `unshare` fail without a profile',
     imitates: 'Ubuntu 24.04',
     customise: `for program in /usr/bin/bwrap /usr/bin/unshare; do
         dpkg-divert --rename $program
         install /srv/guest/restricted.sh $program
-      done`,
-    outcomes: brokenSandbox,
+      done
+      install -D /dev/null /etc/apparmor.d/unprivileged_userns
+      install /srv/guest/apparmor-parser.sh /usr/local/bin/apparmor_parser
+      ln -s /bin/true /usr/local/bin/aa-enabled`,
+    packages: [...helperPackages, 'ufw'],
+    firewall: {
+      enable: 'ufw allow 23,8080/tcp; ufw default reject; ufw logging off; ufw --force enable',
+      list: 'ufw status',
+    },
+    outcomes: {},
   },
   'unprivileged-container': {
     ...debian,
     title: 'Unprivileged container',
-    description: 'A user namespace with 65,536 ids',
+    description:
+      'A user namespace with 65,536 ids, where `muster setup` refuses and advises a user unit',
     imitates: 'LXC on Proxmox',
     host: 'unprivileged container',
-    outcomes: {
-      task: tooFewIds,
-      image: tooFewIds,
-      auth: tooFewIds,
-      compose: tooFewIds,
-      volumeBackup: tooFewIds,
-    },
+    ...withoutRoot,
   },
   'old-programs': {
     ...debian,
@@ -144,16 +105,23 @@ export const matrix = {
     description: "Debian 11, with bubblewrap 0.4 and runc 1.0, but the host's kernel",
     imitates: 'Debian 11, Ubuntu 20.04',
     distribution: { suite: 'bullseye', architecture: 'amd64' },
-    outcomes: brokenSandbox,
+    outcomes: {},
   },
   busybox: {
     ...debian,
     title: 'BusyBox tools',
-    description: 'BusyBox replaces sh, coreutils, grep, sed and tar; glibc and systemd remain',
+    description:
+      'BusyBox replaces sh, coreutils, grep, sed and tar; glibc and systemd remain, and firewalld is active',
     imitates: 'Alpine',
-    packages: [...helperPackages, 'busybox'],
+    packages: [...helperPackages, 'busybox', 'firewalld', 'netbase'],
+    firewall: {
+      enable: `firewall-offline-cmd --add-port=23/tcp --add-port=8080/tcp
+        systemctl enable --now firewalld; firewall-cmd --reload`,
+      list: 'firewall-cmd --list-all; firewall-cmd --permanent --list-all',
+    },
     // GNU find remains, because Debian builds BusyBox without `find -delete`, unlike Alpine.
-    customise: `for path in /bin/sh $(dpkg -L coreutils grep sed tar | grep bin/); do
+    customise: `systemctl disable firewalld
+      for path in /bin/sh $(dpkg -L coreutils grep sed tar | grep bin/); do
         if busybox --list | grep -qxF "\${path##*/}"; then busybox ln -sf /bin/busybox "$path"; fi
       done`,
     outcomes: {
@@ -165,7 +133,8 @@ export const matrix = {
     title: 'cgroup v2',
     description: 'An emulated x86-64 VM with Linux 6.1, 1 GB and no AVX',
     host: 'vm',
-    outcomes: { compose: noOutboundAccess },
+    unobserved: ['compose'],
+    outcomes: {},
   },
   'vm-arm64': {
     ...debian,
@@ -174,6 +143,7 @@ export const matrix = {
     imitates: 'Raspberry Pi 5',
     host: 'vm',
     distribution: { suite: 'trixie', architecture: 'arm64' },
-    outcomes: { compose: noOutboundAccess },
+    unobserved: ['compose'],
+    outcomes: {},
   },
 } satisfies Record<string, MachineKind>;

@@ -41,10 +41,54 @@ const installations = {
 
 async function install(owner: Owner): Promise<void> {
   await owner.run(installations[owner.kind.installation].install);
-  await owner.run('muster daemon install');
+  if (owner.kind.host === 'unprivileged container') {
+    const refusal = await owner.machine.run('root', '/srv/release/current setup --yes');
+    assert.match(refusal.output, /too few user ids.*as an ordinary user, muster daemon install/s);
+  }
+  await (owner.kind.installation === 'user' ? owner.run('muster daemon install') : setUp(owner));
   await owner.untilUp();
   assert.match(await owner.run('muster daemon status'), /STATE +active[^]*AT BOOT +enabled/);
   owner.apiKey = await owner.run('muster keys create --name test --role admin --quiet');
+}
+
+async function setUp(owner: Owner): Promise<void> {
+  const { host, firewall, hasQuickStart } = owner.kind;
+  // Under emulation, each further command would take minutes.
+  if (host === 'vm') return void (await owner.run('muster setup --yes'));
+  const asUser = async (script: string) => {
+    const { status, output } = await owner.machine.run('user', script);
+    assert.equal(status, 0, output);
+    return output;
+  };
+  const setup = 'SUDO_USER=user muster setup';
+  if (firewall) await owner.run(firewall.enable);
+  if (hasQuickStart) {
+    assert.match(await asUser('muster up --detach --memory-port 9000'), /sudo muster setup/);
+    assert.match((await owner.attempt(`${setup} --yes`)).output, /would lose.*--memory-port/s);
+    await asUser(`muster down; muster up --detach
+      muster run --volume early:/data -- sh -c 'echo adopted >/data/file'`);
+  }
+  const before = await owner.run(systemState(owner));
+  assert.match(await owner.run(`${setup} --dry-run`), /run the node now and at every boot/);
+  assert.match((await owner.attempt(setup)).output, /pass --yes/);
+  assert.equal(await owner.run(systemState(owner)), before);
+  assert.match(await owner.run(`${setup} --yes`), /^ok +sandbox[^]*^ok +Compose projects/m);
+  const after = await owner.run(systemState(owner));
+  await owner.run(`${setup} --yes`);
+  assert.equal(await owner.run(systemState(owner)), after, 'a second setup changed the machine');
+  await asUser('muster daemon status; muster run -- true');
+  const report = await owner.run('muster doctor --report >/dev/null; cat muster-report-*.json');
+  assert.match(report, /a separate user per attempt/);
+  assert.doesNotMatch(report, /10\.45\.|\bbox\b/);
+  if (!hasQuickStart) return;
+  const read = `muster run --image ${image} --volume early:/data -- sh -c 'echo >>/data/file && cat /data/file'`;
+  assert.match(await owner.run(read), /^adopted$/m);
+}
+
+/** Returns a script that prints what `muster setup` may change. */
+function systemState({ kind }: Owner): string {
+  return `id user; ls /usr/bin /var/lib; find /etc -name '*muster*' -type f | sort
+    systemctl show --property MainPID muster; ${kind.firewall?.list ?? ''}`;
 }
 
 async function task(owner: Owner): Promise<void> {
@@ -151,12 +195,13 @@ async function reboot(owner: Owner): Promise<void> {
   await owner.machine.reboot();
   await owner.untilUp();
   await checkServices(owner);
-  if (hasDatabase)
-    assert.equal(
-      await query(owner, 'GET+unsaved'),
-      'pears',
-      'the database was killed before it saved',
-    );
+  if (!hasDatabase) return;
+  assert.equal(
+    await query(owner, 'GET+unsaved'),
+    'pears',
+    'the database was killed before it saved',
+  );
+  assert.equal(await query(owner, 'GET+last'), 'plums', 'the database stopped before its client');
 }
 
 async function upgrade(owner: Owner): Promise<void> {
@@ -191,6 +236,10 @@ async function uninstall(owner: Owner): Promise<void> {
   // Under emulation, another start of the daemon would take minutes.
   if (owner.kind.host !== 'vm') {
     await owner.run(`muster daemon uninstall; ${unitIsGone}`);
+    const failed =
+      await owner.attempt(`/usr/local/lib/busybox httpd -f -p 7443 & trap "kill $!" EXIT
+      muster daemon install`);
+    assert.match(failed.output, /systemctl enable --now muster.service failed/);
     await owner.run('muster daemon install');
     await owner.untilUp();
   }
@@ -203,5 +252,10 @@ async function uninstall(owner: Owner): Promise<void> {
     return true;
   });
   assert.doesNotMatch(await owner.run('cat /proc/mounts'), /^\S+ \S*muster/m);
+  if (owner.kind.host !== 'vm')
+    assert.doesNotMatch(
+      (await owner.machine.run('root', systemState(owner))).output,
+      /\(muster\)|etc.*muster|7443|loaded-profile/,
+    );
   if (owner.kind.engine) assert.equal(await owner.run(`${owner.kind.engine} ps --all --quiet`), '');
 }

@@ -7,8 +7,11 @@ services:
     volumes: ['data:/data']
   web:
     image: 127.0.0.1:5000/shop:1
-    # As PID 1, httpd would ignore SIGTERM and delay every stop.
-    command: [sh, -c, 'trap exit TERM; httpd -f -p 8000 -h /www & wait']
+    # The last write succeeds only if the database is stopped after this service.
+    command:
+      - sh
+      - -c
+      - trap 'busybox sleep 1; busybox timeout 5 redis-cli -h db SET last plums; exit' TERM; httpd -f -p 8000 -h /www & wait
     ports: ['8080:8000']
     depends_on: [db]
 volumes:

@@ -43,6 +43,12 @@ export interface MachineKind {
   readonly installation: 'executable' | 'package' | 'user';
   /** The engine that must run the images. */
   readonly engine?: 'docker' | 'podman';
+  /** Whether the ordinary user has a cluster, which `muster setup` must adopt. */
+  readonly hasQuickStart?: boolean;
+  /** The scripts with which the owner enables a firewall, and lists its rules. */
+  readonly firewall?: { readonly enable: string; readonly list: string };
+  /** Steps that must work, but have not been run since their last fault was fixed. */
+  readonly unobserved?: readonly Step[];
   /** A step that is not listed must work. */
   readonly outcomes: Readonly<Partial<Record<Step, Outcome>>>;
 }

@@ -18,6 +18,9 @@ const availablePackages = [
   'crun',
   'catatonit',
   'iptables',
+  'ufw',
+  'firewalld',
+  'netbase',
 ];
 
 /** The part of Debian's essential packages that an unpacked system needs. */
