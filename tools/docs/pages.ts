@@ -4,6 +4,7 @@ import { renderResults } from '../../bench/support/results.ts';
 import { commandsPage } from './commands-page.ts';
 import { composePage } from './compose-page.ts';
 import { configPage } from './config-page.ts';
+import { installPage } from './install-page.ts';
 import { licensesPage } from './licenses-page.ts';
 import { limitsPage } from './limits-page.ts';
 import { metricsPage } from './metrics-page.ts';
@@ -23,6 +24,7 @@ interface GeneratedPage {
  * `tests/tidy` fails if a page differs from its generator's output.
  */
 export const generatedPages: readonly GeneratedPage[] = [
+  { path: 'docs/getting-started/install.md', generate: installPage },
   { path: 'docs/getting-started/platforms.md', generate: platformsPage },
   { path: 'docs/reference/commands.md', generate: commandsPage },
   { path: 'docs/reference/compose.md', generate: composePage },

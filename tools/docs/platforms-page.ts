@@ -31,7 +31,10 @@ function matrixBlocks(kinds: readonly MachineKind[]): readonly string[] {
   return [
     table(
       ['Machine', ...steps.map(([, heading]) => heading)],
-      kinds.map(({ title, outcomes }) => [title, ...steps.map(([step]) => cell(outcomes[step]))]),
+      kinds.map(({ title, outcomes, unobserved }) => [
+        title,
+        ...steps.map(([step]) => (unobserved?.includes(step) ? 'Not run' : cell(outcomes[step]))),
+      ]),
     ),
     notes.map((note, index) => `${index + 1}. ${note}`).join('\n'),
     table(
