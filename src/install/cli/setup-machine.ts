@@ -22,8 +22,8 @@ import { recordedUndos, recordUndo, runUndo } from './setup-record.ts';
 /** One step of the plan. Planning changes nothing, and every step can be repeated. */
 export interface Change {
   readonly description: string;
-  /** Whether a running daemon is restarted afterwards. */
-  readonly needsRestart?: boolean;
+  /** Called after `apply`. Returns whether a running daemon must restart. */
+  needsRestart?(): boolean;
   apply(): Promise<unknown>;
 }
 
@@ -35,13 +35,15 @@ export async function applyReversible({
   await runProgram(program, args);
 }
 
+/** The versions in BusyBox do not count, because they lack options that Muster needs. */
+function isInstalled(program: string): boolean {
+  const path = findProgram(program);
+  return path !== undefined && basename(realpathSync(path)) !== 'busybox';
+}
+
 export async function packageChanges(cli: Cli): Promise<readonly Change[]> {
   const manager = packageManagers.find(({ program }) => findProgram(program));
-  const packages = missingPackages(manager, (program) => {
-    const path = findProgram(program);
-    // The versions in BusyBox lack options that Muster needs.
-    return path !== undefined && basename(realpathSync(path)) !== 'busybox';
-  });
+  const packages = missingPackages(manager, isInstalled);
   if (packages.length === 0) return [];
   if (manager === undefined) {
     await cli.note(
@@ -78,7 +80,11 @@ export async function packageChanges(cli: Cli): Promise<readonly Change[]> {
       );
   };
   return [
-    { description: `install with ${program}: ${packages.join(' ')}`, needsRestart: true, apply },
+    {
+      description: `install with ${program}: ${packages.join(' ')}`,
+      needsRestart: () => missingPackages(manager, isInstalled).length < packages.length,
+      apply,
+    },
   ];
 }
 
@@ -107,7 +113,7 @@ export async function appArmorChanges(): Promise<readonly Change[]> {
     });
   };
   const description = `allow user namespaces for the node, with the AppArmor profile ${profilePath}`;
-  return [{ description, needsRestart: missing.length > 0, apply }];
+  return [{ description, needsRestart: () => missing.length > 0, apply }];
 }
 
 /** Adds rules only to a firewall that is active, and removes the rules for earlier networks and ports. */

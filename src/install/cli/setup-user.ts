@@ -146,5 +146,5 @@ export async function accessChanges(
     await (await cli.daemonCode.commands()).recordConsent(cli.home, null, 'socket_group', group);
   };
   const description = `let ${name} submit work without sudo after the next login, as a member of the group ${group}`;
-  return [{ description, needsRestart: configured === null, apply }];
+  return [{ description, needsRestart: () => configured === null, apply }];
 }

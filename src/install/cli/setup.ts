@@ -47,8 +47,7 @@ export async function setup(
     await assertCanStart(cli, adopted ?? cli.home);
     if (user && adopted) node.push(await adoption(cli, user, adopted, config));
     if (user) node.push(...(await accessChanges(cli, user, config)));
-    const needsRestart = [...machine, ...node].some((change) => change.needsRestart);
-    node.push(await startChange(cli, { needsRestart, isNew: !isMember && !adopted }));
+    node.push(await startChange(cli, [...machine, ...node], { isNew: !isMember && !adopted }));
     if (user?.nodeHome && !adopted)
       await cli.note(`root already has a node, so the node in ${user.nodeHome} stays separate`);
   }
@@ -94,7 +93,8 @@ async function assertCanStart(cli: Cli, home: string): Promise<void> {
 
 async function startChange(
   cli: Cli,
-  { needsRestart, isNew }: { readonly needsRestart: boolean; readonly isNew: boolean },
+  earlier: readonly Change[],
+  { isNew }: { readonly isNew: boolean },
 ): Promise<Change> {
   const hasSystemd = await createSystemctl('system').isRunning();
   const isActive = (await serviceState(cli)) === 'active';
@@ -106,7 +106,7 @@ async function startChange(
     async apply() {
       if (!isActive && (await isNodeRunning(cli.home))) await down(cli, [], {});
       await (hasSystemd ? installService(cli, [], {}) : up(cli, [], { detach: true }));
-      if (isActive && needsRestart) await restartService(cli);
+      if (isActive && earlier.some((change) => change.needsRestart?.())) await restartService(cli);
     },
   };
 }
