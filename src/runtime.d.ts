@@ -5,6 +5,7 @@
 declare namespace Bun {
   /** Returns the width in terminal columns. */
   function stringWidth(text: string): number;
+  const YAML: { parse(text: string): unknown };
   interface SqlQuery {
     /** Returns each row as an array of its columns. */
     values(): PromiseLike<readonly (readonly unknown[])[]>;

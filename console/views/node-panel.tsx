@@ -2,6 +2,7 @@
 
 import { useSignal } from '@preact/signals';
 import type { GpuView, NodeDetailView, NodeView, TaskView } from '../../src/client/client.ts';
+import { gpuFailures } from '../../src/domain/runtimes/gpu-runtimes.ts';
 import { formatSize } from '../../src/lib/size.ts';
 import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
@@ -217,6 +218,9 @@ function NodeGpus({
               ? ''
               : ` (limited by ${sanitise(gpu.pcie.limited_by)})`}
           </span>
+          {gpuFailures(gpu.self_tests).map((failure) => (
+            <p key={failure}><Verdict level="danger">{sanitise(`The GPU ${failure}`)}</Verdict></p>
+          ))}
           {gpu.problem === undefined ? null : (
             <div>
               <Verdict level="danger">{sanitise(gpu.problem)}</Verdict>

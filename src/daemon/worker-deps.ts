@@ -20,6 +20,7 @@ import { TransferCap } from '../lib/transfer-cap.ts';
 import { isTermux } from '../nodes/inventory/model/platform-detection.ts';
 import { HostProbe } from '../nodes/inventory/probes/host-probe.ts';
 import { MachineGpus } from '../nodes/inventory/probes/machine-gpus.ts';
+import { withSelfTests } from '../nodes/inventory/probes/tested-gpus.ts';
 import { withMountCheck } from '../nodes/lending/mounted-shares.ts';
 import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
 import { InputPresence } from '../nodes/lending/user-activity.ts';
@@ -143,7 +144,7 @@ async function linuxAdapters(context: NodeContext, host: Host): Promise<SystemAd
     ...workloads,
     workFiles: new ProcessWorkFiles({ directories: workloads.directories, clock }),
     probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
-    gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
+    gpus: withSelfTests(new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }), workloads.driver, clock),
     presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),
     consoleRedirect: redirectsToConsole(context.config)
       ? createConsoleRedirect({

@@ -11,6 +11,7 @@ import type { OciFeature } from '../domain/runtimes/oci-features.ts';
 import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
+import type { GpuBind } from './gpu/model/image-files.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 import type { VolumeJob } from './volumes/model/jobs.ts';
@@ -257,8 +258,8 @@ export interface Launch {
   readonly joinedNetwork?: JoinedNetwork;
   /** Set instead of `joinedNetwork` if the driver creates the namespace. Returns the completed launch. */
   readonly joinNetwork?: (created: { pid: number; userNamespace: string }) => Promise<Launch>;
-  /** UUIDs of the GPUs assigned to the attempt. */
-  readonly gpus?: readonly string[];
+  /** The files of the GPUs' driver, to mount read-only. Only `withGpus` sets it. */
+  readonly gpuBinds?: readonly GpuBind[];
   /** Device files, such as those of GPUs, to expose in the sandbox. */
   readonly devices?: readonly string[];
   /** Hard limits; absent means none beyond the node's own. */
@@ -282,6 +283,12 @@ export interface Launch {
   readonly leased: boolean;
   /** Time remaining on the lease at launch. Absent: the driver's default. */
   readonly leaseMs?: number;
+}
+
+export interface GpuTestRequest extends Pick<Launch, 'isolationLevel' | 'image'> {
+  readonly devices: readonly string[];
+  /** The value of CUDA_VISIBLE_DEVICES. */
+  readonly cudaDevice: string;
 }
 
 /** Current resource usage, summed over an attempt's processes. An absent field was not measured. */
@@ -355,6 +362,8 @@ export interface Driver {
    * reason.
    */
   launch(launch: Launch): Promise<void>;
+  /** Initialises a GPU's driver in an attempt. Resolves with null, or with the reason for the failure. */
+  testGpu?(request: GpuTestRequest): Promise<string | null>;
   /** Returns the stream for the attempt's stdin. Ending the stream closes the process's stdin. */
   stdin(key: AttemptKey): Promise<Writable>;
   /** Sends a signal to every process of the attempt. A no-op if it has ended. */

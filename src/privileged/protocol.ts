@@ -63,6 +63,8 @@ const stream = Type.Enum(['stdout', 'stderr']);
 /** The tag of a socket that the daemon has offered; see socket-handover.ts. */
 const socket = Count;
 
+const image = matching('^[A-Za-z0-9][A-Za-z0-9:._-]*$');
+
 const launch = fields({
   key,
   directory,
@@ -82,7 +84,7 @@ const launch = fields({
     container: ContainerOptions,
     privileged: Flag,
     confirmedProject: Name,
-    image: matching('^[A-Za-z0-9][A-Za-z0-9:._-]*$'),
+    image,
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),
       Type.String(),
@@ -109,7 +111,6 @@ const launch = fields({
     listeners: Type.Array(fields({ port: Port, protocol: Type.Enum(['tcp', 'udp']) })),
     links: Type.Record(Name, Port),
     project: ProjectNetwork,
-    gpus: Type.Array(Name),
     devices: Type.Array(AbsolutePath),
     // A container engine rounds a fraction down, and treats 0 as no limit.
     memoryBytes: Count,
@@ -120,8 +121,8 @@ const launch = fields({
     diskBytes: Amount,
     leaseMs: Amount,
   }),
-  // The daemon must not choose a namespace to join.
-} satisfies Record<Exclude<keyof Launch, 'joinedNetwork' | 'joinNetwork'>, TSchema>);
+  // The daemon must not choose a namespace to join, or files of the host.
+} satisfies Record<Exclude<keyof Launch, 'joinedNetwork' | 'joinNetwork' | 'gpuBinds'>, TSchema>);
 
 /** The privileged process stores an assignment for the next daemon, and reads only its key. */
 const assignment = Type.Unsafe<Assignment>(Type.Object({ taskId: TaskId, attempt: Count }));
@@ -182,6 +183,9 @@ export const privilegedOperations = {
   'driver.start': operation(Nothing).returns<DriverCapabilities>(),
   'driver.stop': operation(Nothing).returns<void>(),
   'driver.launch': operation(launch).returns<void>(),
+  'driver.testGpu': operation(
+    fields({ isolationLevel, devices: Type.Array(AbsolutePath), cudaDevice: Text, ...optional({ image }) }),
+  ).returns<string | null>(),
   'driver.adopt': operation(fields({ key, directory })).returns<'running' | 'unknown'>(),
   'driver.stdin': operationWithBody(fields({ key })).returns<void>(),
   'driver.signal': operation(

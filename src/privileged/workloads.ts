@@ -9,6 +9,7 @@ import { isAtLeast } from '../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
 import { ContainerDriver } from '../drivers/container/container-driver.ts';
 import { routedDriver } from '../drivers/container/routed-driver.ts';
+import { withGpus } from '../drivers/gpu/gpu-driver.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
 import { ProjectRecords } from '../drivers/network/projects/records.ts';
@@ -65,7 +66,8 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
   });
   const containers = { ...common, directory: join(home, 'containers'), env: process.env };
   const container = isAtLeast(levelMax, 'container') ? new ContainerDriver(containers) : undefined;
-  const driver = withProjectNetworks(container ? routedDriver(exec, container) : exec, {
+  const routed = container ? routedDriver(exec, container) : exec;
+  const driver = withProjectNetworks(withGpus(routed, attemptsDirectory, clock), {
     clock,
     log,
     attemptsDirectory,

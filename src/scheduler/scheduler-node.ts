@@ -502,7 +502,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
       return sum + Math.min(bytes, this.#memoryBytes.get(taskId) ?? 0);
     }, 0);
     this.reportedGpus = gpus;
-    const { count } = this.gpus;
+    const { signature } = this.gpus;
     const hasMoreGpuCapacity = this.gpus.recordMeasurement(gpus);
     const { memoryBytes, diskBytes, isGpu } = this.#missed;
     // Measurements always fluctuate, so report a change only if it could admit a rejected task.
@@ -511,8 +511,9 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
       this.diskFreeBytes >= diskBytes ||
       (isGpu && hasMoreGpuCapacity);
     if (mayFitNow) this.#missed = nothingMissed;
-    if (count !== this.gpus.count) this.resized();
-    if (mayFitNow || count !== this.gpus.count) this.changed();
+    const hasOtherGpus = signature !== this.gpus.signature;
+    if (hasOtherGpus) this.resized();
+    if (mayFitNow || hasOtherGpus) this.changed();
     return mayFitNow;
   }
 

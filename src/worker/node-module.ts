@@ -125,12 +125,17 @@ export function tasksModule(
     async start() {
       await cache.start();
       await worker.start();
+      gpus.tests?.begin({
+        levels: () => worker.capabilities ? allowedLevels(worker.capabilities, config['worker.isolation_min'].text) : [],
+        changed: () => void metricsSampler.reportNow(),
+      });
       applyLending();
       scheduleSweep();
     },
     async stop() {
       cancelSweep?.();
       live.stop();
+      await gpus.tests?.end();
       await worker.stop();
     },
     linkHandlers: {

@@ -30,8 +30,7 @@ sed 's|"/.*/bin/python"|"/opt/jupyter/bin/python"|' "$1/$kernel" >"$3/kernel.jso
 mount --bind "$3/kernel.json" "$3/opt/jupyter/$kernel"
 mount --rbind "$3/opt" /opt
 mount --bind "$3/srv" /srv
-mknod -m 666 /dev/net/tun c 10 200
-for name in nvidia0 nvidia1; do cp -a /dev/null "/dev/$name"; done`;
+mknod -m 666 /dev/net/tun c 10 200`;
 
 /** Runs a cell over the kernel's WebSocket, as the browser does. Arguments: kernel ID, API key, code. */
 const runCell = `

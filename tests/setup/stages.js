@@ -171,6 +171,10 @@ export const stages = [
       'busybox',
       'caddy',
       'cargo',
+      'clinfo',
+      'mesa-vulkan-drivers',
+      'pocl-opencl-icd',
+      'vulkan-tools',
       'cosign',
       'docker-compose',
       'docker.io',
@@ -278,6 +282,7 @@ export const stages = [
     wants: [
       'bubblewrap',
       'docker-compose',
+      'g++',
       'iproute2',
       'jupyterlab',
       'llama.cpp=*=cpu*',

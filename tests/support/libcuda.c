@@ -8,6 +8,7 @@
 #include <string.h>
 
 enum { SUCCESS = 0, INVALID_VALUE = 1, OUT_OF_MEMORY = 2, NOT_INITIALIZED = 3, INVALID_DEVICE = 101, INVALID_CONTEXT = 201 };
+enum { NO_DEVICE = 100, UNKNOWN = 999 };
 enum { REGIONS = 64 };
 
 /* Device addresses are not valid host addresses, so dereferencing one crashes, as with the real driver. */
@@ -47,8 +48,20 @@ static unsigned char *at(unsigned long long address, size_t size) {
   return offset + size <= regions[index].size ? regions[index].bytes + offset : NULL;
 }
 
+static int opens(const char *path) {
+  FILE *file = fopen(path, "r+");
+  return file != NULL && fclose(file) == 0;
+}
+
 int cuInit(unsigned flags) {
   int code = outcome(__func__);
+#ifdef NEEDS_DEVICES
+  const char *visible = getenv("CUDA_VISIBLE_DEVICES");
+  int count = opens("/dev/nvidia0") + opens("/dev/nvidia1");
+  if (!opens("/dev/nvidiactl") || count == 0) return NO_DEVICE;
+  if (visible != NULL && (*visible == 0 || atoi(visible) >= count)) return NO_DEVICE;
+  if (!opens("/dev/nvidia-uvm")) return UNKNOWN;
+#endif
   is_ready = code == SUCCESS && flags == 0;
   return code;
 }

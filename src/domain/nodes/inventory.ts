@@ -2,6 +2,7 @@
  * Schemas of the hardware profile and metrics in the `register`, `heartbeat` and `metrics`
  * messages.
  */
+import { GpuTest } from '../runtimes/gpu-runtimes.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { clusterLimits } from '../cluster/limits.ts';
 import { taskLimits } from '../tasks/limits.ts';
@@ -75,6 +76,8 @@ export const Gpu = Type.Object({
   state: Type.Optional(Type.Enum(['ok', 'lost', 'no_driver'])),
   /** The reason if `state` is not `ok`. */
   problem: Type.Optional(text(256)),
+  /** One entry for each runtime of the node. Absent if the node does not test this GPU. */
+  self_tests: Type.Optional(Type.Array(GpuTest, { maxItems: 8 })),
   /** PCI address: `0000:af:00.0`. */
   bus: Type.Optional(text(32)),
   driver: Type.Optional(text(64)),

@@ -1,5 +1,7 @@
 /** The resource types that tasks request and nodes offer. */
 
+import type { GpuRuntime, GpuTest } from '../runtimes/gpu-runtimes.ts';
+
 /** A GPU that is available to tasks. */
 export interface LentGpu {
   readonly id: number;
@@ -22,6 +24,7 @@ export interface LentGpu {
   readonly hasExternalProcesses: boolean;
   /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
   readonly pcieLanes: number;
+  readonly selfTests?: readonly GpuTest[];
   /** GPU memory in use, in bytes, by task id. */
   readonly usedByTask: ReadonlyMap<string, number>;
 }
@@ -39,6 +42,8 @@ export interface GpuDemand {
   readonly memoryBytes: number | null;
   /** Minimum compute capability, such as 8.6, or null for any. */
   readonly computeCapability: number | null;
+  /** The task uses the first of these that the node has. */
+  readonly runtimes?: readonly GpuRuntime[];
   /** Filter from the node selector. If absent, any GPU is acceptable. */
   readonly matchesSelector?: (gpu: LentGpu) => boolean;
 }

@@ -1,5 +1,6 @@
 /** The results of the tests that the runtimes run on a node. */
 import { Texts, Type, type Wire } from '../../lib/schema.ts';
+import { GpuTest } from './gpu-runtimes.ts';
 
 export const SelfTest = Type.Object({
   isolation_levels: Texts,
@@ -7,6 +8,7 @@ export const SelfTest = Type.Object({
   limits: Type.String({ description: 'cgroup-v2, cgroup-v1, rlimit or none' }),
   network_features: Texts,
   oci_features: Texts,
+  gpus: Type.Optional(Type.Array(Type.Object({ name: Type.String(), tests: Type.Array(GpuTest) }))),
   notes: Type.Array(Type.String(), { description: 'why features are missing, as `TOPIC: REASON`' }),
 });
 export type SelfTest = Wire<typeof SelfTest>;

@@ -18,8 +18,9 @@ import {
   readProcessStat,
 } from '../../lib/system/process-table.ts';
 import type { HeldImage } from '../../platform/link/ports.ts';
+import { gpuVariables } from '../gpu/model/image-files.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
-import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
+import { environmentOf, isForMachine, stopSignalOf } from '../images/model/documents.ts';
 import { redactHostPaths, throwImageNotFound } from '../images/model/image-errors.ts';
 import { workdirToKeep } from '../images/workdir-files.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
@@ -220,7 +221,9 @@ export class ContainerDriver implements Driver {
     checkMountPaths(launch);
     this.#options.volumes.assertExist(launch.existingVolumes);
     using attemptDirectory = Directory.open(directory);
-    await attemptDirectory.writeFile('environment', environmentFile(env), 0o600);
+    const { Config: config = {} } = (launch.gpuBinds && (await engine.inspect('image', image))) ?? {};
+    const added = gpuVariables(launch.gpuBinds, { ...environmentOf({ config }), ...env });
+    await attemptDirectory.writeFile('environment', environmentFile({ ...env, ...added }), 0o600);
     // Any user in the container may write to work/. The private parent directory keeps host users
     // out.
     await attemptDirectory.chmod('', 0o700);

@@ -39,15 +39,7 @@ function textOf(overrides: Partial<Parameters<typeof createArguments>[0]>): stri
 }
 
 test('a container gets only the GPUs reserved for it', () => {
-  const gpus = ['GPU-1', 'GPU-2'];
-  assert.match(
-    textOf({ gpus, devices: ['/dev/nvidia0'] }),
-    / --gpus "device=GPU-1,GPU-2" sha256:1 /,
-  );
-  assert.match(
-    textOf({ gpus: ['0000:03:00.0'], devices: ['/dev/kfd'] }),
-    / --device \/dev\/kfd sha/,
-  );
+  assert.match(textOf({ devices: ['/dev/kfd'] }), / --device \/dev\/kfd --group-add 44 sha/);
   assert.ok(!/ --(gpus|device) .* sha256:1 /.test(textOf({})));
 });
 

@@ -70,8 +70,7 @@ export function createArguments(
       ? []
       : [secret(secretFiles.files, secretsMountPath), secret(secretFiles.variables, variablesFile)];
   const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
-  const { gpus = [], devices = [], container = {} } = launch;
-  const nvidia = gpus.filter((uuid) => uuid.startsWith('GPU-') || uuid.startsWith('MIG-'));
+  const { gpuBinds = [], devices = [], container = {} } = launch;
   return [
     ...['create', '--name', name, '--label', `${directoryLabel}=${directory}`],
     ...['--log-driver', 'none', '--env-file', `${directory}/environment`],
@@ -84,7 +83,7 @@ export function createArguments(
     ]),
     ...readOnly.flatMap(([source, target]) => ['--mount', `${bindOf(source, target)},readonly`]),
     ...(mounts.exposesPrivateFiles && !isPrivileged(launch)
-      ? readerOf(launch, deviceGroups)
+      ? readerOf(launch)
       : userOf(launch)),
     ...(writesToHost(launch) && !isPrivileged(launch) ? withoutSetuid(directory) : []),
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
@@ -118,9 +117,9 @@ export function createArguments(
     ...(cpus ? ['--cpus', String(Math.max(cpus, 0.01))] : []),
     ...['--pids-limit', String(pids ?? driverLimits.processesDefault)],
     ...(fileSizeBytes === undefined ? [] : ['--ulimit', `fsize=${fileSizeBytes}`]),
-    // Docker requires the quotes, because an unquoted comma starts another option.
-    ...(nvidia.length === 0 ? [] : ['--gpus', `"device=${nvidia.join()}"`]),
-    ...(nvidia.length > 0 ? [] : devices.flatMap((path) => ['--device', path])),
+    ...devices.flatMap((path) => ['--device', path]),
+    ...deviceGroups.flatMap((gid) => ['--group-add', String(gid)]),
+    ...gpuBinds.flatMap(({ source, target }) => ['--mount', `${bindOf(source, target)},readonly`]),
     ...(launch.stdin ? ['--interactive'] : []),
     ...[launch.image, ...(keepsEntrypoint ? command : args)],
   ];
@@ -151,7 +150,7 @@ function userOf({ container }: Launch): string[] {
   return container?.user === undefined ? [] : ['--user', container.user];
 }
 
-function readerOf({ env, container = {} }: Launch, groups: readonly number[]): string[] {
+function readerOf({ env, container = {} }: Launch): string[] {
   if (container.user !== undefined || container.group_add?.length) {
     throw new MusterError(
       'UNSATISFIABLE',
@@ -163,10 +162,9 @@ function readerOf({ env, container = {} }: Launch, groups: readonly number[]): s
     );
   }
   const home = env['HOME'] === undefined ? ['--env', 'HOME=/work'] : [];
-  const groupArgs = groups.flatMap((gid) => ['--group-add', String(gid)]);
   // A setuid program in the image would make the container root again.
   const confined = container.no_new_privileges ? [] : ['--security-opt', 'no-new-privileges'];
-  return ['--user', `${readerId}:${readerId}`, ...home, ...groupArgs, ...confined];
+  return ['--user', `${readerId}:${readerId}`, ...home, ...confined];
 }
 
 function workdirOf(launch: Launch, { WorkingDir: imageWorkdir }: ImageConfig): string[] {

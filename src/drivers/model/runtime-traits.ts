@@ -24,7 +24,7 @@ export interface RuntimeTraits {
    * - `engine`: from a container engine, which supports every network mode.
    */
   readonly network: 'host' | 'runner' | 'runner or empty' | 'engine';
-  /** Whether a container engine runs the attempt. It takes GPUs by UUID, and mounts by host path. */
+  /** Whether a container engine runs the attempt. It takes mounts by host path. */
   readonly isEngine?: boolean;
   /** Set if the attempt is a virtual machine, which has a fixed size and whose ports are forwarded. */
   readonly guest?: {

@@ -81,6 +81,10 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
   }
   for (const { source, target, read_only = false } of options.host_paths ?? [])
     mounts.direct(source, target, read_only);
+  for (const { source, target } of launch.gpuBinds ?? []) {
+    const place = { base: dirname(source), path: basename(source) };
+    mounts.attached({ ...place, isMapped: false, isReadOnly: true }, target);
+  }
   if (secretsFolder !== undefined) {
     const source = { base: secretsFolder, path: secretFiles.files };
     mounts.attached({ ...source, isMapped: false, isReadOnly: true }, secretsMountPath);

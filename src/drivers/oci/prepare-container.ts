@@ -14,6 +14,7 @@ import {
 } from '../../lib/system/process-table.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import { assertContainerOptions, extraHostsOf, isPrivileged } from '../container/launch-options.ts';
+import { gpuVariables } from '../gpu/model/image-files.ts';
 import { type ContainerUser, containerIdMax, resolveUser } from '../images/model/accounts.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import {
@@ -157,6 +158,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
       ...(options.tty && { TERM: 'xterm' }),
       ...environmentOf(image.config),
       ...launch.env,
+      ...gpuVariables(launch.gpuBinds, { ...environmentOf(image.config), ...launch.env }),
       ...Object.fromEntries(secretVariables),
       [attemptVariable]: attemptName(launch.key),
     },

@@ -104,7 +104,7 @@ export function explain({ exitCode, signal, reason }: DriverExit, stderr: string
 
 /** Runs a command as an attempt that only the caller observes. Never rejects. */
 export async function runProbe(
-  deps: { driver: DriverUnderTest; host: ExecHost; clock: Clock },
+  deps: { driver: DriverUnderTest; host: Pick<ExecHost, 'attemptsDirectory'>; clock: Clock },
   level: IsolationLevel,
   command: readonly string[],
   options: ProbeOptions = {},
@@ -112,7 +112,7 @@ export async function runProbe(
   const { driver, host, clock } = deps;
   const { timeoutMs = probeMsMax, network = 'none', memoryBytes, series, abort } = options;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
-  const directory = join(host.attemptsDirectory, driverDirectoryName, key.taskId);
+  const directory = join(host.attemptsDirectory, driverDirectoryName, `${key.taskId}.1`);
   const launch: Launch = {
     key,
     directory,

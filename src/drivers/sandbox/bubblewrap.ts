@@ -74,7 +74,7 @@ export interface SandboxSettings {
 export function bubblewrapArguments(settings: SandboxSettings): string[] {
   const { image, newNetwork } = settings;
   const groupDirectory = settings.groupDirectory === undefined ? [] : [settings.groupDirectory];
-  const forDevices = image || settings.devices.length === 0 ? [] : settings.system.forDevices;
+  const forDevices = settings.devices.length === 0 ? [] : settings.system.forDevices;
   const { uid, gid } = image?.user ?? settings.user ?? { uid: sandboxUid, gid: sandboxUid };
   return [
     ...['--unshare-user', '--unshare-pid', '--unshare-ipc', '--unshare-uts'],
@@ -85,6 +85,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...(image ? imageMounts(image, settings) : systemMounts(settings)),
     ...['--proc', '/proc', '--dev', '/dev'],
     ...settings.devices.flatMap(([file, mountPath]) => ['--dev-bind-try', file, mountPath]),
+    ...(image && forDevices.length > 0 ? tmpfsOptions('/sys', { ...settings, memoryBytes: 1 }) : []),
     ...forDevices.flatMap((path) => ['--ro-bind-try', path, path]),
     ...(settings.supportsTmpfsSize
       ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)]

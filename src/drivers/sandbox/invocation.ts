@@ -4,6 +4,7 @@ import { basename, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
+import { gpuDirectory, gpuVariables } from '../gpu/model/image-files.ts';
 import type { Launch } from '../ports.ts';
 import { deviceNumbers } from '../process/device-numbers.ts';
 import type { ExecHost } from '../process/host-types.ts';
@@ -35,13 +36,18 @@ export async function invokeSandbox(
   const { sandbox } = host;
   if (!sandbox) throw new MusterError('UNSATISFIABLE', 'this node has no sandbox');
   const work = launch.workdir ?? image?.directory ?? '/work';
-  const env = commandEnvironment(launch, {
+  const ownEnv = commandEnvironment(launch, {
     user: image?.user.name ?? sandboxUser,
     home: image?.home ?? '/work',
     temporary: '/tmp',
     work,
     imageEnv: image?.env,
   });
+  const env = { ...ownEnv, ...gpuVariables(launch.gpuBinds, ownEnv) };
+  // The image is read-only, and has no mount points at the files' usual paths.
+  const gpuBinds = (launch.gpuBinds ?? [])
+    .filter(({ target }) => target.startsWith(gpuDirectory))
+    .map((bind) => ({ ...bind, isReadOnly: true }));
   const ownCommand = image?.command ?? launch.command;
   const command = launch.terminal ? terminalPlaceholder(ownCommand) : ownCommand;
   const options = bubblewrapArguments({
@@ -63,7 +69,7 @@ export async function invokeSandbox(
     newNetwork: launch.network === 'none' && runner.network === 'host',
     devices: await openDevices(host, launch, visibleDirectory),
     readOnlyMounts: shownDirectories(secretsFolder),
-    binds: visibleBinds(host, binds),
+    binds: visibleBinds(host, [...gpuBinds, ...binds]),
     supportsTmpfsSize: sandbox.supportsTmpfsSize,
     memoryBytes: launch.memoryBytes,
     itemRunner,

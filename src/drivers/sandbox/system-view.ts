@@ -74,6 +74,7 @@ const toolchainInOpt =
 const deviceDirectories = [
   '/sys/devices',
   '/sys/bus/pci',
+  '/sys/bus/platform',
   '/sys/class/drm',
   '/sys/class/kfd',
   '/sys/class/pci_bus',
@@ -87,7 +88,7 @@ const deviceDirectories = [
  * owner.
  */
 const copiedEtc =
-  /^(ld\.so\.cache|localtime|timezone|os-release|mime\.types|protocols|services|fonts|magic|locale\.alias|python[\d.]*|java[\w.-]*|perl|R|julia|static)$/;
+  /^(ld\.so\.cache|localtime|timezone|os-release|mime\.types|protocols|services|fonts|magic|locale\.alias|python[\d.]*|java[\w.-]*|perl|R|julia|OpenCL|vulkan|glvnd|static)$/;
 /**
  * Entries of /etc that are mounted instead of copied, because a copy would go stale. Each mount
  * costs 40 µs per attempt.

@@ -1,4 +1,5 @@
 /** Table views for nodes, GPUs and join requests. */
+import { gpuFailures } from '../../domain/runtimes/gpu-runtimes.ts';
 import type { Tone } from '../../cli/output.ts';
 import {
   type Column,
@@ -174,8 +175,10 @@ const gpuHotCelsius = 85;
 
 const percent = (value: number): string => `${Math.round(value)} %`;
 
-function gpuStateText({ state = 'ok', problem, node_state: nodeState }: GpuView): string {
+function gpuStateText({ state = 'ok', problem, node_state: nodeState, self_tests }: GpuView): string {
   if (nodeState !== 'online') return `node ${nodeState}`;
+  const [failure] = gpuFailures(self_tests);
+  if (failure !== undefined) return failure;
   const name = state === 'no_driver' ? 'no driver' : state;
   return state === 'ok' || problem === undefined ? name : `${name}: ${problem}`;
 }

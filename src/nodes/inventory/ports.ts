@@ -3,6 +3,9 @@
  */
 
 import type { Gpu, MachineProfile, SystemMetrics } from '../../domain/nodes/inventory.ts';
+import type { GpuRuntime } from '../../domain/runtimes/gpu-runtimes.ts';
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
+import type { SelfTest } from '../../domain/runtimes/self-test.ts';
 import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
@@ -88,8 +91,27 @@ export interface GpuAccess {
   readonly env: Readonly<Record<string, string>>;
 }
 
+export interface GpuTestListener {
+  /** The isolation levels that tasks may use now. */
+  levels(): readonly IsolationLevel[];
+  changed(): void;
+}
+
+/** Tests each GPU in each runtime, in the background. */
+export interface GpuTests {
+  /** Call this once the driver has started. */
+  begin(listener: GpuTestListener): void;
+  /** Starts no more tests, and waits for the running one. */
+  end(): Promise<void>;
+  results(): NonNullable<SelfTest['gpus']>;
+  /** Waits for pending tests, and rejects with UNAVAILABLE if one has failed. */
+  assertPassed(uuids: readonly string[], runtime: GpuRuntime): Promise<void>;
+}
+
 /** Discovers and monitors the host's GPUs. Started and stopped once. */
 export interface GpuProbe {
+  /** Absent on Windows and macOS. */
+  readonly tests?: GpuTests;
   /** Resolves when the GPUs have been discovered, or after a timeout of a few seconds. */
   start(): Promise<void>;
   /** Stops monitoring. Idempotent. */

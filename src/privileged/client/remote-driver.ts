@@ -13,6 +13,7 @@ import type {
   DriverEvents,
   DriverExit,
   DriverLoad,
+  GpuTestRequest,
   ImageSource,
   Launch,
   WorkerDriver,
@@ -97,6 +98,10 @@ export class RemoteDriver implements WorkerDriver {
   async launch(launch: Launch): Promise<void> {
     const channel = await this.#connection.channel();
     await this.#track(channel, launch, channel.call('driver.launch', launch));
+  }
+
+  testGpu(request: GpuTestRequest): Promise<string | null> {
+    return this.#connection.call('driver.testGpu', request);
   }
 
   async adopt(attempt: AttemptKey, directory: string): Promise<'running' | 'unknown'> {

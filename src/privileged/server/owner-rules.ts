@@ -55,6 +55,10 @@ export function assertLaunchAllowed(
   }
   if ((volumes ?? caches) !== undefined && !isSandboxed(isolationLevel))
     throw denied('volumes and caches require a sandbox', isolationLevel);
+  assertGpuDevices(devices);
+}
+
+export function assertGpuDevices(devices: readonly string[]): void {
   const device = devices.find((path) => !gpuDevice.test(path));
   if (device !== undefined) throw denied('the device is not a GPU', device);
 }

@@ -7,6 +7,7 @@ import {
   type GpuDemand,
   type Resources,
 } from '../../domain/nodes/resources.ts';
+import { gpuRuntimeOf } from '../../domain/runtimes/gpu-runtimes.ts';
 import type { MountRequest } from '../../domain/nodes/shares.ts';
 import { type ApiRole, lesserRole } from '../../domain/roles.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
@@ -205,7 +206,7 @@ export function demandOf(
       memoryBytes: memoryBytesOf(spec),
     },
     nodeCount: spec.nodes ?? 1,
-    gpus: gpuDemandOf(spec.resources ?? {}, where),
+    gpus: gpuDemandOf(spec, where),
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
     timeoutMs: spec.timeout_ms ?? 0,
     driver: spec.driver ?? 'exec',
@@ -281,15 +282,18 @@ function cpusOf({ resources, lifetime }: TaskSpec): number {
 }
 
 function gpuDemandOf(
-  requested: NonNullable<TaskSpec['resources']>,
+  spec: TaskSpec,
   where: NodeSelector | null,
 ): GpuDemand | null {
+  const { resources: requested = {} } = spec;
   const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = requested;
   const impliesGpu = memoryBytes !== null || capability !== undefined;
   const count = requested.gpus ?? (impliesGpu ? 1 : 0);
   if (count === 0) return null;
   const matchesSelector = where?.gpu && { matchesSelector: where.gpu };
-  return { count, memoryBytes, computeCapability: capability ?? null, ...matchesSelector };
+  const levels = levelsOf(spec) ?? ['none', 'sandbox'];
+  const runtimes = levels.map((level) => gpuRuntimeOf(level, spec.image !== undefined)).reverse();
+  return { count, runtimes, memoryBytes, computeCapability: capability ?? null, ...matchesSelector };
 }
 
 /**
@@ -304,6 +308,7 @@ export function demandKey(demand: Demand, priority: number): string {
     resources.memoryBytes,
     demand.nodeCount,
     gpus?.count,
+    gpus?.runtimes?.join(),
     gpus?.memoryBytes,
     gpus?.computeCapability,
     demand.diskBytes,

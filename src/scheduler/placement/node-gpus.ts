@@ -2,6 +2,7 @@
 
 import type { Gpu } from '../../domain/nodes/inventory.ts';
 import type { GpuDemand, LentGpu } from '../../domain/nodes/resources.ts';
+import { gpuFailures } from '../../domain/runtimes/gpu-runtimes.ts';
 import { GpuReservations } from './gpu-reservations.ts';
 
 /** Maximum number of unusable GPUs per node that an explanation lists. */
@@ -41,6 +42,7 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
     pcieLanes: lanesOf(gpu.pcie?.bottleneck),
     computeCapability: Number.isFinite(capability) ? capability : null,
     usedByTask,
+    ...(gpu.self_tests && { selfTests: gpu.self_tests }),
   };
 }
 
@@ -103,6 +105,18 @@ export class NodeGpus {
   /** Describes how many of the node's GPUs tasks can use, and why the others are unusable. */
   get offer(): string {
     return [`usable GPUs on the node: ${this.count}`, ...this.#broken].join('; ');
+  }
+
+  /** Describes the GPUs whose driver does not work in the runtime that the task would use. */
+  failuresFor(demand: GpuDemand): readonly string[] {
+    return this.#gpus
+      .flatMap((gpu) => failureOf(gpu, demand).map((text) => `GPU ${gpu.id} ${text}`))
+      .slice(0, brokenMax);
+  }
+
+  /** Changes whenever a GPU is added or removed, or the result of a self-test changes. */
+  get signature(): string {
+    return this.#gpus.map(({ selfTests }) => `[${selfTests?.map(({ state }) => state).join()}]`).join();
   }
 
   /** Number of GPUs with an exclusive or shared reservation. */
@@ -181,6 +195,8 @@ export class NodeGpus {
 
   #state(gpu: LentGpu, demand: GpuDemand): string {
     if (demand.matchesSelector?.(gpu) === false) return `does not match --on (${gpu.model})`;
+    const [failure] = failureOf(gpu, demand);
+    if (failure !== undefined) return failure;
     if (!isSuitable(gpu, demand)) return `is too small or too old (${kindText(gpu)})`;
     if (!this.reservations.isShareable(gpu.uuid)) return 'is held by a task';
     if (gpu.isExclusive && gpu.hasExternalProcesses)
@@ -219,7 +235,13 @@ function isSuitable(gpu: LentGpu, demand: GpuDemand): boolean {
   const { memoryBytes, computeCapability } = demand;
   const isLarge = memoryBytes === null || gpu.memoryBytes >= memoryBytes;
   const isNew = computeCapability === null || (gpu.computeCapability ?? 0) >= computeCapability;
-  return isLarge && isNew && demand.matchesSelector?.(gpu) !== false;
+  return isLarge && isNew && demand.matchesSelector?.(gpu) !== false && failureOf(gpu, demand).length === 0;
+}
+
+/** Empty unless the GPU has failed its test in the runtime that the task would use. */
+function failureOf({ selfTests = [] }: LentGpu, { runtimes = [] }: GpuDemand): readonly string[] {
+  const tests = runtimes.flatMap((name) => selfTests.filter(({ runtime }) => runtime === name));
+  return gpuFailures(tests.slice(0, 1));
 }
 
 const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;

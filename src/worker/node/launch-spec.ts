@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
+import { gpuRuntimeOf } from '../../domain/runtimes/gpu-runtimes.ts';
 import { type IsolationLevel, isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { NetworkMode } from '../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
@@ -33,6 +34,8 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   const { assignment, isolationLevel } = request;
   const { account = '', series } = assignment;
   const { image, secrets, trees } = request.fetched;
+  if (assignment.gpus?.length)
+    await deps.gpus.tests?.assertPassed(assignment.gpus, gpuRuntimeOf(isolationLevel, image !== undefined));
   const mounts = await mountsOf(deps, assignment, isolationLevel);
   return {
     ...processSpecOf(deps, request, image),
@@ -131,8 +134,12 @@ function processSpecOf(
   const hasOwnNetwork = network !== 'host';
   const { taskId, attempt, spec, existingVolumes, gpus: reserved = [] } = request.assignment;
   const { rendezvous } = request.assignment;
-  const access = gpus.access(reserved, isSandboxed(isolationLevel));
+  const access = gpus.access(reserved, isSandboxed(isolationLevel) && !spec.container?.privileged);
   const { isEngine, guest } = runtimeFor(isolationLevel);
+  // Only the build of an image is privileged, not the container that runs it.
+  const isPrivileged = privilegedReasons({ ...spec, build: undefined }).length > 0;
+  // The owner has given such a container its devices, which may include a GPU.
+  const isOpenContainer = isPrivileged && reserved.length === 0;
   const ports = portsOf(request.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
   // The members of a project also connect to each other. Those with fixed ports get no variables,
@@ -168,8 +175,7 @@ function processSpecOf(
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
     ...(spec.container && { container: spec.container }),
-    // Only the build of an image is privileged, not the container that runs it.
-    ...(privilegedReasons({ ...spec, build: undefined }).length > 0 && { privileged: true }),
+    ...(isPrivileged && { privileged: true }),
     ...(spec.confirmation && { confirmedProject: spec.confirmation.project }),
     env: {
       // An image defines its own PATH.
@@ -191,9 +197,10 @@ function processSpecOf(
       ...portNames,
       ...(rendezvous && rankVariables(spec, rendezvous)),
       ...spec.env,
-      // The GPU variables come last, so that a task cannot override its GPU reservation. A
-      // container does not need them, because it sees only its own GPUs.
-      ...(!isEngine && access.env),
+      // The GPU variables come last, so that a task cannot override its GPU reservation.
+      ...(isOpenContainer ? {} : access.env),
+      // If NVIDIA's runtime is the engine's default, it would add the GPUs that the image names.
+      ...(isEngine && !isOpenContainer && 'NVIDIA_VISIBLE_DEVICES' in access.env && { NVIDIA_VISIBLE_DEVICES: 'void' }),
     },
     stdin: spec.stdin === 'stream' || spec.terminal === true,
     ...(spec.terminal && { terminal: true }),
@@ -211,7 +218,6 @@ function processSpecOf(
     ...(guest && spec.ports && { listeners }),
     ...(spec.links && { links: spec.links }),
     ...(project && { project: { ...project, internal: network === 'none' } }),
-    ...(isEngine && { gpus: reserved }),
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(cpus === undefined ? {} : { cpus }),
     ...(pids === undefined ? {} : { pids }),

@@ -11,7 +11,7 @@ import type { Worker } from './worker.ts';
 /** The node's view of its own work. */
 export interface LocalWork {
   /** Null before the worker starts, and on a node without the worker role. */
-  readonly worker: Pick<Worker, 'replicas' | 'readLog' | 'capabilities'> | null;
+  readonly worker: Pick<Worker, 'replicas' | 'readLog' | 'capabilities' | 'gpuTests'> | null;
   readonly isConnected: boolean;
 }
 
@@ -31,8 +31,8 @@ export function localReplicaOperations(
 ): Operations<typeof localReplicas, unknown> {
   return {
     selfTest() {
-      const capabilities = local().worker?.capabilities;
-      return capabilities ? selfTestOf(capabilities) : null;
+      const { worker } = local();
+      return worker?.capabilities ? { ...selfTestOf(worker.capabilities), gpus: worker.gpuTests } : null;
     },
     list() {
       const { worker, isConnected } = local();

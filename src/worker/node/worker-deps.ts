@@ -20,7 +20,7 @@ export interface WorkerDeps {
   readonly failureDelayMs?: number;
   readonly hooks: readonly AttemptHook[];
   readonly driver: WorkerDriver;
-  readonly gpus: Pick<GpuProbe, 'access'>;
+  readonly gpus: Pick<GpuProbe, 'access' | 'tests'>;
   readonly directories: AttemptDirectories;
   readonly workFiles: WorkFiles;
   readonly readLog: ReadLog;

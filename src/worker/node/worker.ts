@@ -223,6 +223,10 @@ export class Worker {
     return this.#capabilities;
   }
 
+  get gpuTests() {
+    return this.#deps.gpus.tests?.results() ?? [];
+  }
+
   get activeCount(): number {
     return this.#executor?.activeCount ?? 0;
   }

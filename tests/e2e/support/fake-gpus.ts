@@ -1,16 +1,30 @@
-/** Fake NVIDIA GPUs for a test machine: device files and a stub `nvidia-smi`. */
+/** Fake NVIDIA GPUs for a test machine: device files, and stand-ins for the driver's files. */
 import { chmod, mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Machine } from './machine.ts';
 
-/** Script that gives the machine a private `/dev` with NVIDIA's device files. */
-const devices = `
+/**
+ * Script that gives the machine a private `/dev` and installs the driver. As after a reboot,
+ * /dev/nvidia-uvm is missing until root runs `nvidia-modprobe`.
+ */
+const install = `
 set -e
-mkdir -p "$1" && mount -t tmpfs -o mode=755 tmpfs "$1"
-for name in null zero full random urandom tty fd stdin stdout stderr; do cp -a "/dev/$name" "$1/"; done
-mkdir "$1/pts" "$1/shm"
-for name in nvidiactl nvidia-uvm; do cp -a /dev/null "$1/$name"; done
-mount --bind "$1" /dev`;
+umask 022
+cd "$1"
+mkdir -p dev driver/lib driver/sbin && mount -t tmpfs -o mode=755 tmpfs dev
+for name in null zero full random urandom tty fd stdin stdout stderr; do cp -a "/dev/$name" dev/; done
+mkdir dev/pts && mkdir -m 1777 dev/shm
+for name in nvidiactl nvidia0 nvidia1; do cp -a /dev/null "dev/$name"; done
+mount --bind dev /dev
+cd driver
+gcc -shared -fPIC -DNEEDS_DEVICES -o lib/libcuda.so.550.54.14 "$2" -ldl
+ln -s libcuda.so.550.54.14 lib/libcuda.so.1
+printf '%s\\n' '#!/bin/sh' '[ "$*" = "-u -c=0" ] && cp -a /dev/null /dev/nvidia-uvm' >sbin/nvidia-modprobe
+chmod 755 sbin/nvidia-modprobe
+cp nvidia-smi sbin/
+add() { mount -t overlay -o "lowerdir=$PWD/$1:$2" driver "$2"; }
+add lib "/usr/lib/$(uname -m)-linux-gnu"
+add sbin /usr/sbin`;
 
 export const rtx3090 = 'GPU-11111111-2222-3333-4444-555555555555';
 export const gtx1070 = 'GPU-66666666-2222-3333-4444-555555555555';
@@ -56,7 +70,8 @@ export class FakeGpus {
     const gpus = new FakeGpus(directory);
     await gpus.setGpus(['3090', '1070']);
     await gpus.setProcesses([]);
-    await machine.expect('sh', '-c', devices, 'sh', join(machine.directory, 'dev'));
+    const source = join(import.meta.dirname, '..', '..', 'support', 'libcuda.c');
+    await machine.expect('sh', '-c', install, 'sh', machine.directory, source);
     return gpus;
   }
 

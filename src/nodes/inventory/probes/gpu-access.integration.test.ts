@@ -75,5 +75,7 @@ test('an AMD GPU is selected by its UUID or its index', () => {
   const all = [amd(0, 'GPU-abc'), amd(1, 'PCI-0000:09:00.0')];
   const { devices, env } = gpuAccess(all, ['GPU-abc', 'PCI-0000:09:00.0'], files);
   assert.equal(env['ROCR_VISIBLE_DEVICES'], 'GPU-abc,1');
+  const sandboxed = gpuAccess(all, ['PCI-0000:09:00.0'], files, false);
+  assert.equal(sandboxed.env['ROCR_VISIBLE_DEVICES'], '0');
   assert.deepEqual(devices, ['/dev/kfd', '/dev/dri/renderD0', '/dev/dri/renderD1']);
 });

@@ -77,7 +77,6 @@ async function machine(script: string, files: Readonly<Record<string, string>> =
     clock,
     intervalMs: 100,
     nvidiaSmi,
-    nvidiaModprobe: join(directory, 'nvidia-modprobe'),
   });
   probes.push(gpus);
   await gpus.start();
@@ -120,32 +119,6 @@ test('finds NVIDIA and AMD GPUs with their processes and PCIe bottleneck', async
   assert.deepEqual(amd?.processes, [{ pid: 77, name: 'python3', memory_bytes: 2 ** 30 }]);
   const { devices } = probe.access([uuid, amd?.uuid ?? ''], true);
   assert.ok(devices.includes('/dev/nvidia0') && devices.includes('/dev/dri/renderD129'));
-});
-
-test('loads nvidia-uvm if it is missing, because sandboxed tasks cannot', async () => {
-  const driver = { 'proc/driver/nvidia/version': 'NVRM version: NVIDIA UNIX\n' };
-  for (const [files, isLoaded] of [
-    [{ ...bus, ...driver }, true],
-    [{ ...bus, ...driver, 'dev/nvidia-uvm': '' }, false],
-    [bus, false],
-  ] as const) {
-    const directory = await testTree(files);
-    directories.push(directory);
-    const program = join(directory, 'nvidia-modprobe');
-    await writeFile(program, `#!/bin/sh\necho "$@" >${directory}/loaded\n`);
-    await chmod(program, 0o755);
-    const gpus = new MachineGpus({
-      files: new KernelFiles(directory),
-      clock,
-      intervalMs: 100,
-      nvidiaSmi: 'false',
-      nvidiaModprobe: program,
-    });
-    probes.push(gpus);
-    await gpus.start();
-    const loaded = await readFile(join(directory, 'loaded'), 'utf8').catch(() => undefined);
-    assert.equal(loaded, isLoaded ? '-u -c=0\n' : undefined);
-  }
 });
 
 test('retries without a field that an old driver does not support', async () => {

@@ -9,7 +9,6 @@ import type { Gpu, GpuProcess } from '../../../domain/nodes/inventory.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import { amountOf, nameOf } from '../../../lib/text-fields.ts';
 import type { PcieSummary } from '../model/pcie-link.ts';
 import { parseKfdAddress } from '../model/procfs.ts';
@@ -33,8 +32,6 @@ interface MachineGpusDeps {
   readonly intervalMs: number;
   /** `nvidia-smi`, or its path. */
   readonly nvidiaSmi?: string;
-  /** `nvidia-modprobe`, or its path. */
-  readonly nvidiaModprobe?: string;
 }
 
 /**
@@ -52,7 +49,6 @@ export class MachineGpus implements GpuProbe {
   #latest: readonly Gpu[] = [];
   #pciDevices: readonly PciGpu[] = [];
   #needsSmi = false;
-  #hasLoadedUnifiedMemory = false;
   /** True on an NVIDIA Jetson, where `nvidia-smi` is missing or reports almost nothing. */
   #isJetson = false;
   #cancelScan: (() => void) | null = null;
@@ -196,28 +192,11 @@ export class MachineGpus implements GpuProbe {
     const neededSmi = this.#needsSmi;
     this.#needsSmi = this.#deps.hasNvidiaDriver === true || (await this.#hasNvidia());
     if (this.#isStopped) return;
-    if (this.#needsSmi) await this.#loadUnifiedMemory();
     if (this.#needsSmi && (hasChanged || !neededSmi)) {
       const cards = this.#pciDevices.filter(({ vendor }) => vendor === 'nvidia');
       this.#smi.restart(cards.map((gpu) => gpu.bus));
     }
     this.#cancelScan = this.#deps.clock.after(scanIntervalMs, () => void this.#scanBus());
-  }
-
-  /**
-   * Loads the `nvidia-uvm` kernel module, which CUDA requires. The first CUDA program normally
-   * loads it, but a sandboxed program cannot, so no task would find a GPU after a reboot. Any user
-   * may load it with `nvidia-modprobe`.
-   */
-  async #loadUnifiedMemory(): Promise<void> {
-    const { files, nvidiaModprobe: program = 'nvidia-modprobe' } = this.#deps;
-    const isLoaded = this.#hasLoadedUnifiedMemory || (await files.exists('dev/nvidia-uvm'));
-    if (isLoaded || !(await files.exists('proc/driver/nvidia/version'))) return;
-    this.#hasLoadedUnifiedMemory = true;
-    await runProgram(program, ['-u', '-c=0'], {
-      env: userEnvironment(),
-      timeoutMs: firstSeenMsMax,
-    }).catch(() => undefined);
   }
 
   /**
@@ -369,6 +348,7 @@ const tegraDevices = [
   '/dev/nvhost-prof-gpu',
   '/dev/nvgpu/igpu0',
   '/dev/host1x-fence',
+  '/dev/dri/renderD128',
 ];
 
 /**
@@ -400,7 +380,7 @@ export function gpuAccess(
             NVIDIA_VISIBLE_DEVICES: names || 'void',
           }
         : {}),
-      ...(has('amd') ? { ROCR_VISIBLE_DEVICES: rocmList(all, reserved) } : {}),
+      ...(has('amd') ? { ROCR_VISIBLE_DEVICES: rocmList(seesAll ? all : reserved.toSorted(byBus), reserved) } : {}),
     },
   };
 }

@@ -157,7 +157,6 @@ test('a feature that fails its self-test is reported with the reason and a remed
     ['containers', noSandbox, {}, /images cannot run/],
     ['containers', noEngine, {}, /"ok".*in runc containers/],
     ['containers', { ...noEngine, notes: ['container: podman: x'] }, {}, /podman: x.*repair/],
-    ['containers', {}, { hasNvidiaCard: true }, /cannot pass GPUs/],
     ['microvm', { ...noEngine, notes: ['microvm: no boot'] }, {}, /note.*no boot/],
     ['unit', {}, { isUnitOutdated: true }, /warning.*sudo muster daemon install/],
   ];

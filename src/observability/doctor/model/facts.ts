@@ -36,7 +36,7 @@ export interface ControllerFacts {
 }
 
 /** The programs that the self-test does not cover. */
-export const programNames = ['unshare', 'restic', 'nvidia-ctk'] as const;
+export const programNames = ['unshare', 'restic'] as const;
 type ProgramName = (typeof programNames)[number];
 
 export interface MachineFacts {

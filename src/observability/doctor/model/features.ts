@@ -1,4 +1,5 @@
 /** Turns the self-test of the runtimes into one finding for each feature, with its remedy. */
+import { gpuFailures, gpuRuntimeText } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import { tooFewUids } from '../../../install/model/uid-map.ts';
@@ -29,7 +30,8 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
     ...(machine.programs.unshare ? [] : [issue('warning', 'confinement', unconfined, setup)]),
     ...(hasSandbox ? [networkFinding(test, machine)] : []),
     projectFinding(test),
-    imageFinding(test, machine),
+    imageFinding(test),
+    ...(test.gpus ?? []).map(gpuFinding),
     machine.programs.restic
       ? ok('volume backups', 'restic is installed for volume backups')
       : issue('note', 'volume backups', 'volumes cannot be backed up: restic is missing', setup),
@@ -100,7 +102,7 @@ function projectFinding(test: SelfTest): Finding {
   return issue('warning', 'projects', 'Compose projects cannot run', setup, [reason]);
 }
 
-function imageFinding(test: SelfTest, { hasNvidiaCard, programs }: MachineFacts): Finding {
+function imageFinding(test: SelfTest): Finding {
   const engineProblems = notesOn(test, 'container');
   const repair = 'start or repair the container engine';
   if (test.isolation_levels.includes('container')) {
@@ -112,10 +114,7 @@ function imageFinding(test: SelfTest, { hasNvidiaCard, programs }: MachineFacts)
         repair,
         engineProblems,
       );
-    const fix = 'install the NVIDIA Container Toolkit (nvidia-container-toolkit)';
-    return hasNvidiaCard && !programs['nvidia-ctk']
-      ? issue('note', 'containers', 'the container engine cannot pass GPUs to containers', fix)
-      : ok('containers', 'images run in the container engine');
+    return ok('containers', 'images run in the container engine');
   }
   if (!test.isolation_levels.includes('sandbox'))
     return issue('warning', 'containers', 'images cannot run', setup, engineProblems);
@@ -137,6 +136,17 @@ function imageFinding(test: SelfTest, { hasNvidiaCard, programs }: MachineFacts)
   if (hasRunc) return ok('containers', 'images run in runc containers');
   const fix = `${setup}; if runc or the kernel is too old, install Docker or Podman`;
   return issue('note', 'containers', `images run ${summary}`, fix, details);
+}
+
+function gpuFinding({ name, tests }: NonNullable<SelfTest['gpus']>[number]): Finding {
+  const failures = gpuFailures(tests);
+  const fix =
+    "install the driver's libraries and reboot; without root, join the groups render and video, or run: sudo muster setup";
+  if (failures.length > 0)
+    return issue('warning', 'gpu', `${name} is not offered to every task`, fix, failures);
+  if (tests.some(({ state }) => state === 'pending'))
+    return issue('note', 'gpu', `${name} is still being tested`, 'run muster doctor again');
+  return ok('gpu', `${name} works ${tests.map(({ runtime }) => gpuRuntimeText[runtime]).join(', ')}`);
 }
 
 /** MicroVMs are optional, so a machine without their packages has no issue. */
