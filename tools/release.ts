@@ -19,6 +19,7 @@ import { publicKeyOf, readSigningKey } from '../src/install/signing-keys.ts';
 import { MusterError } from '../src/lib/errors.ts';
 import { platforms } from '../src/lib/executable.ts';
 import { artefacts, includedFiles } from './release/artefacts.ts';
+import { downloadEtcd } from './release/etcd.ts';
 import { root, run } from './release/run.ts';
 
 try {
@@ -68,6 +69,7 @@ async function release(): Promise<void> {
     targets.filter((it) => supported.includes(it));
   const executables = targetsOf(selected.flatMap(([, it]) => it.platforms ?? []));
   if (executables.length > 0 || names.includes('npm')) {
+    await downloadEtcd();
     console.log(`building dist/ ${executables.join(' ')}`);
     await run(process.execPath, [
       join(root, 'tools', 'build.ts'),

@@ -22,11 +22,8 @@ import { type Repeater, repeat } from '../lib/repeat.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../lib/system/private-files.ts';
 import { startProgram } from '../lib/system/programs.ts';
 import { EtcdClient } from '../platform/store/journal/etcd-client.ts';
-import { etcdEnvironment } from './etcd-program.ts';
+import { etcdDirectory, etcdEnvironment, recordName } from './etcd-program.ts';
 
-/** etcd's directory in the data directory. */
-export const etcdDirectory = 'etcd';
-const recordName = 'member.json';
 const dataName = 'data';
 /** The limit on relayed connections. It is far above what etcd keeps open to one peer. */
 const relayedConnectionsMax = 64;
@@ -217,7 +214,7 @@ export class EtcdMember {
       rmSync(join(this.directory, socketName(name)), { force: true });
     const child = startProgram('sh', ['-c', supervisedCommand, 'etcd', ...this.#flags(record)], {
       cwd: this.directory,
-      env: etcdEnvironment(),
+      env: etcdEnvironment(this.#deps.home),
       stdio: ['pipe', 'ignore', 'pipe'],
     });
     this.#child = child;

@@ -25,7 +25,7 @@ import {
 } from '../platform/store/testing/records.ts';
 import { Election } from './election.ts';
 import { EtcdMember, memberNameOf } from './etcd-member.ts';
-import { etcdInstallCommand, etcdVersion } from './etcd-program.ts';
+import { etcdVersion } from './etcd-program.ts';
 
 const clock = createSystemClock();
 const skip = await etcdVersion().then(
@@ -60,18 +60,6 @@ class LossyClient extends EtcdClient {
     throw new MusterError('UNAVAILABLE', 'the response was lost');
   };
 }
-
-test('a missing etcd is reported with the install command of the system', async () => {
-  await assert.rejects(etcdVersion({ PATH: '/nonexistent' }), {
-    message: /etcd 3.4 or later is not installed/,
-  });
-  assert.match(etcdInstallCommand('ID=raspbian\nID_LIKE=debian\n'), /apt install etcd-server/);
-  assert.match(
-    etcdInstallCommand('ID="rocky"\nID_LIKE="rhel centos fedora"\n'),
-    /dnf install etcd/,
-  );
-  assert.match(etcdInstallCommand('ID=unknown\n'), /etcd\.io/);
-});
 
 describe('replicas of one journal', { skip }, () => {
   let home: string;

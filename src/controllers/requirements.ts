@@ -3,7 +3,7 @@ import { MusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { version } from '../lib/version.ts';
 import { checkSocketPaths } from './etcd-member.ts';
-import { checkDisk, etcdVersion } from './etcd-program.ts';
+import { checkDisk, selectEtcd } from './etcd-program.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
 
 interface Machine {
@@ -16,12 +16,12 @@ interface Machine {
 export async function checkMachine(
   { home, nodeId, clock }: Machine,
   usesPostgres: boolean,
+  neededEtcd?: string,
 ): Promise<ControllerRequirements> {
   if (usesPostgres) return { version, etcd_version: null };
   checkSocketPaths(home, nodeId);
-  const requirements = { version, etcd_version: await etcdVersion() };
   await checkDisk(home, clock);
-  return requirements;
+  return { version, etcd_version: await selectEtcd(home, neededEtcd) };
 }
 
 /** Rejects with UNSATISFIABLE unless this machine matches the leader. */
@@ -42,10 +42,5 @@ export async function checkMatchesLeader(
       suggestion: 'set `store` (MUSTER_STORE) as on the leader, and restart the node',
     });
   }
-  const own = await checkMachine(machine, usesPostgres);
-  if (own.etcd_version === leader.etcd_version) return;
-  throw new MusterError('UNSATISFIABLE', 'it has another version of etcd', {
-    details: `the node has ${own.etcd_version}, and the leader has ${leader.etcd_version}`,
-    suggestion: 'install the same minor version of etcd on all controllers',
-  });
+  await checkMachine(machine, usesPostgres, leader.etcd_version ?? undefined);
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { succeeds } from '../lib/errors.ts';
 import { ballastPath } from '../platform/store/sqlite/ballast.ts';
 import { secretsDirectory, stagingDirectory } from './backups/backup.ts';
-import { etcdDirectory } from './etcd-member.ts';
+import { etcdDirectory } from './etcd-program.ts';
 
 /**
  * Deletes the keys and the controller's copy of the cluster state.

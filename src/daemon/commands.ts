@@ -17,7 +17,7 @@ import {
   restoreExtracted,
   stateProblem,
 } from '../controllers/backups/backup.ts';
-import { etcdVersion } from '../controllers/etcd-program.ts';
+import { checkEtcd } from '../controllers/etcd-program.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
 import { toMusterError } from '../lib/errors.ts';
@@ -198,7 +198,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
         (joined?.membership.controllers.length ?? 0) > 1,
       ),
     etcdProblem: async () =>
-      isPostgresUrl(store) ? null : await etcdVersion().then(() => null, toMusterError),
+      isPostgresUrl(store) ? null : await checkEtcd(home).then(() => null, toMusterError),
     readMachine: async (isController) => ({
       ...(await readMachineFacts(home, config['worker.microvm_kernel'].text ?? undefined)),
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,

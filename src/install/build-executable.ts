@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import { executableSuffix, type Platform } from '../lib/executable.ts';
 import { isSingleExecutable, moduleAddress } from '../lib/subprocess.ts';
-import { builtConsoleDirectory, builtSiteDirectory } from './built-files.ts';
+import { builtConsoleDirectory, builtSiteDirectory, bundledEtcdDirectory } from './built-files.ts';
 import { type Environment, runtimeFor } from './runtimes.ts';
 import { markUnsigned } from './signed-file.ts';
 
@@ -59,6 +59,10 @@ export async function buildExecutable(
     // In a clone, the site may not be built yet.
     const hasSite = existsSync(join(builtSiteDirectory, 'fingerprint'));
     if (hasSite) await copyOut(builtSiteDirectory, site);
+    // Both architectures are embedded, because a controller builds the executables of other nodes.
+    const etcd = join(directory, 'etcd');
+    const hasEtcd = platform.startsWith('linux') && existsSync(join(bundledEtcdDirectory, 'x64.gz'));
+    if (hasEtcd) await copyOut(bundledEtcdDirectory, etcd);
     const output = join(directory, `muster${executableSuffix(platform)}`);
     // The executable reads this file to learn its own platform, for example to request an upgrade.
     const name = join(directory, 'platform');
@@ -66,7 +70,7 @@ export async function buildExecutable(
     await compile(
       platform,
       program,
-      [program, console, ...(hasSite ? [site] : []), name],
+      [program, console, ...(hasSite ? [site] : []), ...(hasEtcd ? [etcd] : []), name],
       output,
       env,
     );

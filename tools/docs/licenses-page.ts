@@ -1,6 +1,7 @@
 /** Generator of the third-party licence notices. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { bundledEtcdVersion } from '../../src/install/built-files.ts';
 import { prebuiltPackages, shippedPackages } from '../release/shipped-packages.ts';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -16,6 +17,13 @@ its own program as plain JavaScript. To use modified versions of these libraries
 build Muster from source with that Bun: npm run build.
 `;
 
+const etcd = `etcd ${bundledEtcdVersion}, Apache-2.0
+
+Copyright The etcd Authors and CoreOS, Inc. Releases for Linux contain the unmodified program from Debian's
+package etcd-server. Its sources and copyright file are at https://sources.debian.org/src/etcd/, and the
+package's Built-Using field lists the Go libraries in it.
+`;
+
 /** Generates src/cli/licenses.txt: the licences of everything in the executable. */
 export function licensesPage(): string {
   const used = shippedPackages().filter(({ name }) => !name.startsWith('@oven/'));
@@ -23,6 +31,7 @@ export function licensesPage(): string {
     'Muster is licensed under Apache-2.0. It includes the following third-party software.\n',
     runtime,
     readFileSync(join(import.meta.dirname, 'lgpl-2.1.txt'), 'utf8'),
+    etcd,
     ...used.map(
       ({ path, name, version, license }) =>
         `${name} ${version}, ${license}\n\n${licenseText(join(root, path))}`,

@@ -1,5 +1,6 @@
 /** Generates the CycloneDX software bill of materials (SBOM) of a release. */
 import manifest from '../../package.json' with { type: 'json' };
+import { etcdComponent } from './etcd.ts';
 import { run } from './run.ts';
 import { prebuiltPackages, shippedPackages } from './shipped-packages.ts';
 
@@ -22,6 +23,7 @@ export async function generateSbom(): Promise<string> {
     ...all.components
       .filter((it) => shipped.has(it['bom-ref']))
       .map((it) => ({ ...it, scope: undefined, properties: undefined })),
+    etcdComponent,
     ...prebuilt.map((it) => ({
       'bom-ref': refOf(it),
       type: 'library',

@@ -1,0 +1,43 @@
+/** Downloads the pinned etcd that the Linux executables of a release contain. */
+import { hash } from 'node:crypto';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { gzipSync } from 'node:zlib';
+import { bundledEtcdDirectory, bundledEtcdVersion } from '../../src/install/built-files.ts';
+import { run } from './run.ts';
+
+/** The packages of Debian 12, which need glibc 2.34. */
+const revision = `${bundledEtcdVersion}-4+b4`;
+const packages = [
+  ['x64', 'amd64', '3a9445d4560ad6de1c375756b2a17d97713df44cbd20a658c871fe108af7ef5d'],
+  ['arm64', 'arm64', '821e59be145fa42bd72b3e003d275640947c3d824b4c06b1ed2a01a631d555a1'],
+] as const;
+
+export const etcdComponent = {
+  'bom-ref': `etcd@${bundledEtcdVersion}`,
+  type: 'application',
+  name: 'etcd',
+  version: bundledEtcdVersion,
+  purl: `pkg:deb/debian/etcd-server@${encodeURIComponent(revision)}`,
+  licenses: [{ expression: 'Apache-2.0' }],
+};
+
+export async function downloadEtcd(): Promise<void> {
+  await mkdir(bundledEtcdDirectory, { recursive: true });
+  const scratch = await mkdtemp(join(tmpdir(), 'muster-etcd-'));
+  try {
+    for (const [name, architecture, sha256] of packages) {
+      const url = `https://deb.debian.org/debian/pool/main/e/etcd/etcd-server_${revision}_${architecture}.deb`;
+      const file = join(scratch, 'etcd.deb');
+      await run('curl', ['--fail', '--silent', '--show-error', '--location', '--output', file, url]);
+      if (hash('sha256', await readFile(file)) !== sha256)
+        throw new Error(`${url} does not have the SHA-256 that tools/release/etcd.ts pins`);
+      await run('dpkg-deb', ['--extract', file, scratch]);
+      const program = await readFile(join(scratch, 'usr/bin/etcd'));
+      await writeFile(join(bundledEtcdDirectory, `${name}.gz`), gzipSync(program));
+    }
+  } finally {
+    await rm(scratch, { recursive: true, force: true });
+  }
+}
