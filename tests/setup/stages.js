@@ -172,6 +172,7 @@ export const stages = [
       'caddy',
       'cargo',
       'clinfo',
+      'dnsmasq-base',
       'mesa-vulkan-drivers',
       'pocl-opencl-icd',
       'vulkan-tools',

@@ -27,6 +27,7 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
   'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",
   'src/drivers/network/network-namespaces.ts': 'port records in a private directory',
+  'src/drivers/network/isolated-network.ts': 'resolves the link /etc/resolv.conf',
   'src/drivers/network/namespace-sockets.ts': 'opens /dev/net/tun',
   'src/drivers/network/projects/records.ts':
     'records in a directory that only the driver can write',

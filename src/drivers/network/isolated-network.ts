@@ -5,13 +5,13 @@
 
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { closeSync, constants, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { closeSync, constants, readFileSync, readlinkSync, realpathSync } from 'node:fs';
+import { join, resolve as resolvePath } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { describeFailure, runProgram, startProgram } from '../../lib/system/programs.ts';
+import { describeFailure, runProgram, searchPath, startProgram } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ExecHost, Programs } from '../process/host-types.ts';
 
@@ -49,7 +49,7 @@ const asEgressUser = [
 /**
  * Creates a network namespace that a runner reuses for its attempts. Creating one per attempt would
  * account for a fifth of the sandbox's cost. Uses bwrap because it also brings up the loopback
- * device.
+ * device. If bwrap is missing or broken, unshare and ip do the same for the containers of an engine.
  *
  * Without root, the network namespace is owned by a new user namespace, in which slirp4netns runs
  * as uid 0 because it needs that to confine itself. The runner gets a nested user namespace with
@@ -67,40 +67,50 @@ export async function makeEmptyNetwork(
 ): Promise<EmptyNetwork> {
   for (let tries = 1; ; tries++) {
     try {
-      return await startPlaceholder(programs, hasEgress);
+      return await startPlaceholder(programs, hasEgress, programs.bwrap);
     } catch (error) {
       // Retry this error, which occurs if any host mount disappears while bwrap binds the root
       // directory.
       const isRace =
         error instanceof MusterError && error.details?.includes('Unable to apply mount flags');
-      if (!isRace || tries === placeholderTriesMax) throw error;
+      if (isRace && tries < placeholderTriesMax) continue;
+      if (!programs.bwrap || !programs.ip) throw error;
+      return await startPlaceholder(programs, hasEgress, undefined).catch(() => {
+        throw error;
+      });
     }
   }
 }
 
 const placeholderTriesMax = 5;
 
-async function startPlaceholder(programs: Programs, hasEgress: boolean): Promise<EmptyNetwork> {
-  const { bwrap, nsenter, setpriv, sh, unshare } = programs;
+async function startPlaceholder(programs: Programs, hasEgress: boolean, bwrap: string | undefined): Promise<EmptyNetwork> {
+  const { ip = 'ip', nsenter, setpriv, sh, unshare } = programs;
   const unavailable = (details: string) =>
     new MusterError('UNAVAILABLE', 'cannot create a network namespace for the sandbox', {
       details,
     });
-  if (!bwrap || !nsenter || !sh || !unshare)
-    throw unavailable('bwrap, nsenter, unshare or sh is not installed');
+  if (!nsenter || !sh || !unshare)
+    throw unavailable('nsenter, unshare or sh is not installed');
   const uid = process.getuid?.();
-  const inUserNamespace = [bwrap, '--unshare-user', '--uid', '0', '--gid', '0'] as const;
-  let creator: readonly [string, ...string[]] = uid === 0 ? [bwrap] : inUserNamespace;
-  if (uid === 0 && hasEgress) {
-    if (!setpriv) throw noEgress('setpriv is not installed');
-    // The placeholder needs this capability, in its own user namespace, to allow privileged ports.
-    creator = [setpriv, ...asEgressUser, '--', ...inUserNamespace, '--cap-add', 'CAP_NET_ADMIN'];
-  }
-  const [program, ...options] = creator;
-  const command = [sh, '-c', placeholderScript];
+  const dropsRoot = uid === 0 && hasEgress;
+  if (dropsRoot && !setpriv) throw noEgress('setpriv is not installed');
+  const hasOwnUsers = uid !== 0 || hasEgress;
+  const creator = bwrap
+    ? [
+        ...[bwrap, ...(hasOwnUsers ? ['--unshare-user', '--uid', '0', '--gid', '0'] : [])],
+        // The placeholder needs this capability, in its own user namespace, to allow privileged ports.
+        ...(dropsRoot ? ['--cap-add', 'CAP_NET_ADMIN'] : []),
+        ...['--unshare-net', '--dev-bind', '/', '/', '--'],
+      ]
+    : [
+        ...[unshare, ...(hasOwnUsers ? ['--user', '--map-root-user'] : []), '--net', '--'],
+        ...[sh, '-c', '"$0" link set lo up && exec "$@"', ip],
+      ];
+  const [program = '', ...options] = dropsRoot && setpriv ? [setpriv, ...asEgressUser, '--', ...creator] : creator;
   const child = startProgram(
     program,
-    [...options, '--unshare-net', '--dev-bind', '/', '/', '--', ...command],
+    [...options, sh, '-c', placeholderScript],
     {
       stdio: ['pipe', 'pipe', 'pipe'],
       env: {},
@@ -109,7 +119,7 @@ async function startPlaceholder(programs: Programs, hasEgress: boolean): Promise
   const problem = text(child.stderr).catch(() => '');
   const ended = once(child, 'exit').then(
     async ([status]) =>
-      `bwrap exited with status ${status}: ${(await problem).trim().slice(0, 200)}`,
+      `${bwrap ? 'bwrap' : 'unshare'} exited with status ${status}: ${(await problem).trim().slice(0, 200)}`,
     (error: unknown) => String(error),
   );
   child.stdin.on('error', () => undefined);
@@ -195,8 +205,9 @@ export async function openEgress(
   const options = ['--configure', '--mtu=65520', '--disable-host-loopback'];
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
   const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
-  const [program, ...prefix] = withoutRoot(programs, uid);
-  const child = startProgram(program, [...prefix, ...command, String(pid), 'tap0'], {
+  const [program, ...prefix] = withResolverFile(programs, pid, withoutRoot(programs, uid));
+  const target = program === nsenter ? ['--netns-type=path', `/proc/${pid}/ns/net`] : [String(pid)];
+  const child = startProgram(program, [...prefix, ...command, ...target, 'tap0'], {
     stdio: ['ignore', 'ignore', 'ignore', 'pipe', reader],
     detached: true,
     env: {},
@@ -210,6 +221,37 @@ export async function openEgress(
   child.stdio[3]?.once('data', () => resolve());
   await promise;
   await keepLoopbackLocal(nsenter, ip, pid);
+}
+
+/** Replaces /etc with one whose resolv.conf is the file $1. A link also shows later versions of that file. */
+const resolverScript = `PATH=$0 file=$1; shift
+mount -n -t tmpfs -o mode=755 tmpfs /etc || exit
+case $file in
+/run/*) ln -s "$file" /etc/resolv.conf ;;
+*) : >/etc/resolv.conf && mount -n --bind "$file" /etc/resolv.conf ;;
+esac && exec "$@"`;
+
+/**
+ * The sandbox of slirp4netns has only /etc and /run. If /etc/resolv.conf is a link that leaves them, as on
+ * WSL 2 and NixOS, this runs the command in a mount namespace in which it does not.
+ */
+function withResolverFile(
+  { nsenter = 'nsenter', unshare = 'unshare', sh = 'sh' }: Programs,
+  pid: number,
+  command: readonly [string, ...string[]],
+): readonly [string, ...string[]] {
+  let file: string;
+  try {
+    file = realpathSync('/etc/resolv.conf');
+    const isDirect = file === resolvePath('/etc', readlinkSync('/etc/resolv.conf'));
+    if (file.startsWith('/etc/') || (isDirect && file.startsWith('/run/'))) return command;
+  } catch {
+    // The file is missing, or is not a link.
+    return command;
+  }
+  const wrapped = [unshare, '--mount', '--', sh, '-c', resolverScript, searchPath, file, ...command] as const;
+  if (process.getuid?.() === 0) return wrapped;
+  return [nsenter, `--target=${pid}`, '--preserve-credentials', '--user', '--', ...wrapped];
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
 
 import { constants } from 'node:fs';
-import { access, open, readFile, realpath, statfs } from 'node:fs/promises';
+import { access, open, readFile, statfs } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { arch, homedir, platform, release } from 'node:os';
 import { join } from 'node:path';
@@ -70,9 +70,6 @@ export async function readMachineFacts(
     programs,
     microvm: await findMicrovmFacts(microvmKernel),
     canOpenTun: await succeeds(open('/dev/net/tun', 'r+').then((file) => file.close())),
-    isResolverHidden: !/^\/(etc|run)\//.test(
-      await realpath('/etc/resolv.conf').catch(() => '/etc/'),
-    ),
     gpuDriver: /Kernel Module\s+(?:for \S+\s+)?(\S+)/.exec(driver ?? '')?.[1] ?? null,
     gpuProblems,
     defaultDropChains: chains,

@@ -150,7 +150,7 @@ export const rules: readonly Rule[] = [
       if (missing.includes('links'))
         return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
       if (missing.includes('project_network'))
-        return 'project networks require a current node with a sandbox, slirp4netns and nftables: run sudo muster setup on it';
+        return 'project networks require a current node with a sandbox or a container engine, slirp4netns and nftables: run sudo muster setup on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },

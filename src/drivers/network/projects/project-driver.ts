@@ -17,7 +17,7 @@ import type {
   ProjectDriver,
 } from '../../ports.ts';
 import { findPrograms } from '../../process/programs.ts';
-import { makeEmptyNetwork } from '../isolated-network.ts';
+import { makeEmptyNetwork, openEgress, openExitPipe } from '../isolated-network.ts';
 import { withResolver } from './model/container-network.ts';
 import { renderRules } from './model/router-rules.ts';
 import { configure, loadRules, type NamespaceHost } from './namespaces.ts';
@@ -65,12 +65,15 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
         },
         changed(latest) {
           host.programs = findPrograms();
-          tested = tested.then((before) => (before === null ? null : findProblem(host)));
-          void tested.then((now) => events.changed?.(withFeature(latest, now)));
+          tested = tested.then(async (before) => {
+            const now = before === null ? null : await findProblem(host);
+            events.changed?.(await withFeature(host, latest, now));
+            return now;
+          });
         },
       });
       await started.recover();
-      return withFeature(capabilities, problem);
+      return await withFeature(host, capabilities, problem);
     },
     async stop() {
       await driver.stop();
@@ -143,10 +146,12 @@ function inNetwork(launch: Launch, joinedNetwork: JoinedNetwork): Launch {
   return { ...launch, joinedNetwork, ...(container && { container }) };
 }
 
-function withFeature(capabilities: DriverCapabilities, problem: string | null): DriverCapabilities {
-  const { networkFeatures = [], notes } = capabilities;
-  // Project networks need outbound access. If that is missing, `notes` already has the reason.
-  if (!networkFeatures.includes('outbound')) return capabilities;
+async function withFeature(host: NamespaceHost, capabilities: DriverCapabilities, routerProblem: string | null): Promise<DriverCapabilities> {
+  const { networkFeatures = [], notes, isolationLevels } = capabilities;
+  // Project networks need outbound access. The sandbox has tested that, and `notes` has any reason.
+  const hasOutbound = networkFeatures.includes('outbound');
+  if (!hasOutbound && !isolationLevels.includes('container')) return capabilities;
+  const problem = routerProblem ?? (hasOutbound ? null : await findEgressProblem(host));
   if (problem === null)
     return { ...capabilities, networkFeatures: [...networkFeatures, 'projects'] };
   return { ...capabilities, notes: [...notes, `project networks: ${problem}`] };
@@ -163,6 +168,18 @@ async function findProblem(host: NamespaceHost): Promise<string | null> {
       configure(host, namespace.pid, ['link add type veth']),
       loadRules(host, namespace.pid, rules),
     ]).finally(() => namespace.release());
+    return null;
+  } catch (error) {
+    const { message, details = message } = toMusterError(error);
+    return details.slice(0, 200);
+  }
+}
+
+async function findEgressProblem(host: NamespaceHost): Promise<string | null> {
+  try {
+    using exitPipe = await openExitPipe(host);
+    const namespace = await makeEmptyNetwork(host.programs, { hasEgress: true });
+    await openEgress(host.programs, namespace.pid, undefined, exitPipe).finally(() => namespace.release());
     return null;
   } catch (error) {
     const { message, details = message } = toMusterError(error);

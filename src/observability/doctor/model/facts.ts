@@ -65,8 +65,6 @@ export interface MachineFacts {
   readonly sandboxSettings: readonly string[];
   /** Whether this user can open /dev/net/tun, which slirp4netns needs. */
   readonly canOpenTun: boolean;
-  /** Whether /etc/resolv.conf is a link that slirp4netns cannot follow in its sandbox, as on WSL 2. */
-  readonly isResolverHidden: boolean;
   /** False in a container whose user namespace lacks the ids of tasks. */
   readonly hasTaskUids: boolean;
   /** Whether the node has a systemd unit that does not stop the workloads at shutdown. */

@@ -68,7 +68,7 @@ function limitsFinding(test: SelfTest): Finding {
   return issue('note', 'limits', 'CPU and memory limits do not cover a whole task', fix, reasons);
 }
 
-function networkFinding(test: SelfTest, { canOpenTun, isResolverHidden }: MachineFacts): Finding {
+function networkFinding(test: SelfTest, { canOpenTun }: MachineFacts): Finding {
   const rule = `only your own work falls back to the host network, unless you run: ${allowUnisolatedCommand}`;
   if (!test.network_features.includes('outbound')) {
     const fix = canOpenTun
@@ -78,12 +78,6 @@ function networkFinding(test: SelfTest, { canOpenTun, isResolverHidden }: Machin
       ...notesOn(test, 'network'),
       rule,
     ]);
-  }
-  if (isResolverHidden) {
-    const summary = 'DNS may fail in tasks: /etc/resolv.conf links to a file outside /etc and /run';
-    const fix =
-      'replace the link with a copy; on WSL 2, also set generateResolvConf = false in /etc/wsl.conf';
-    return issue('warning', 'task network', summary, fix);
   }
   return test.network_features.includes('ports')
     ? ok('task network', '--network gives a task its own network namespace')
@@ -95,7 +89,7 @@ function networkFinding(test: SelfTest, { canOpenTun, isResolverHidden }: Machin
 function projectFinding(test: SelfTest): Finding {
   if (test.network_features.includes('projects'))
     return ok('projects', 'Compose projects get their own networks');
-  const [reason = 'project networks need a sandbox with outbound access'] = notesOn(
+  const [reason = 'project networks need a container engine, or a sandbox with outbound access'] = notesOn(
     test,
     'project networks',
   );
