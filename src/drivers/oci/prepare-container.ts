@@ -138,6 +138,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   if (groupDirectory !== undefined) mounts.direct(groupDirectory, '/sys/fs/cgroup', true);
   const limitFiles =
     hasHostRoot || !request.group ? {} : limitFilesOf(launch, groupDirectory !== undefined);
+  if (host.cgroups?.controllers?.includes('memory') === false) delete limitFiles['memory.max'];
   for (const path of Object.keys(limitFiles))
     mounts.direct(join(bundleDirectory, basename(path)), `/sys/fs/cgroup/${path}`, true);
   const devices = hostDevices(launch);

@@ -413,14 +413,15 @@ function groupLimits(launch: Launch): GroupLimits | undefined {
  * counting the threads is too slow.
  */
 async function processLimits(
-  { sandbox }: ExecHost,
+  { sandbox, cgroups }: ExecHost,
   launch: Launch,
   hasGroup: boolean,
   ownUid: number | undefined,
 ): Promise<Rlimits> {
   const { memoryBytes, pids, fileSizeBytes, leased, isolationLevel } = launch;
   const size = fileSizeBytes === undefined ? {} : { fileSizeBytes };
-  const memory = hasGroup || memoryBytes === undefined ? {} : { dataBytes: memoryBytes };
+  const isMemoryLimited = hasGroup && cgroups?.controllers?.includes('memory') !== false;
+  const memory = isMemoryLimited || memoryBytes === undefined ? {} : { dataBytes: memoryBytes };
   const hasOwnProcessCount =
     isSandboxed(isolationLevel) && sandbox?.processCountWrapper !== undefined;
   const isCounted = pids === undefined ? ownUid !== undefined || hasOwnProcessCount : !hasGroup;

@@ -26,7 +26,7 @@ const controllers = ['memory', 'cpu', 'pids'];
  * The leaf group that holds the daemon. Must match `DelegateSubgroup=` in Muster's systemd unit.
  */
 const daemonLeaf = 'muster-daemon';
-const enableControllers = controllers.map((controller) => `+${controller}`).join(' ');
+const enable = (names: readonly string[]) => names.map((name) => `+${name}`).join(' ');
 
 /**
  * Manages groups in the unified cgroup v2 hierarchy. Only leaves hold processes, and a process can move
@@ -39,6 +39,7 @@ const enableControllers = controllers.map((controller) => `+${controller}`).join
  */
 export class CgroupsV2 implements Cgroups {
   readonly kind = 'cgroup-v2';
+  readonly controllers: readonly string[];
   readonly #directory: string;
   readonly #clock: Clock;
 
@@ -46,7 +47,8 @@ export class CgroupsV2 implements Cgroups {
    * @param directory This daemon's base group. Its parent must enable the controllers for its
    *   children.
    */
-  constructor(directory: string, clock: Clock) {
+  constructor(directory: string, clock: Clock, offered = controllers) {
+    this.controllers = offered;
     this.#directory = directory;
     this.#clock = clock;
   }
@@ -54,9 +56,9 @@ export class CgroupsV2 implements Cgroups {
   create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup {
     const group = new V2Group(join(this.#parent(ownerUid), name), this.#clock);
     try {
-      makeBase(this.#directory);
+      makeBase(this.#directory, this.controllers);
       makeGroup(group.directory);
-      group.limit(limits);
+      group.limit(limits, this.controllers);
       if (ownerUid !== undefined) {
         for (const file of group.joinFiles) chownSync(file, ownerUid, ownerUid);
       }
@@ -74,11 +76,11 @@ export class CgroupsV2 implements Cgroups {
 
   admitRunner(pid: number, uid: number): void {
     const parent = this.#parent(uid);
-    makeBase(this.#directory);
+    makeBase(this.#directory, this.controllers);
     makeGroup(parent);
     makeGroup(join(parent, 'runner'));
     writeFileSync(join(parent, 'runner', 'cgroup.procs'), String(pid));
-    writeFileSync(join(parent, 'cgroup.subtree_control'), enableControllers);
+    writeFileSync(join(parent, 'cgroup.subtree_control'), enable(this.controllers));
     chownSync(join(parent, 'cgroup.procs'), uid, uid);
   }
 
@@ -111,16 +113,16 @@ class V2Group implements AttemptGroup {
     this.joinFiles = [join(directory, 'cgroup.procs')];
   }
 
-  limit(limits: GroupLimits): void {
+  limit(limits: GroupLimits, offered: readonly string[]): void {
     const set = (file: string, value: string) => writeFileSync(join(this.directory, file), value);
-    if (limits.memoryBytes !== undefined) {
+    if (limits.memoryBytes !== undefined && offered.includes('memory')) {
       set('memory.max', String(limits.memoryBytes));
       // Disable swap, or excess memory would be swapped out. The file is absent if the kernel has
       // no swap.
       const swap = readControl(this.directory, 'memory.swap.max');
       if (swap !== undefined) set('memory.swap.max', '0');
     }
-    if (limits.cpus !== undefined) {
+    if (limits.cpus !== undefined && offered.includes('cpu')) {
       set('cpu.max', `${cpuQuotaUs(limits.cpus)} ${cpuPeriodUs}`);
     }
     if (limits.pids !== undefined) set('pids.max', String(limits.pids));
@@ -162,7 +164,7 @@ class V2Group implements AttemptGroup {
  * @param mounts Content of /proc/self/mounts.
  * @param membership Content of /proc/self/cgroup.
  * @param name Name of this daemon's base group.
- * @returns Undefined if no location is writable and offers the memory, cpu and pids controllers.
+ * @returns Undefined if no location is writable and offers the pids controller with memory or cpu.
  */
 export async function findCgroupsV2(
   mounts: string,
@@ -174,12 +176,13 @@ export async function findCgroupsV2(
   if (location === undefined) return undefined;
   const { mountPoint, path = '/' } = location;
   for (const parent of [await privateGroup(join(mountPoint, path)), mountPoint]) {
-    if (parent === undefined || !offersControllers(parent)) continue;
+    const offered = parent === undefined ? [] : controllersOf(parent);
+    if (parent === undefined || !offered.includes('pids') || offered.length < 2) continue;
     const directory = join(parent, name);
     try {
-      writeFileSync(join(parent, 'cgroup.subtree_control'), enableControllers);
-      makeBase(directory);
-      return new CgroupsV2(directory, clock);
+      writeFileSync(join(parent, 'cgroup.subtree_control'), enable(offered));
+      makeBase(directory, offered);
+      return new CgroupsV2(directory, clock, offered);
     } catch {
       // Not delegated to this user, or read-only. Try the next location.
     }
@@ -187,14 +190,14 @@ export async function findCgroupsV2(
   return undefined;
 }
 
-function offersControllers(parent: string): boolean {
+function controllersOf(parent: string): string[] {
   const offered = readControl(parent, 'cgroup.controllers')?.trim().split(' ') ?? [];
-  return controllers.every((controller) => offered.includes(controller));
+  return controllers.filter((controller) => offered.includes(controller));
 }
 
-function makeBase(directory: string): void {
+function makeBase(directory: string, offered: readonly string[]): void {
   makeGroup(directory);
-  writeFileSync(join(directory, 'cgroup.subtree_control'), enableControllers);
+  writeFileSync(join(directory, 'cgroup.subtree_control'), enable(offered));
 }
 
 /**

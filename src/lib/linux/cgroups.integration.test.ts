@@ -69,6 +69,16 @@ test('v2: a runner is placed in the subtree of its uid, which is metered', async
   assert.equal(cgroups.open('task.1', uid), undefined);
 });
 
+test('CPU limits work without the memory controller, as on Raspberry Pi OS', async (t) => {
+  const root = await makeTree(t);
+  await writeFile(join(root, 'cgroup.controllers'), 'cpuset cpu io pids\n');
+  const found = await findCgroupsV2(`none ${root} cgroup2 rw`, '0::/\n', 'muster', clock);
+  found?.create('task.1', { cpus: 0.5, memoryBytes: 1 << 20 });
+  assert.equal(await readFile(join(root, 'cgroup.subtree_control'), 'utf8'), '+cpu +pids');
+  assert.equal(await readFile(join(root, 'muster/task.1/cpu.max'), 'utf8'), '50000 100000');
+  await assert.rejects(readFile(join(root, 'muster/task.1/memory.max')));
+});
+
 test('v2 is used only if it offers the required controllers', async (t) => {
   const root = await makeTree(t);
   const mounts = `cgroup2 ${root} cgroup2 rw 0 0\n`;

@@ -60,6 +60,8 @@ export interface AttemptGroup {
 /** Manages the cgroups that this daemon is permitted to create. */
 export interface Cgroups {
   readonly kind: 'cgroup-v1' | 'cgroup-v2';
+  /** Which of `memory`, `cpu` and `pids` the groups can limit. Absent: all of them. */
+  readonly controllers?: readonly string[];
   /**
    * Creates the group `name` with the given limits, or changes the limits of an existing group. If
    * `ownerUid` is set, processes of that uid may join it.

@@ -60,7 +60,7 @@ function sandboxFinding(test: SelfTest, { sandboxSettings }: MachineFacts): Find
 
 function limitsFinding(test: SelfTest): Finding {
   const reasons = notesOn(test, 'limits');
-  if (test.limits.startsWith('cgroup'))
+  if (test.limits.startsWith('cgroup') && !reasons.some((it) => it.includes('controller')))
     return ok('limits', `CPU and memory limits use ${test.limits}`, reasons);
   const fix = test.has_own_uids
     ? 'enable the cgroup controllers cpu, memory and pids; on Raspberry Pi OS, add cgroup_enable=memory to cmdline.txt'
