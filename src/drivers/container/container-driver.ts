@@ -19,6 +19,7 @@ import {
 } from '../../lib/system/process-table.ts';
 import type { HeldImage } from '../../platform/link/ports.ts';
 import { gpuVariables } from '../gpu/model/image-files.ts';
+import { parseAccounts, resolveUser } from '../images/model/accounts.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { environmentOf, isForMachine, stopSignalOf } from '../images/model/documents.ts';
 import { redactHostPaths, throwImageNotFound } from '../images/model/image-errors.ts';
@@ -27,6 +28,7 @@ import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mou
 import { stagesDirectory } from '../mounts/mount-stage.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';
 import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
+import { adoptVolume } from '../oci/container-mounts.ts';
 import type {
   AttemptKey,
   Driver,
@@ -67,6 +69,9 @@ import { keepWorkdirChanges } from './workdir-changes.ts';
 
 /** Limit on the size of `container.json`. */
 const recordBytesMax = 1 << 20;
+
+/** An engine's containers can use any id. Higher ones belong to sandboxes, or mark an adopted volume. */
+const engineIdMax = 1_999_999_998;
 
 /** Interval at which running attempts are polled. */
 const pollMs = 500;
@@ -341,6 +346,12 @@ export class ContainerDriver implements Driver {
         this.#seesStage = false;
         return create(false);
       });
+      const findUser = () => userOf(engine, name, launch.container?.user ?? config.User ?? '');
+      for (const volume of Object.values(volumes).filter((it) => !directories.isShared(it)))
+        await adoptVolume(directories, volume, findUser, engineIdMax).catch(async (error: unknown) => {
+          await engine.remove(name);
+          throw error;
+        });
     } catch (error) {
       await directories.close(volumeNames, directory);
       await removeSecrets(secretsFolder);
@@ -799,6 +810,14 @@ async function copyFromImage(
   } finally {
     await engine.remove(container);
   }
+}
+
+/** Resolves a user with the account files of a container that has not started. */
+async function userOf(engine: Engine, name: string, user: string) {
+  // The engine writes a tar archive, in which zeros surround the file.
+  const read = async (path: string) =>
+    (await engine.request(['cp', `${name}:${path}`, '-']).catch(() => '')).replace(/\0+/g, '\n');
+  return resolveUser(parseAccounts(await read('/etc/passwd'), await read('/etc/group')), user);
 }
 
 /** Returns the non-root groups that own these devices. */

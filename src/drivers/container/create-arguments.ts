@@ -88,6 +88,8 @@ export function createArguments(
     ...(writesToHost(launch) && !isPrivileged(launch) ? withoutSetuid(directory) : []),
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
+    // SELinux would deny every mount, and relabelling a shared directory would break the host's programs.
+    ...(container.security_opt?.some((it) => it.startsWith('label')) ? [] : ['--security-opt=label=disable']),
     ...['--oom-score-adj', '500'],
     // The worker runs the image's health check, so the engine must not run it as well.
     '--no-healthcheck',

@@ -36,6 +36,7 @@ const responseBytesMax = 16 << 20;
 /** The fields of an image's configuration that Muster reads. */
 export interface ImageConfig extends CheckConfig {
   readonly Env?: string[] | null;
+  readonly User?: string;
   readonly WorkingDir?: string;
   readonly Entrypoint?: string[] | null;
   readonly Cmd?: string[] | null;
@@ -348,7 +349,7 @@ async function tryPodman(podman: Engine, directory: string): Promise<void> {
   const root = join(directory, 'podman-test');
   await rm(root, { recursive: true, force: true });
   await mkdir(root, { recursive: true });
-  const volumeArgs: string[] = [];
+  const volumeArgs = ['--security-opt=label=disable'];
   for (const name of ['usr', 'bin', 'lib', 'lib64']) {
     const found = await lstat(join('/', name)).catch(() => undefined);
     if (found?.isSymbolicLink()) {

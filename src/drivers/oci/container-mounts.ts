@@ -64,7 +64,7 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
       isMapped: false,
     },
   );
-  for (const name of Object.values(launch.volumes ?? {})) await adoptVolume(volumes, name, user);
+  for (const name of Object.values(launch.volumes ?? {})) await adoptVolume(volumes, name, async () => user);
   const mounter = { kind: 'oci', rootId } as const;
   for (const [target, staging] of Object.entries(await seedVolumes(volumes, launch, mounter)))
     await fillVolume(programs, { uid, rootId }, image.root, target, staging);
@@ -110,15 +110,16 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
  * Gives a volume to the container's user if a sandbox used it last. Its files then belong to an
  * attempt's uid, which does not exist in a container.
  */
-async function adoptVolume(
+export async function adoptVolume(
   volumes: VolumeDirectories,
   volumeName: string,
-  { uid, gid }: ContainerUser,
+  findUser: () => Promise<ContainerUser>,
+  idMax = containerIdMax,
 ): Promise<void> {
   const files = volumes.filesOf(volumeName);
   using volume = Directory.open(dirname(files));
   const name = basename(files);
-  if ((volume.stat(name)?.uid ?? 0) <= containerIdMax) return;
+  if ((volume.stat(name)?.uid ?? 0) <= idMax) return;
   if (volumes.isShared(volumeName)) {
     throw new MusterError(
       'UNSATISFIABLE',
@@ -128,9 +129,10 @@ async function adoptVolume(
       },
     );
   }
+  const { uid, gid } = await findUser();
   // The top directory changes last, so that an interrupted change is repeated.
   await volume.changeTree(name, (stats, depth) =>
-    depth > 0 && stats.uid > containerIdMax ? { uid, gid } : {},
+    depth > 0 && stats.uid > idMax ? { uid, gid } : {},
   );
   await volume.chown(name, uid, gid);
 }
