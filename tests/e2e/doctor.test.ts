@@ -95,6 +95,14 @@ describe('muster doctor', () => {
     assert.match(stdout, /No blockers found/);
   });
 
+  test('a filtered gateway port is reported before any service uses it', async (t) => {
+    const rule = 'type filter hook output priority 0; tcp dport { 443, 8443 } drop;';
+    await pi.machine.expect('nft', `table inet gateway { chain out { ${rule} }; }`);
+    t.after(() => pi.machine.expect('nft', 'delete table inet gateway'));
+    const { stdout } = await pi.muster(['doctor'], { env: noTimeServers });
+    assert.match(stdout, /gateway port failed[^]*allow inbound 443\/tcp on nas/);
+  });
+
   test('reports one-way connectivity from both ends', async () => {
     await bed.lan.dropOneWay(box.machine, pi.machine);
     await blocker(

@@ -14,7 +14,7 @@ import { serveUnprivileged } from '../../lib/system/confine.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { hasContainerNetwork } from '../../nodes/inventory/probes/machine-profile.ts';
 import { queryTimeServer } from '../../nodes/inventory/probes/sntp-client.ts';
-import { probePeerPorts } from '../../observability/doctor/machine-facts.ts';
+import { probeFilteredPorts, probePeerPorts } from '../../observability/doctor/machine-facts.ts';
 import { gatherNetwork, type NetworkQuery } from '../../observability/doctor/node.ts';
 import { createNodeDeps } from '../node-deps.ts';
 import { scanOperations } from './protocol.ts';
@@ -38,7 +38,11 @@ serveUnprivileged(
         {
           isContainerNetwork: () => hasContainerNetwork(new KernelFiles()),
           whyUnreachable,
-          openPorts: (peer, credentials) => probePeerPorts(peer, credentials, clock),
+          async openPorts(peer, credentials) {
+            const required = await probePeerPorts(peer, credentials, clock);
+            if (Object.values(required).some(({ problem }) => problem !== null)) return required;
+            return { ...required, ...(await probeFilteredPorts(peer.host, config)) };
+          },
         },
         // The protocol's type is a deeply read-only copy of `NetworkQuery`.
         query as NetworkQuery,

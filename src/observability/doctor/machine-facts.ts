@@ -20,6 +20,8 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { findProgram, runProgram } from '../../lib/system/programs.ts';
 import { MachineGpus } from '../../nodes/inventory/probes/machine-gpus.ts';
 import { PciGpus } from '../../nodes/inventory/probes/pci-gpus.ts';
+import type { Config } from '../../platform/config/model/config.ts';
+import { portTable } from '../../platform/config/model/inbound-ports.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
 import { type MachineFacts, programNames } from './model/facts.ts';
 
@@ -199,18 +201,32 @@ export async function probePeerPorts(
   return { gossip, ...(https && { https }), ...(link && { link }) };
 }
 
+/** Returns the on-demand listeners whose ports a peer filters. It assumes this machine's port numbers. */
+export async function probeFilteredPorts(host: string, config: Config): Promise<Readonly<Record<string, ServerFacts>>> {
+  const probes = portTable(config).map(async ({ probe, ports }) => {
+    if (probe === undefined) return [];
+    const results = await Promise.all(
+      ports.map((port) => withRetry((ms) => probeTcp({ host, port: Number.parseInt(port, 10) }, ms, true))),
+    );
+    const [first] = results;
+    const isFiltered = first && results.every(({ problem }) => problem !== null);
+    return isFiltered ? [[probe, { ...first, isOptional: true }] as const] : [];
+  });
+  return Object.fromEntries((await Promise.all(probes)).flat());
+}
+
 async function withRetry(probe: (timeoutMs: number) => Promise<ServerFacts>): Promise<ServerFacts> {
   const first = await probe(probeTimeoutMs);
   return first.problem === noResponse ? await probe(retryTimeoutMs) : first;
 }
 
 /** Tests whether a TCP connection can be opened. Never rejects. */
-async function probeTcp(to: Endpoint, timeoutMs: number): Promise<ServerFacts> {
+async function probeTcp(to: Endpoint, timeoutMs: number, mayBeClosed = false): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
   const socket = connect({ host: to.host, port: to.port, timeout: timeoutMs });
   socket.once('connect', () => resolve(null));
   socket.once('timeout', () => resolve(noResponse));
-  socket.once('error', (error) => resolve(toMusterError(error).message));
+  socket.once('error', (error: NodeJS.ErrnoException) => resolve(mayBeClosed && error.code === 'ECONNREFUSED' ? null : toMusterError(error).message));
   const problem = await promise;
   socket.destroy();
   return { port: to.port, problem, clockAheadMs: null };

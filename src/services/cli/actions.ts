@@ -146,6 +146,7 @@ async function showDeployed(
   service: ServiceView,
   { detach }: DeployOptions,
 ): Promise<number> {
+  for (const text of service.firewall_warnings ?? []) await cli.note(`muster: warning: ${text}`);
   if (!detach) return await showUntilReady(cli, client, service);
   await cli.showOne(serviceView, service);
   return 0;
@@ -353,6 +354,7 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   tasks: [],
   previous_versions: [],
   policy_warnings: [],
+  firewall_warnings: [],
   is_summary: [],
   // Only the console and `--format json` show the usage.
   usage: [],

@@ -48,6 +48,7 @@ import { checkProjectAddress } from '../model/project-routes.ts';
 import {
   checkPublishAddresses,
   checkPublishedPorts,
+  firewallWarnings,
   publishedPortsOf,
 } from '../model/published-ports.ts';
 import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
@@ -162,7 +163,7 @@ export class ServiceOperations {
       const { service, related } = (await this.prepare(request, caller))();
       if (!request.dry_run) await this.#deps.services.save(service, commit, related);
       const warnings = this.#deps.queue.policyWarnings([service.spec], service.owner);
-      return { ...this.#view(service), ...warnings };
+      return { ...this.#view(service), ...warnings, ...this.#firewallWarnings(service.spec) };
     },
     update: async ({ id, change = {}, ...settings }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
@@ -172,10 +173,11 @@ export class ServiceOperations {
       // Keep the pinned digest unless the change specifies an image.
       const image = await this.#imageFor(caller, spec, change.image, service);
       const next = this.#withSpec(caller, this.#findAuthorised(caller, id), spec, image);
-      return await this.#save(
+      const view = await this.#save(
         this.#withStorageChecked(withGatewaySettings(next, settings), settings),
         { caller, commit },
       );
+      return { ...view, ...this.#firewallWarnings(spec) };
     },
     scale: async ({ id, replicas, each_node: isEach, ...consent }, { caller, commit }) =>
       await this.#save(
@@ -623,6 +625,11 @@ export class ServiceOperations {
       const isFirst = problem !== null && view.state === 'running';
       return { ...view, reason: isFirst ? problem : (view.reason ?? problem) };
     });
+  }
+
+  #firewallWarnings(spec: TaskSpec): Pick<ServiceView, 'firewall_warnings'> {
+    const warnings = firewallWarnings(spec, [...this.#deps.queue.dispatcher.nodes()]);
+    return warnings.length > 0 ? { firewall_warnings: warnings } : {};
   }
 
   #view(service: ServiceRecord): ServiceView {

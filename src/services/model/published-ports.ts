@@ -76,3 +76,25 @@ export function isRoutedPort(spec: TaskSpec, name: string): boolean {
   const isSameNumber = port?.number !== undefined && port.number === routed?.number;
   return name === routedName || (isSameNumber && port.protocol !== 'udp');
 }
+
+/** Returns one warning for each kind of firewall that may block the spec's published ports. */
+export function firewallWarnings(
+  spec: TaskSpec,
+  nodes: readonly { readonly name: string; readonly tags: Iterable<string> }[],
+): string[] {
+  const ports = publishedPortsOf(spec)
+    .filter(({ address }) => address === undefined || !isLoopback(address))
+    .map(({ port, protocol }) => `${port}/${protocol ?? 'tcp'}`);
+  const [first] = ports;
+  if (first === undefined) return [];
+  const some = (all: readonly string[]) => all.slice(0, 5).join(', ') + (all.length > 5 ? ', …' : '');
+  const commands = {
+    ufw: `sudo ufw allow ${first}`,
+    firewalld: `sudo firewall-cmd --permanent --add-port=${first} && sudo firewall-cmd --reload`,
+  };
+  return Object.entries(commands).flatMap(([firewall, command]) => {
+    const names = nodes.filter(({ tags }) => [...tags].includes(firewall)).map(({ name }) => name);
+    if (names.length === 0) return [];
+    return `${firewall} on ${some(names)} may block ${some(ports)}; to open a port to every network, run there: ${command}`;
+  });
+}

@@ -10,6 +10,8 @@ export interface ServerFacts {
   readonly problem: string | null;
   /** The peer's wall clock minus the local one, in ms. Null if the peer did not report its time. */
   readonly clockAheadMs: number | null;
+  /** Whether the cluster works without this port. */
+  readonly isOptional?: boolean;
 }
 
 /** Connectivity with another member, in both directions. */

@@ -51,8 +51,15 @@ export async function readMachineProfile(
     interfaces: await readInterfaces(files),
     ...(virtualization === undefined ? {} : { virtualization }),
     ...(board === undefined ? {} : { board }),
-    tools: await findTools(path),
+    tools: [...(await findTools(path)), ...(await activeFirewalls(files))],
   };
+}
+
+/** The firewalls' own commands need root, so this reads files that every user can see. */
+async function activeFirewalls(files: KernelFiles): Promise<string[]> {
+  const hasUfw = /^ENABLED=yes/m.test((await files.read('etc/ufw/ufw.conf')) ?? '');
+  const hasFirewalld = await files.exists('etc/systemd/system/multi-user.target.wants/firewalld.service');
+  return [...(hasUfw ? ['ufw'] : []), ...(hasFirewalld ? ['firewalld'] : [])];
 }
 
 function unnamedSystem(): MachineProfile['os'] {

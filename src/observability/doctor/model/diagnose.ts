@@ -535,10 +535,10 @@ function unresponsivePeerFinding(
 }
 
 function closedPortFinding({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
-  for (const [portName, { port, problem }] of Object.entries(servers)) {
+  for (const [portName, { port, problem, isOptional }] of Object.entries(servers)) {
     if (problem === null) continue;
     return issue(
-      'blocker',
+      isOptional ? 'warning' : 'blocker',
       check,
       `${name} (${host}) responds, but the connection to its ${portName} port failed: ${problem}`,
       `allow inbound ${port}/tcp on ${name}, or check its log`,

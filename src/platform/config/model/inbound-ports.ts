@@ -4,6 +4,8 @@ import type { Config } from './config.ts';
 interface PortUse {
   readonly purpose: string;
   readonly clients: string;
+  /** Names a listener that starts on demand. `doctor` checks that peers do not filter its ports. */
+  readonly probe?: string | undefined;
   /** For example, `7443/tcp`. Empty if the listener is disabled or has a random port. */
   readonly ports: readonly string[];
 }
@@ -31,13 +33,13 @@ export function portTable(config: Config): readonly PortUse[] {
     [
       tcp(gateway),
       'Gateway; 8443 is used if 443 is unavailable. Until a service exists, 443 redirects to the console.',
-      'Nodes and clients of services',
+      'Nodes and clients of services', 'gateway',
     ],
     [tcp(gateway.includes(443) ? [80] : []), 'Redirect to HTTPS', 'Clients of services'],
     [udp([5353]), 'Multicast DNS for `NAME.local`', 'The LAN'],
-    [tcp(configured('memory', 9999)), 'Remote memory', 'Nodes and remote memory clients'],
+    [tcp(configured('memory', 9999)), 'Remote memory', 'Nodes and remote memory clients', 'remote memory'],
   ] as const;
-  return rows.map(([ports, purpose, clients]) => ({ ports, purpose, clients }));
+  return rows.map(([ports, purpose, clients, probe]) => ({ ports, purpose, clients, probe }));
 }
 
 export function inboundPorts(config: Config): readonly string[] {

@@ -7,6 +7,7 @@ import { suggestionFor } from '../../../lib/suggestions.ts';
 import type { Candidate } from '../../../scheduler/placement/candidate.ts';
 import type { Demand } from '../../../scheduler/placement/demand.ts';
 import { freeMemory, rules } from '../../../scheduler/placement/rules.ts';
+import { firewallWarnings } from '../../model/published-ports.ts';
 import { type Grant, grantFor, missingConfirmation, type ProjectVersion } from './confirmation.ts';
 import { type BindOptions, hostPathFor } from './host-paths.ts';
 import { directoryOf } from './loader/paths.ts';
@@ -114,7 +115,8 @@ function evaluate(
         obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
       } else obstacles.push({ draft, text: rule.describe(node, demand) });
     }
-    for (const text of demand.policy?.warnings ?? []) warnings.push({ draft, text });
+    for (const text of demand.policy?.warnings ?? []) warnings.push({ draft, text: `policy warning: ${text}` });
+    for (const text of firewallWarnings(spec, [node])) warnings.push({ draft, text });
     if (draft.replicas === 0) return { ...completed, spec, node };
     reserved.milliCpus += demand.resources.milliCpus;
     reserved.memoryBytes += demand.resources.memoryBytes;
@@ -192,7 +194,7 @@ function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector
       `no node can run the service. On the closest match, ${chosen?.node.name}: ${text}`,
     );
   }
-  for (const { draft, text } of chosen?.warnings ?? []) draft.at.note(`policy warning: ${text}`);
+  for (const { draft, text } of chosen?.warnings ?? []) draft.at.note(text);
   for (const service of chosen?.services ?? []) service.report();
   return chosen;
 }
