@@ -101,8 +101,10 @@ case :$PATH: in
   *) echo "muster: add $directory to PATH to run muster by name" >&2 ;;
 esac
 
+has_init() { [ -d /run/systemd/system ] || [ -e /run/openrc/softlevel ]; }
+
 # Prepare the machine first, because joining tests its sandbox and its inbound ports.
-if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
+if [ "$(id -u)" = 0 ] && has_init; then
   "$directory/muster" setup --yes --no-start || echo "muster: joining without a complete setup" >&2
 elif [ "${platform%%-*}" = linux ]; then
   echo "muster: to install the helper programs, run: sudo $directory/muster setup --no-start" >&2
@@ -113,8 +115,8 @@ if [ -t 2 ] && (: </dev/tty) 2>/dev/null; then exec </dev/tty; fi
 MUSTER_JOIN=$code "$directory/muster" join --detach "$@"
 if [ -z "$direct" ]; then
   echo "muster: to start Muster at boot, see the guide to remote machines: its service needs HTTPS_PROXY" >&2
-elif [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
-# Install the systemd service so that the node starts at boot.
+elif [ "$(id -u)" = 0 ] && has_init; then
+# Install the service so that the node starts at boot.
   "$directory/muster" down
   "$directory/muster" setup --yes
 elif [ -d /run/systemd/system ] || [ $platform = darwin-$processor ]; then

@@ -32,6 +32,7 @@ export const matrix = {
     ...debian,
     title: 'Bare Debian',
     description: 'No optional package before `muster setup`',
+    hasOldUnit: true,
     packages: [],
     outcomes: {},
   },
@@ -39,10 +40,9 @@ export const matrix = {
     ...debian,
     title: 'Debian package',
     description:
-      "The `.deb` with the packages that it recommends; `muster setup` adopts a user's cluster",
+      "The `.deb` with the packages that it recommends",
     packages: [],
     installation: 'package',
-    hasQuickStart: true,
     outcomes: {},
   },
   'no-root': {
@@ -54,19 +54,35 @@ export const matrix = {
   docker: {
     ...debian,
     title: 'Docker',
-    description: 'Docker 20.10',
+    description: "Docker 20.10; `muster setup` adopts a user's cluster",
+    hasQuickStart: true,
     packages: [...helperPackages, 'docker.io'],
     engine: 'docker',
     outcomes: {},
   },
+  nas: {
+    ...debian,
+    title: 'No bubblewrap',
+    description: 'Docker 20.10 and the network programs, without a package manager',
+    imitates: 'A NAS',
+    packages: ['docker.io', 'iproute2', 'nftables', 'slirp4netns'],
+    customise: 'rm /usr/bin/apt-get',
+    engine: 'docker',
+    outcomes: {
+      auth: rejected('sudo muster setup', 'Install bubblewrap, or use an image.'),
+      volumeBackup: rejected('sudo muster setup', 'Exports and backups need bubblewrap.'),
+    },
+  },
   podman: {
     ...debian,
     title: 'Podman',
-    description: 'Podman 4.3, with cgroups disabled',
+    description: 'Podman 4.3, with cgroups disabled, and a stand-in for SELinux that denies bind mounts',
+    imitates: 'Fedora',
     packages: [...helperPackages, 'podman', 'crun', 'catatonit', 'iptables'],
     // The container has no cgroup controllers, and Podman's default ulimits exceed those of some hosts.
     customise: `printf '%s\\n' '[containers]' 'cgroups = "disabled"' 'default_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]' \\
-      >/etc/containers/containers.conf`,
+      >/etc/containers/containers.conf
+      install /srv/guest/selinux-podman.sh /usr/local/bin/podman`,
     engine: 'podman',
     outcomes: {},
   },

@@ -29,7 +29,7 @@ const installations = {
   },
   package: {
     units: '/etc/systemd/system',
-    install: `${apt} install /srv/release/current/*.deb`,
+    install: `SUDO_USER=user ${apt} install /srv/release/current/*.deb`,
     upgrade: `${apt} install /srv/release/next/*.deb`,
   },
   user: {
@@ -72,16 +72,20 @@ async function setUp(owner: Owner): Promise<void> {
   assert.match(await owner.run(`${setup} --dry-run`), /run the node now and at every boot/);
   assert.match((await owner.attempt(setup)).output, /pass --yes/);
   assert.equal(await owner.run(systemState(owner)), before);
-  assert.match(await owner.run(`${setup} --yes`), /^ok +sandbox[^]*^ok +Compose projects/m);
+  const diagnosis = await owner.run(`${setup} --yes`);
+  assert.match(diagnosis, /^ok +Compose projects/m);
+  const hasSandbox = (await owner.attempt('command -v bwrap')).status === 0;
+  assert.equal(/^ok +sandbox/m.test(diagnosis), hasSandbox, diagnosis);
   const after = await owner.run(systemState(owner));
+  if (owner.kind.installation === 'package') assert.equal(after, before, 'the package left work for the setup');
   await owner.run(`${setup} --yes`);
   assert.equal(await owner.run(systemState(owner)), after, 'a second setup changed the machine');
-  await asUser('muster daemon status; muster run -- true');
+  await asUser(`muster daemon status; muster run ${hasSandbox ? '' : `--image ${image}`} -- id`);
   const report = await owner.run('muster doctor --report >/dev/null; cat muster-report-*.json');
-  assert.match(report, /a separate user per attempt/);
+  assert.match(report, /Compose projects get their own networks/);
   assert.doesNotMatch(report, /10\.45\.|\bbox\b/);
   if (!hasQuickStart) return;
-  const read = `muster run --image ${image} --volume early:/data -- sh -c 'echo >>/data/file && cat /data/file'`;
+  const read = `muster run --image ${image} --user redis --volume early:/data -- sh -c 'echo >>/data/file && cat /data/file'`;
   assert.match(await owner.run(read), /^adopted$/m);
 }
 
@@ -141,7 +145,8 @@ async function checkAuth(owner: Owner): Promise<void> {
 }
 
 async function compose(owner: Owner): Promise<void> {
-  await owner.request('muster deploy -f /srv/guest/compose.yaml');
+  const output = await owner.request('muster deploy -f /srv/guest/compose.yaml');
+  assert.equal(/on box may block 8080\/tcp/.test(output), owner.kind.firewall !== undefined, output);
   assert.equal(await query(owner, 'SET+saved+apples'), 'OK');
   assert.equal(await query(owner, 'SAVE'), 'OK');
   if (owner.kind.engine) assert.match(await owner.run(`${owner.kind.engine} ps`), /database/);
@@ -190,6 +195,11 @@ async function checkServices(owner: Owner): Promise<void> {
 }
 
 async function reboot(owner: Owner): Promise<void> {
+  if (owner.kind.hasOldUnit) {
+    await owner.run(`sed -i '/^ExecStop=/d; s/^Type=.*/Type=exec/' /etc/systemd/system/muster.service
+      systemctl daemon-reload; systemctl restart muster`);
+    await owner.untilUp();
+  }
   const hasDatabase = owner.completed.has('compose');
   if (hasDatabase) assert.equal(await query(owner, 'SET+unsaved+pears'), 'OK');
   await owner.machine.reboot();

@@ -7,6 +7,7 @@ import type { Cli } from '../../cli/cli.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { isLoopback } from '../../lib/ip-address.ts';
+import { programArguments } from '../../lib/subprocess.ts';
 import {
   describeFailure,
   findProgram,
@@ -36,13 +37,14 @@ export async function applyReversible({
 }
 
 /** The versions in BusyBox do not count, because they lack options that Muster needs. */
-function isInstalled(program: string): boolean {
-  const path = findProgram(program);
+function hasProgram(program: string, directories: string): boolean {
+  const path = findProgram(program, directories);
   return path !== undefined && basename(realpathSync(path)) !== 'busybox';
 }
 
-export async function packageChanges(cli: Cli): Promise<readonly Change[]> {
-  const manager = packageManagers.find(({ program }) => findProgram(program));
+export async function packageChanges(cli: Pick<Cli, 'env' | 'note'>, { PATH } = helperEnvironment): Promise<readonly Change[]> {
+  const isInstalled = (program: string) => hasProgram(program, PATH);
+  const manager = packageManagers.find(({ program }) => findProgram(program, PATH));
   const packages = missingPackages(manager, isInstalled);
   if (packages.length === 0) return [];
   if (manager === undefined) {
@@ -55,7 +57,7 @@ export async function packageChanges(cli: Cli): Promise<readonly Change[]> {
   // Keep the proxy settings, and keep needrestart from restarting the owner's services.
   const env = {
     ...cli.env,
-    ...helperEnvironment,
+    PATH,
     DEBIAN_FRONTEND: 'noninteractive',
     NEEDRESTART_MODE: 'l',
   };
@@ -156,4 +158,41 @@ export async function firewallChanges(cli: Cli, config: Config): Promise<readonl
       apply: () => runUndo(cli, line),
     }));
   return [...obsolete, ...changes];
+}
+
+/** OpenRC's counterpart of the systemd unit. Workloads stop only when the machine shuts down. */
+function openRcScript(command: readonly string[], home: string): string {
+  const muster = shellWords(['env', `MUSTER_HOME=${home}`, ...command]);
+  return `#!/sbin/openrc-run
+# Written by \`muster setup\`.
+description="Muster node"
+depend() {
+  need localmount
+  want cgroups
+  use net netmount docker
+}
+start() {
+  ${muster} up --detach
+}
+stop() {
+  case $RC_GOINGDOWN in
+  YES) ${muster} down --stop-tasks ;;
+  *) ${muster} down ;;
+  esac
+}
+`;
+}
+
+/** Installs and starts the service. The node must not be running. */
+export async function installOpenRc(home: string): Promise<void> {
+  const path = '/etc/init.d/muster';
+  const command = [process.execPath, ...programArguments(import.meta.url)];
+  await recordUndo(['rm', '-f', path]);
+  await writeFile(path, openRcScript(command, home), { mode: 0o755 });
+  await applyReversible({
+    apply: ['rc-update', 'add', 'muster', 'default'],
+    undo: ['rc-update', 'del', 'muster', 'default'],
+  });
+  // OpenRC does not notice that `muster down` has stopped the node.
+  for (const verb of ['zap', 'start']) await runProgram('rc-service', ['muster', verb], { timeoutMs: null });
 }

@@ -10,7 +10,7 @@ import { needsLinux, portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { runDoctorCommand } from '../../observability/doctor/cli.ts';
 import { hasTaskUids, tooFewUids } from '../model/uid-map.ts';
-import { appArmorChanges, type Change, firewallChanges, packageChanges } from './setup-machine.ts';
+import { appArmorChanges, type Change, firewallChanges, installOpenRc, packageChanges } from './setup-machine.ts';
 import { accessChanges, adoption, invokingUser, isNodeRunning } from './setup-user.ts';
 import { installService, restartService, serviceRemovals, serviceState } from './system-service.ts';
 import { createSystemctl, unitName } from './systemd.ts';
@@ -25,7 +25,7 @@ interface SetupOptions {
 export async function setup(
   cli: Cli,
   _: readonly string[],
-  { yes = false, dryRun = false, start = true }: SetupOptions,
+  { yes = false, dryRun = false, start: wantsStart = true }: SetupOptions,
 ): Promise<number> {
   const { readConfig } = await cli.daemonCode.config();
   if (portableSystem !== null) throw needsLinux('muster setup');
@@ -37,8 +37,12 @@ export async function setup(
   const isMember = existsSync(membershipPath(cli.home));
   const adopted = isMember ? undefined : user?.nodeHome;
   const config = await readConfig(adopted ?? cli.home, { configPath: null });
+  // During a package installation, apt is locked and the user cannot confirm that workloads restart.
+  const isInPackage = cli.env['DPKG_MAINTSCRIPT_PACKAGE'] !== undefined;
+  const start = wantsStart && !(isInPackage && adopted);
+  if (start !== wantsStart) await cli.note(`to adopt the node in ${adopted}, run: sudo muster setup`);
   const machine = [
-    ...(await packageChanges(cli)),
+    ...(isInPackage ? [] : await packageChanges(cli)),
     ...(await appArmorChanges()),
     ...(await firewallChanges(cli, config)),
   ];
@@ -81,6 +85,11 @@ export async function setup(
 async function assertCanStart(cli: Cli, home: string): Promise<void> {
   if (!hasTaskUids(await readFile('/proc/self/uid_map', 'utf8').catch(() => undefined)))
     throw new MusterError('UNSATISFIABLE', tooFewUids.message, tooFewUids);
+  if (existsSync('/etc/NIXOS'))
+    throw new MusterError('UNSATISFIABLE', 'on NixOS, only configuration.nix can add a service', {
+      suggestion:
+        'run: sudo muster daemon install --print | sudo tee /etc/nixos/muster.service; then add: systemd.units."muster.service" = { text = builtins.readFile ./muster.service; wantedBy = [ "multi-user.target" ]; };',
+    });
   // This rejects a unit that belongs to another program or data directory.
   await serviceRemovals(cli);
   const unsaved = (await serviceState(cli)) === 'active' ? [] : await unsavedSettings(home);
@@ -98,13 +107,15 @@ async function startChange(
 ): Promise<Change> {
   const hasSystemd = await createSystemctl('system').isRunning();
   const isActive = (await serviceState(cli)) === 'active';
-  const how = hasSystemd
-    ? `now and at every boot, as ${unitName}`
+  const hasOpenRc = !hasSystemd && existsSync('/run/openrc/softlevel');
+  const how = hasSystemd || hasOpenRc
+    ? `now and at every boot, as ${hasSystemd ? unitName : 'an OpenRC service'}`
     : 'now; without systemd, have your init system run `muster up --detach` and `muster down --stop-tasks`';
   return {
     description: `${isNew ? 'create a new cluster, and ' : ''}run the node ${how}`,
     async apply() {
       if (!isActive && (await isNodeRunning(cli.home))) await down(cli, [], {});
+      if (hasOpenRc) return await installOpenRc(cli.home);
       await (hasSystemd ? installService(cli, [], {}) : up(cli, [], { detach: true }));
       if (isActive && earlier.some((change) => change.needsRestart?.())) await restartService(cli);
     },
