@@ -139,7 +139,7 @@ function processSpecOf(
   // Only the build of an image is privileged, not the container that runs it.
   const isPrivileged = privilegedReasons({ ...spec, build: undefined }).length > 0;
   // The owner has given such a container its devices, which may include a GPU.
-  const isOpenContainer = isPrivileged && reserved.length === 0;
+  const isOpenContainer = isEngine && isPrivileged && reserved.length === 0;
   const ports = portsOf(request.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
   // The members of a project also connect to each other. Those with fixed ports get no variables,

@@ -1,0 +1,53 @@
+/** Tests `muster setup` where it cannot install a systemd unit: with OpenRC, and on NixOS. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { matrix } from './matrix.ts';
+import { prepareBoot } from './support/boot.ts';
+import { unpackedPackages } from './support/debian.ts';
+import { addImage } from './support/image.ts';
+import { Machine } from './support/machine.ts';
+import { Owner } from './support/owner.ts';
+import { writeReleases } from './support/release.ts';
+import { createRoot } from './support/root-file-system.ts';
+import { shell } from './support/shell.ts';
+
+const kind = matrix['debian-bare'];
+let owner: Owner;
+
+before(async () => {
+  owner = new Owner(kind, new Machine({ isEmulated: false }));
+  await owner.machine.start(async (directory) => {
+    const root = join(directory, 'root');
+    await createRoot(kind, root);
+    await addImage('amd64', root);
+    await writeReleases(kind, join(root, 'srv', 'release'));
+    const openRc = await unpackedPackages('openrc', kind.distribution, ['openrc']);
+    await shell('tar -C "$openRc" -c --exclude=./{dev,var} . | tar -C "$root" -x --skip-old-files --keep-directory-symlink', { openRc, root });
+    return await prepareBoot(kind, root);
+  });
+  await owner.run('install /srv/release/current /usr/local/bin/muster');
+});
+after(() => owner.machine.remove());
+
+test('on NixOS, the setup changes nothing and prints the configuration', async () => {
+  const output = await owner.run('touch /etc/NIXOS; ! muster setup --yes; rm /etc/NIXOS; [ ! -e /usr/bin/bwrap ]');
+  assert.match(output, /systemd\.units\."muster\.service"/);
+});
+
+test('OpenRC runs the node, and stops its workloads only at shutdown', async () => {
+  // systemd has booted the machine, so this hides it and adds the services that Alpine has at boot.
+  await owner.run(`mv /run/systemd/system /run/systemd/hidden; rm /etc/init.d/*
+    mkdir -p /run/openrc /etc/runlevels/default /etc/runlevels/shutdown; printf default >/run/openrc/softlevel
+    printf '%s\\n' '#!/sbin/openrc-run' 'start() { :; }' | install /dev/stdin /etc/init.d/localmount`);
+  assert.match(await owner.run('muster setup --yes; rc-status default'), /muster.*started/);
+  const script = 'trap "echo saved >>/data/log; exit" TERM; sleep 999 & wait';
+  await owner.run(`muster deploy saver --volume data:/data -- sh -c '${script}'`);
+  const log = `find ${owner.home}/attempts/volumes -name log -exec cat {} +`;
+  await owner.run('muster setup --yes; rc-service muster restart');
+  assert.equal(await owner.run(log), '');
+  await owner.run('openrc shutdown');
+  assert.equal(await owner.run(log), 'saved');
+  await owner.run('muster uninstall --data --force --yes');
+  assert.equal(await owner.run('find /etc -name "muster*"'), '');
+});
