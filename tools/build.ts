@@ -48,7 +48,13 @@ const output = join(root, 'dist');
 
 // Keep these until their replacements are complete. A node may be serving the console, and an
 // executable may be the only copy for its platform.
-const preserved = new Set(['console', 'docs', 'etcd', 'SHA256SUMS', ...platforms.map(executableFileName)]);
+const preserved = new Set([
+  'console',
+  'docs',
+  'etcd',
+  'SHA256SUMS',
+  ...platforms.map(executableFileName),
+]);
 const stale = existsSync(output) ? readdirSync(output).filter((name) => !preserved.has(name)) : [];
 for (const name of stale) rmSync(join(output, name), { recursive: true, force: true });
 const compiler = join(root, 'node_modules', '.bin', 'tsc');

@@ -219,7 +219,9 @@ function NodeGpus({
               : ` (limited by ${sanitise(gpu.pcie.limited_by)})`}
           </span>
           {gpuFailures(gpu.self_tests).map((failure) => (
-            <p key={failure}><Verdict level="danger">{sanitise(`The GPU ${failure}`)}</Verdict></p>
+            <p key={failure}>
+              <Verdict level="danger">{sanitise(`The GPU ${failure}`)}</Verdict>
+            </p>
           ))}
           {gpu.problem === undefined ? null : (
             <div>

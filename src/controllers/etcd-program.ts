@@ -36,7 +36,9 @@ export function etcdEnvironment(home?: string): NodeJS.ProcessEnv {
   // etcd 3.4 starts on these architectures only if the variable names them.
   const isExperimental = process.arch === 'arm64' || process.arch === 'arm';
   return {
-    PATH: [home && dirname(unpackedPath(home)), userEnvironment()['PATH']].filter(Boolean).join(':'),
+    PATH: [home && dirname(unpackedPath(home)), userEnvironment()['PATH']]
+      .filter(Boolean)
+      .join(':'),
     ...(isExperimental && { ETCD_UNSUPPORTED_ARCH: process.arch }),
   };
 }
@@ -60,7 +62,11 @@ export async function etcdVersion(env = etcdEnvironment(), needed?: string): Pro
  * Selects the bundled etcd if it runs here and has the `needed` minor version, and otherwise the installed
  * one. An existing member keeps its program, because another version may be unable to read its data.
  */
-export async function selectEtcd(home: string, needed?: string, bundle = bundledEtcdDirectory): Promise<string> {
+export async function selectEtcd(
+  home: string,
+  needed?: string,
+  bundle = bundledEtcdDirectory,
+): Promise<string> {
   const [path, archive] = [unpackedPath(home), join(bundle, `${process.arch}.gz`)];
   if (existsSync(join(home, etcdDirectory, recordName)))
     return await etcdVersion(etcdEnvironment(home), needed);
@@ -70,7 +76,8 @@ export async function selectEtcd(home: string, needed?: string, bundle = bundled
     await writeFile(`${path}.new`, program, { mode: 0o700, flush: true });
     await rename(`${path}.new`, path);
     await syncPath(dirname(path));
-    if (await succeeds(runProgram(path, ['--version'], { env: etcdEnvironment() }))) return bundledMinor;
+    if (await succeeds(runProgram(path, ['--version'], { env: etcdEnvironment() })))
+      return bundledMinor;
   }
   await rm(path, { force: true });
   return await etcdVersion(etcdEnvironment(), needed);

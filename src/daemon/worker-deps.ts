@@ -144,7 +144,11 @@ async function linuxAdapters(context: NodeContext, host: Host): Promise<SystemAd
     ...workloads,
     workFiles: new ProcessWorkFiles({ directories: workloads.directories, clock }),
     probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
-    gpus: withSelfTests(new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }), workloads.driver, clock),
+    gpus: withSelfTests(
+      new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
+      workloads.driver,
+      clock,
+    ),
     presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),
     consoleRedirect: redirectsToConsole(context.config)
       ? createConsoleRedirect({

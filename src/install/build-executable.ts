@@ -61,7 +61,8 @@ export async function buildExecutable(
     if (hasSite) await copyOut(builtSiteDirectory, site);
     // Both architectures are embedded, because a controller builds the executables of other nodes.
     const etcd = join(directory, 'etcd');
-    const hasEtcd = platform.startsWith('linux') && existsSync(join(bundledEtcdDirectory, 'x64.gz'));
+    const hasEtcd =
+      platform.startsWith('linux') && existsSync(join(bundledEtcdDirectory, 'x64.gz'));
     if (hasEtcd) await copyOut(bundledEtcdDirectory, etcd);
     const output = join(directory, `muster${executableSuffix(platform)}`);
     // The executable reads this file to learn its own platform, for example to request an upgrade.

@@ -184,7 +184,12 @@ export const privilegedOperations = {
   'driver.stop': operation(Nothing).returns<void>(),
   'driver.launch': operation(launch).returns<void>(),
   'driver.testGpu': operation(
-    fields({ isolationLevel, devices: Type.Array(AbsolutePath), cudaDevice: Text, ...optional({ image }) }),
+    fields({
+      isolationLevel,
+      devices: Type.Array(AbsolutePath),
+      cudaDevice: Text,
+      ...optional({ image }),
+    }),
   ).returns<string | null>(),
   'driver.adopt': operation(fields({ key, directory })).returns<'running' | 'unknown'>(),
   'driver.stdin': operationWithBody(fields({ key })).returns<void>(),

@@ -53,7 +53,11 @@ export const Service = namedObject('Service', {
   command: Texts,
   created_at: Time,
   policy_warnings: PolicyWarnings,
-  firewall_warnings: Type.Optional(Type.Array(Type.String(), { description: 'after a deployment or update: firewalls that may block its published ports' })),
+  firewall_warnings: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'after a deployment or update: firewalls that may block its published ports',
+    }),
+  ),
   is_summary: IsSummary,
   usage: Type.Optional(
     Type.Object(

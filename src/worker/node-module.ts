@@ -126,7 +126,10 @@ export function tasksModule(
       await cache.start();
       await worker.start();
       gpus.tests?.begin({
-        levels: () => worker.capabilities ? allowedLevels(worker.capabilities, config['worker.isolation_min'].text) : [],
+        levels: () =>
+          worker.capabilities
+            ? allowedLevels(worker.capabilities, config['worker.isolation_min'].text)
+            : [],
         changed: () => void metricsSampler.reportNow(),
       });
       applyLending();

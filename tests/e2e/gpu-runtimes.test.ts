@@ -14,7 +14,14 @@ import type { MusterNode } from './support/muster-node.ts';
 import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
-const missing = missingPackages(['busybox', 'clinfo', 'g++', 'mesa-vulkan-drivers', 'pocl-opencl-icd', 'vulkan-tools']);
+const missing = missingPackages([
+  'busybox',
+  'clinfo',
+  'g++',
+  'mesa-vulkan-drivers',
+  'pocl-opencl-icd',
+  'vulkan-tools',
+]);
 const libraries = `/usr/lib/${architecture()}-linux-gnu`;
 const loaders = 'clinfo --list; vulkaninfo --summary';
 const softwareDevices = /Portable Computing Language[^]*Device #0[^]*llvmpipe/;
@@ -28,10 +35,17 @@ int main() {
 function cdiSpec(): string {
   const openCl = '/etc/OpenCL/vendors/pocl.icd';
   const icds = '/usr/share/vulkan/icd.d';
-  const vulkan = readdirSync(icds).filter((name) => name.startsWith('lvp_')).map((name) => join(icds, name));
-  const drivers = [basename(readFileSync(openCl, 'utf8').trim()), 'libvulkan_lvp.so'].map((name) => join(libraries, name));
+  const vulkan = readdirSync(icds)
+    .filter((name) => name.startsWith('lvp_'))
+    .map((name) => join(icds, name));
+  const drivers = [basename(readFileSync(openCl, 'utf8').trim()), 'libvulkan_lvp.so'].map((name) =>
+    join(libraries, name),
+  );
   const linked = execFileSync('ldd', drivers, { encoding: 'utf8' }).match(/(?<==> )\S+/g) ?? [];
-  const mounts = [openCl, ...vulkan, ...drivers, ...linked].map((path) => ({ hostPath: path, containerPath: path }));
+  const mounts = [openCl, ...vulkan, ...drivers, ...linked].map((path) => ({
+    hostPath: path,
+    containerPath: path,
+  }));
   // PoCL loads its devices from a directory next to its library.
   mounts.push({ hostPath: `${libraries}/pocl`, containerPath: '/run/muster-gpu/lib/pocl' });
   return JSON.stringify({ kind: 'nvidia.com/gpu', containerEdits: { mounts } });
@@ -45,7 +59,9 @@ async function untilTested(node: MusterNode) {
   });
 }
 
-describe('GPUs in the runtimes', { skip: missing.length > 0 && `not installed: ${missing.join(' ')}` }, () => {
+describe('GPUs in the runtimes', {
+  skip: missing.length > 0 && `not installed: ${missing.join(' ')}`,
+}, () => {
   let bed: TestBed;
   let image: string;
   let cuda: string;
@@ -58,36 +74,58 @@ describe('GPUs in the runtimes', { skip: missing.length > 0 && `not installed: $
     cuda = join(tree, 'cuda');
     execFileSync('gcc', ['-xc', '-o', cuda, '-', '-ldl'], { input: cudaProgram });
     execFileSync('chmod', ['755', cuda]);
-    image = await makeImage({ after: (clean) => void cleanups.push(clean) }, {
-      tree,
-      hostPrograms: ['/usr/bin/clinfo', '/usr/bin/vulkaninfo', `${libraries}/libvulkan.so.1`],
-      config: { User: 'web', Env: ['PATH=/bin:/usr/bin', 'LD_LIBRARY_PATH=/own', 'POCL_CACHE_DIR=/work'] },
-    });
+    image = await makeImage(
+      { after: (clean) => void cleanups.push(clean) },
+      {
+        tree,
+        hostPrograms: ['/usr/bin/clinfo', '/usr/bin/vulkaninfo', `${libraries}/libvulkan.so.1`],
+        config: {
+          User: 'web',
+          Env: ['PATH=/bin:/usr/bin', 'LD_LIBRARY_PATH=/own', 'POCL_CACHE_DIR=/work'],
+        },
+      },
+    );
   });
 
   for (const runtime of ['bwrap', 'runc', 'dockerd', 'podman']) {
-    test(`${runtime}: an image gets the driver only with a GPU`, { skip: runtimeSkipReason(runtime) }, async () => {
+    test(`${runtime}: an image gets the driver only with a GPU`, {
+      skip: runtimeSkipReason(runtime),
+    }, async () => {
       const node = await bed.node(runtime);
       const { machine } = node;
       const gpus = await FakeGpus.plugIn(machine);
       await gpus.setGpus(['1070']);
       await machine.expect('sh', '-ec', 'chgrp 44 /dev/nvidia1; chmod 660 /dev/nvidia1');
-      if (runtime === 'bwrap') await machine.expect('sh', '-c', '! runc=$(command -v runc) || mount --bind /dev/null "$runc"');
+      if (runtime === 'bwrap')
+        await machine.expect(
+          'sh',
+          '-c',
+          '! runc=$(command -v runc) || mount --bind /dev/null "$runc"',
+        );
       await node.up({ env: { ...(await runtimes[runtime]?.(machine)), PATH: gpus.path } });
       // Outside a sandbox, a task is not in the group of the device.
-      const failed = (await untilTested(node)).filter((it) => it.state === 'failed' && it.runtime !== 'host');
+      const failed = (await untilTested(node)).filter(
+        (it) => it.state === 'failed' && it.runtime !== 'host',
+      );
       assert.deepEqual(failed, []);
-      const run = (script: string) => node.expect('run', '--gpus', '1', '--image', image, '--', 'sh', '-ec', script);
+      const run = (script: string) =>
+        node.expect('run', '--gpus', '1', '--image', image, '--', 'sh', '-ec', script);
       assert.match(
-        await run('/tree/cuda; which nvidia-smi; ls /dev/nvidia? /sys/devices/system/cpu/online; echo $LD_LIBRARY_PATH'),
+        await run(
+          '/tree/cuda; which nvidia-smi; ls /dev/nvidia? /sys/devices/system/cpu/online; echo $LD_LIBRARY_PATH',
+        ),
         /nvidia-smi\n\/dev\/nvidia1\n.*online\n\/own:/,
       );
       assert.equal((await node.muster(['run', '--image', image, '--', '/tree/cuda'])).exitCode, 42);
-      const addSpec = 'mkdir -p /run/cdi; mount -t tmpfs cdi /run/cdi; echo "$0" >/run/cdi/gpu.json';
+      const addSpec =
+        'mkdir -p /run/cdi; mount -t tmpfs cdi /run/cdi; echo "$0" >/run/cdi/gpu.json';
       await machine.expect('sh', '-ec', addSpec, cdiSpec());
       assert.match(await run(loaders), softwareDevices);
       if (runtime === 'bwrap')
-        assert.match(await node.expect('run', '--gpus', '1', '--', 'sh', '-ec', loaders), softwareDevices);
+        assert.match(
+          await node.expect('run', '--gpus', '1', '--', 'sh', '-ec', loaders),
+          softwareDevices,
+        );
     });
   }
 
@@ -104,7 +142,9 @@ describe('GPUs in the runtimes', { skip: missing.length > 0 && `not installed: $
     assert.match((await node.muster(['doctor'])).stdout, failure);
     await node.expect('run', '--gpus', '1', '--', 'true');
     await node.machine.expect('chmod', '666', '/dev/nvidiactl');
-    await until('the test is repeated', async () => (await untilTested(node)).every(({ state }) => state === 'passed'));
+    await until('the test is repeated', async () =>
+      (await untilTested(node)).every(({ state }) => state === 'passed'),
+    );
     assert.equal((await onHost()).exitCode, 0);
   });
 });

@@ -5,7 +5,8 @@ import { describe, test } from 'node:test';
 import { missingPackages } from '../setup/system-packages.js';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
-const skip = missingPackages(['dnsmasq-base', 'slirp4netns']).length > 0 && 'needs dnsmasq and slirp4netns';
+const skip =
+  missingPackages(['dnsmasq-base', 'slirp4netns']).length > 0 && 'needs dnsmasq and slirp4netns';
 
 /** $0 is the real file. */
 const prepare = `umask 022
@@ -34,7 +35,10 @@ describe('a linked resolv.conf', { skip }, () => {
       await chown(node.home, uid, uid);
       await node.up(uid === 0 ? {} : { uid });
       const script = 'grep tap0 /proc/net/dev; getent ahostsv4 example.org';
-      assert.match(await node.expect('run', '--network', '--', 'sh', '-ec', script), /192\.0\.2\.7/);
+      assert.match(
+        await node.expect('run', '--network', '--', 'sh', '-ec', script),
+        /192\.0\.2\.7/,
+      );
     });
   }
 });

@@ -85,7 +85,7 @@ describe('machines and their GPUs', () => {
 
   test('a task sees only its assigned GPU, and a task without a GPU sees none', async () => {
     const script = 'echo "$CUDA_VISIBLE_DEVICES,$NVIDIA_VISIBLE_DEVICES"; ls /dev | grep nvidia';
-    const expected = `0,${rtx3090}\nnvidia-uvm\nnvidiactl\n`;
+    const expected = `0,${rtx3090}\nnvidia-uvm\nnvidia0\nnvidiactl\n`;
     assert.equal(await stdoutOf(['--gpus', '1'], script), expected);
     assert.equal(await stdoutOf([], `${script}; true`), ',void\n');
     // A task cannot override this variable.

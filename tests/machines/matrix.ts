@@ -39,8 +39,7 @@ export const matrix = {
   'debian-package': {
     ...debian,
     title: 'Debian package',
-    description:
-      "The `.deb` with the packages that it recommends",
+    description: 'The `.deb` with the packages that it recommends',
     packages: [],
     installation: 'package',
     outcomes: {},
@@ -76,7 +75,8 @@ export const matrix = {
   podman: {
     ...debian,
     title: 'Podman',
-    description: 'Podman 4.3, with cgroups disabled, and a stand-in for SELinux that denies bind mounts',
+    description:
+      'Podman 4.3, with cgroups disabled, and a stand-in for SELinux that denies bind mounts',
     imitates: 'Fedora',
     packages: [...helperPackages, 'podman', 'crun', 'catatonit', 'iptables'],
     // The container has no cgroup controllers, and Podman's default ulimits exceed those of some hosts.

@@ -77,7 +77,8 @@ async function setUp(owner: Owner): Promise<void> {
   const hasSandbox = (await owner.attempt('command -v bwrap')).status === 0;
   assert.equal(/^ok +sandbox/m.test(diagnosis), hasSandbox, diagnosis);
   const after = await owner.run(systemState(owner));
-  if (owner.kind.installation === 'package') assert.equal(after, before, 'the package left work for the setup');
+  if (owner.kind.installation === 'package')
+    assert.equal(after, before, 'the package left work for the setup');
   await owner.run(`${setup} --yes`);
   assert.equal(await owner.run(systemState(owner)), after, 'a second setup changed the machine');
   await asUser(`muster daemon status; muster run ${hasSandbox ? '' : `--image ${image}`} -- id`);
@@ -146,7 +147,11 @@ async function checkAuth(owner: Owner): Promise<void> {
 
 async function compose(owner: Owner): Promise<void> {
   const output = await owner.request('muster deploy -f /srv/guest/compose.yaml');
-  assert.equal(/on box may block 8080\/tcp/.test(output), owner.kind.firewall !== undefined, output);
+  assert.equal(
+    /on box may block 8080\/tcp/.test(output),
+    owner.kind.firewall !== undefined,
+    output,
+  );
   assert.equal(await query(owner, 'SET+saved+apples'), 'OK');
   assert.equal(await query(owner, 'SAVE'), 'OK');
   if (owner.kind.engine) assert.match(await owner.run(`${owner.kind.engine} ps`), /database/);

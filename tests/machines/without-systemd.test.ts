@@ -23,7 +23,10 @@ before(async () => {
     await addImage('amd64', root);
     await writeReleases(kind, join(root, 'srv', 'release'));
     const openRc = await unpackedPackages('openrc', kind.distribution, ['openrc']);
-    await shell('tar -C "$openRc" -c --exclude=./{dev,var} . | tar -C "$root" -x --skip-old-files --keep-directory-symlink', { openRc, root });
+    await shell(
+      'tar -C "$openRc" -c --exclude=./{dev,var} . | tar -C "$root" -x --skip-old-files --keep-directory-symlink',
+      { openRc, root },
+    );
     return await prepareBoot(kind, root);
   });
   await owner.run('install /srv/release/current /usr/local/bin/muster');
@@ -31,7 +34,9 @@ before(async () => {
 after(() => owner.machine.remove());
 
 test('on NixOS, the setup changes nothing and prints the configuration', async () => {
-  const output = await owner.run('touch /etc/NIXOS; ! muster setup --yes; rm /etc/NIXOS; [ ! -e /usr/bin/bwrap ]');
+  const output = await owner.run(
+    'touch /etc/NIXOS; ! muster setup --yes; rm /etc/NIXOS; [ ! -e /usr/bin/bwrap ]',
+  );
   assert.match(output, /systemd\.units\."muster\.service"/);
 });
 
@@ -39,7 +44,8 @@ test('OpenRC runs the node, and stops its workloads only at shutdown', async () 
   // systemd has booted the machine, so this hides it and adds the services that Alpine has at boot.
   await owner.run(`mv /run/systemd/system /run/systemd/hidden; rm /etc/init.d/*
     mkdir -p /run/openrc /etc/runlevels/default /etc/runlevels/shutdown; printf default >/run/openrc/softlevel
-    printf '%s\\n' '#!/sbin/openrc-run' 'start() { :; }' | install /dev/stdin /etc/init.d/localmount`);
+    printf '%s\\n' '#!/sbin/openrc-run' 'start() { :; }' | install /dev/stdin /etc/init.d/localmount
+    openrc default`);
   assert.match(await owner.run('muster setup --yes; rc-status default'), /muster.*started/);
   const script = 'trap "echo saved >>/data/log; exit" TERM; sleep 999 & wait';
   await owner.run(`muster deploy saver --volume data:/data -- sh -c '${script}'`);

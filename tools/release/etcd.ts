@@ -30,7 +30,15 @@ export async function downloadEtcd(): Promise<void> {
     for (const [name, architecture, sha256] of packages) {
       const url = `https://deb.debian.org/debian/pool/main/e/etcd/etcd-server_${revision}_${architecture}.deb`;
       const file = join(scratch, 'etcd.deb');
-      await run('curl', ['--fail', '--silent', '--show-error', '--location', '--output', file, url]);
+      await run('curl', [
+        '--fail',
+        '--silent',
+        '--show-error',
+        '--location',
+        '--output',
+        file,
+        url,
+      ]);
       if (hash('sha256', await readFile(file)) !== sha256)
         throw new Error(`${url} does not have the SHA-256 that tools/release/etcd.ts pins`);
       await run('dpkg-deb', ['--extract', file, scratch]);

@@ -1,5 +1,5 @@
 /** The environments in which a node tests its GPUs. Each reaches the vendor's driver in another way. */
-import { Type, text, type Wire } from '../../lib/schema.ts';
+import { Type, type Wire } from '../../lib/schema.ts';
 import { type IsolationLevel, isSandboxed } from './isolation.ts';
 
 export const gpuRuntimes = ['host', 'sandbox', 'image', 'engine'] as const;
@@ -15,7 +15,7 @@ export const gpuRuntimeText: Readonly<Record<GpuRuntime, string>> = {
 export const GpuTest = Type.Object({
   runtime: Type.Enum([...gpuRuntimes]),
   state: Type.Enum(['pending', 'passed', 'failed']),
-  problem: Type.Optional(text(256)),
+  problem: Type.Optional(Type.String({ maxLength: 256 })),
 });
 export type GpuTest = Wire<typeof GpuTest>;
 

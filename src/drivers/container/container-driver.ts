@@ -226,7 +226,8 @@ export class ContainerDriver implements Driver {
     checkMountPaths(launch);
     this.#options.volumes.assertExist(launch.existingVolumes);
     using attemptDirectory = Directory.open(directory);
-    const { Config: config = {} } = (launch.gpuBinds && (await engine.inspect('image', image))) ?? {};
+    const { Config: config = {} } =
+      (launch.gpuBinds && (await engine.inspect('image', image))) ?? {};
     const added = gpuVariables(launch.gpuBinds, { ...environmentOf({ config }), ...env });
     await attemptDirectory.writeFile('environment', environmentFile({ ...env, ...added }), 0o600);
     // Any user in the container may write to work/. The private parent directory keeps host users
@@ -348,10 +349,12 @@ export class ContainerDriver implements Driver {
       });
       const findUser = () => userOf(engine, name, launch.container?.user ?? config.User ?? '');
       for (const volume of Object.values(volumes).filter((it) => !directories.isShared(it)))
-        await adoptVolume(directories, volume, findUser, engineIdMax).catch(async (error: unknown) => {
-          await engine.remove(name);
-          throw error;
-        });
+        await adoptVolume(directories, volume, findUser, engineIdMax).catch(
+          async (error: unknown) => {
+            await engine.remove(name);
+            throw error;
+          },
+        );
     } catch (error) {
       await directories.close(volumeNames, directory);
       await removeSecrets(secretsFolder);

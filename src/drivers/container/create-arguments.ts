@@ -82,14 +82,14 @@ export function createArguments(
       bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
     ]),
     ...readOnly.flatMap(([source, target]) => ['--mount', `${bindOf(source, target)},readonly`]),
-    ...(mounts.exposesPrivateFiles && !isPrivileged(launch)
-      ? readerOf(launch)
-      : userOf(launch)),
+    ...(mounts.exposesPrivateFiles && !isPrivileged(launch) ? readerOf(launch) : userOf(launch)),
     ...(writesToHost(launch) && !isPrivileged(launch) ? withoutSetuid(directory) : []),
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
     // SELinux would deny every mount, and relabelling a shared directory would break the host's programs.
-    ...(container.security_opt?.some((it) => it.startsWith('label')) ? [] : ['--security-opt=label=disable']),
+    ...(container.security_opt?.some((it) => it.startsWith('label'))
+      ? []
+      : ['--security-opt=label=disable']),
     ...['--oom-score-adj', '500'],
     // The worker runs the image's health check, so the engine must not run it as well.
     '--no-healthcheck',

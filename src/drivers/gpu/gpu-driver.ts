@@ -36,7 +36,8 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
   async function saveLoaderFile(text: string): Promise<string> {
     const name = join(driverDirectoryName, `loader-${hash('sha256', text)}`);
     using attempts = Directory.open(attemptsDirectory);
-    if (attempts.stat(name)?.size !== Buffer.byteLength(text)) await attempts.writeFile(name, text, 0o644);
+    if (attempts.stat(name)?.size !== Buffer.byteLength(text))
+      await attempts.writeFile(name, text, 0o644);
     await attempts.chmod(name, 0o644);
     return join(attemptsDirectory, name);
   }
@@ -45,10 +46,12 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
     if (!request.devices?.length) return await driver.launch(request);
     if (request.devices.includes('/dev/nvidia-uvm')) await loadUnifiedMemory();
     const { devices, files } = describeDriver(request.devices);
-    const saved = (request.image === undefined ? [] : files).map(async ({ source, target, text }) => ({
-      source: text === undefined ? source : await saveLoaderFile(text),
-      target,
-    }));
+    const saved = (request.image === undefined ? [] : files).map(
+      async ({ source, target, text }) => ({
+        source: text === undefined ? source : await saveLoaderFile(text),
+        target,
+      }),
+    );
     const gpuBinds = [...imageBinds(await Promise.all(saved)), ...(request.gpuBinds ?? [])];
     await driver.launch({ ...request, devices, gpuBinds });
   }
@@ -56,8 +59,14 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
   async function test({ cudaDevice, ...request }: GpuTestRequest): Promise<string | null> {
     const { vendors, devices, files } = describeDriver(request.devices);
     const onHost = files.findLast(({ target }) => target.endsWith('/libcuda.so.1'))?.source;
-    const cuda = vendors.includes('nvidia') && ((request.image ? undefined : onHost) ?? 'libcuda.so.1');
-    const env = { BUN_BE_BUN: '1', CUDA_DEVICE_ORDER: 'PCI_BUS_ID', CUDA_VISIBLE_DEVICES: cudaDevice, GPU_TEST: JSON.stringify({ cuda, devices }) };
+    const cuda =
+      vendors.includes('nvidia') && ((request.image ? undefined : onHost) ?? 'libcuda.so.1');
+    const env = {
+      BUN_BE_BUN: '1',
+      CUDA_DEVICE_ORDER: 'PCI_BUS_ID',
+      CUDA_VISIBLE_DEVICES: cudaDevice,
+      GPU_TEST: JSON.stringify({ cuda, devices }),
+    };
     const bun = { source: process.execPath, target: `${gpuDirectory}/test` };
     const tested = {
       signal: driver.signal.bind(driver),
@@ -72,7 +81,12 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
     const { exit, stdout, stderr } = await runProbe(
       { driver: tested, host: { attemptsDirectory }, clock },
       request.isolationLevel,
-      [isSandboxed(request.isolationLevel) ? bun.target : bun.source, '--no-install', '-e', testScript],
+      [
+        isSandboxed(request.isolationLevel) ? bun.target : bun.source,
+        '--no-install',
+        '-e',
+        testScript,
+      ],
     );
     return exit.exitCode === 0 ? null : stdout.trim().slice(0, 256) || explain(exit, stderr);
   }

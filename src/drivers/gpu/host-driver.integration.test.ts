@@ -32,8 +32,17 @@ containerEdits:
   mounts: [{hostPath: /driver/libgpu.so.5.1, containerPath: /lib/libgpu.so.5.1}]`;
 
 test('CDI adds shared devices and libraries with their links, but no other GPU', () => {
-  const files = ['/driver/libgpu.so.5.1', '/driver/libgpu.so.1>libgpu.so.5.1', '/dev/control', '/dev/other-gpu'];
-  for (const [vendor, device] of Object.entries({ nvidia: '/dev/nvidia0', amd: '/dev/kfd', intel: '/dev/dri/renderD128' })) {
+  const files = [
+    '/driver/libgpu.so.5.1',
+    '/driver/libgpu.so.1>libgpu.so.5.1',
+    '/dev/control',
+    '/dev/other-gpu',
+  ];
+  for (const [vendor, device] of Object.entries({
+    nvidia: '/dev/nvidia0',
+    amd: '/dev/kfd',
+    intel: '/dev/dri/renderD128',
+  })) {
     const found = describeHost([device], [...files, device, spec(vendor), '/etc/cdi/bad.json={']);
     assert.deepEqual(found, ['/dev/control', device, '/lib/libgpu.so.1', '/lib/libgpu.so.5.1']);
   }
@@ -48,12 +57,22 @@ test('an outdated CDI file does not hide the driver, and the CUDA toolkit stays 
 
 test('a Jetson supplies its device directory and all Tegra libraries', () => {
   const tegra = `/usr/lib/${machine().replace('arm64', 'aarch64')}-linux-gnu/tegra`;
-  const host = ['/dev/nvgpu/igpu0/ctrl', '/dev/nvmap', `${tegra}/libcuda.so.1`, `${tegra}/libnvrm_gpu.so`];
+  const host = [
+    '/dev/nvgpu/igpu0/ctrl',
+    '/dev/nvmap',
+    `${tegra}/libcuda.so.1`,
+    `${tegra}/libnvrm_gpu.so`,
+  ];
   assert.deepEqual(describeHost(['/dev/nvmap', '/dev/nvgpu/igpu0', '/dev/nvhost-gpu'], host), host);
 });
 
 test('WSL supplies its libraries and the Windows driver store', () => {
-  const files = ['libcuda.so.1', 'libdxcore.so', 'nvidia-smi'].map((name) => `/usr/lib/wsl/lib/${name}`);
-  const found = describeHost(['/dev/nvidia0', '/dev/dxg'], [...files, '/dev/dxg', '/usr/lib/wsl/drivers/nv/file']);
+  const files = ['libcuda.so.1', 'libdxcore.so', 'nvidia-smi'].map(
+    (name) => `/usr/lib/wsl/lib/${name}`,
+  );
+  const found = describeHost(
+    ['/dev/nvidia0', '/dev/dxg'],
+    [...files, '/dev/dxg', '/usr/lib/wsl/drivers/nv/file'],
+  );
   assert.deepEqual(found, ['/dev/dxg', '/usr/lib/wsl/drivers', ...files]);
 });

@@ -33,7 +33,9 @@ interface CdiSpec {
 /** Where distributions, WSL, Jetson Linux, NixOS and GKE install the driver's libraries. */
 const libraryDirectories = [
   '/usr/lib/wsl/lib',
-  ...['', '/nvidia', '/tegra'].map((name) => `/usr/lib/${machine().replace('arm64', 'aarch64')}-linux-gnu${name}`),
+  ...['', '/nvidia', '/tegra'].map(
+    (name) => `/usr/lib/${machine().replace('arm64', 'aarch64')}-linux-gnu${name}`,
+  ),
   ...['/usr/lib64', '/usr/lib', '/run/opengl-driver/lib', '/usr/local/nvidia/lib64'],
 ];
 /** The libraries that must match the kernel module. An image brings the CUDA toolkit itself. */
@@ -51,7 +53,11 @@ export function describeDriver(requested: readonly string[], root = ''): HostDri
   const exists = (path: string) => existsSync(root + path);
   const isDirectory = (path: string) => exists(path) && statSync(root + path).isDirectory();
   const list = (path: string) =>
-    isDirectory(path) ? readdirSync(root + path).sort().map((name) => join(path, name)) : [];
+    isDirectory(path)
+      ? readdirSync(root + path)
+          .sort()
+          .map((name) => join(path, name))
+      : [];
   const resolve = (path: string) => realpathSync(root + path).slice(root.length);
   // On Jetson and WSL, all GPUs share their device files, so the edits of single devices apply too.
   const isShared = ['/dev/nvmap', '/dev/dxg'].some((it) => requested.includes(it) && exists(it));
@@ -61,11 +67,15 @@ export function describeDriver(requested: readonly string[], root = ''): HostDri
     const cuda = libraryDirectories.map((it) => `${it}/libcuda.so.1`).find(exists);
     if (cuda === undefined) return [];
     const loaderFiles = loaderDirectories.flatMap((name) =>
-      ['/usr/share', '/etc', '/run/opengl-driver/share', '/run/opengl-driver/etc'].flatMap((it) => list(`${it}/${name}`)),
+      ['/usr/share', '/etc', '/run/opengl-driver/share', '/run/opengl-driver/etc'].flatMap((it) =>
+        list(`${it}/${name}`),
+      ),
     );
     const programs = [...systemPath.split(':'), dirname(cuda)].map((it) => `${it}/nvidia-smi`);
     return [
-      ...[resolve(cuda), cuda].flatMap((it) => list(dirname(it))).filter((it) => isLibrary(it) && nvidiaLibrary.test(it)),
+      ...[resolve(cuda), cuda]
+        .flatMap((it) => list(dirname(it)))
+        .filter((it) => isLibrary(it) && nvidiaLibrary.test(it)),
       ...loaderFiles.filter((it) => /nvidia(?!.*i686)/.test(basename(it))),
       ...programs.filter(exists).slice(0, 1),
       ...['/usr/lib/wsl/drivers', '/usr/share/nvidia'],
@@ -84,12 +94,16 @@ export function describeDriver(requested: readonly string[], root = ''): HostDri
   const devices = requested.flatMap((path) => (isDirectory(path) ? list(path) : [path]));
   const found = vendors.flatMap((vendor) => {
     const spec = specs.findLast((it) => it?.kind === `${vendor}.com/gpu`);
-    const edits = [spec, ...(isShared ? (spec?.devices ?? []) : [])].map((it) => it?.containerEdits);
+    const edits = [spec, ...(isShared ? (spec?.devices ?? []) : [])].map(
+      (it) => it?.containerEdits,
+    );
     devices.push(...edits.flatMap((it) => it?.deviceNodes ?? []).map(({ path }) => path));
     const mounts = edits.flatMap((it) => it?.mounts ?? []);
     const listed = mounts
       .filter(({ hostPath }) => exists(hostPath))
-      .flatMap(({ hostPath, containerPath }) => withLinks({ source: hostPath, target: containerPath }));
+      .flatMap(({ hostPath, containerPath }) =>
+        withLinks({ source: hostPath, target: containerPath }),
+      );
     // The host's own files complete a specification that a driver update has left outdated.
     const own = vendor === 'nvidia' ? nvidiaFiles().filter(exists) : [];
     return [...own.map((path) => ({ source: path, target: path })), ...listed];
@@ -120,7 +134,9 @@ function readSpec(path: string): CdiSpec | null {
 export async function loadUnifiedMemory(): Promise<void> {
   if (!existsSync('/dev/nvidiactl') || existsSync('/dev/nvidia-uvm')) return;
   await runProgram('nvidia-modprobe', ['-u', '-c=0']).catch((error: unknown) => {
-    const cause = findProgram('nvidia-modprobe') ? describeFailure(error) : 'install nvidia-modprobe';
+    const cause = findProgram('nvidia-modprobe')
+      ? describeFailure(error)
+      : 'install nvidia-modprobe';
     throw new MusterError('UNAVAILABLE', `cannot create /dev/nvidia-uvm: ${cause}`);
   });
 }

@@ -8,7 +8,14 @@ import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
 import type { ImageSource } from '../ports.ts';
 
 /** The libraries that drivers expect in every image. */
-const baseLibraries = ['libdl.so.2', 'libm.so.6', 'libpthread.so.0', 'librt.so.1', 'libgcc_s.so.1', 'libstdc++.so.6'];
+const baseLibraries = [
+  'libdl.so.2',
+  'libm.so.6',
+  'libpthread.so.0',
+  'librt.so.1',
+  'libgcc_s.so.1',
+  'libstdc++.so.6',
+];
 
 export async function gpuTestImage(): Promise<Pick<ImageSource, 'name' | 'archive'>> {
   const linked = (await runProgram('ldd', [process.execPath])).match(/\/\S+/g) ?? [];

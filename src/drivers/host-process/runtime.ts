@@ -87,14 +87,19 @@ async function testLimits(context: RuntimeContext): Promise<Support> {
   const lacks = (name: string) => host.cgroups?.controllers?.includes(name) === false;
   const wasKilled = exit.usage.oom_kills !== undefined && !exit.interrupted;
   if (host.cgroups && (lacks('memory') ? isEnforced : wasKilled)) {
-    const notes = Object.entries({ memory: 'memory is limited per process only', cpu: 'CPU is not limited' })
+    const notes = Object.entries({
+      memory: 'memory is limited per process only',
+      cpu: 'CPU is not limited',
+    })
       .filter(([name]) => lacks(name))
       .map(([name, result]) => `limits: the ${name} controller is disabled, so ${result}`);
     return { levels: ['limits'], notes, features: { limits: host.cgroups.kind } };
   }
   const cause = host.cgroups
     ? `cgroups do not work (${explain(exit, stderr)})`
-    : host.uids ? 'no cgroup controllers are available' : 'this daemon is not permitted to create cgroups';
+    : host.uids
+      ? 'no cgroup controllers are available'
+      : 'this daemon is not permitted to create cgroups';
   const effect = isEnforced
     ? 'memory is limited per process only, and CPU is not limited'
     : 'limits are not enforced';

@@ -11,7 +11,12 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { describeFailure, runProgram, searchPath, startProgram } from '../../lib/system/programs.ts';
+import {
+  describeFailure,
+  runProgram,
+  searchPath,
+  startProgram,
+} from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ExecHost, Programs } from '../process/host-types.ts';
 
@@ -84,14 +89,17 @@ export async function makeEmptyNetwork(
 
 const placeholderTriesMax = 5;
 
-async function startPlaceholder(programs: Programs, hasEgress: boolean, bwrap: string | undefined): Promise<EmptyNetwork> {
+async function startPlaceholder(
+  programs: Programs,
+  hasEgress: boolean,
+  bwrap: string | undefined,
+): Promise<EmptyNetwork> {
   const { ip = 'ip', nsenter, setpriv, sh, unshare } = programs;
   const unavailable = (details: string) =>
     new MusterError('UNAVAILABLE', 'cannot create a network namespace for the sandbox', {
       details,
     });
-  if (!nsenter || !sh || !unshare)
-    throw unavailable('nsenter, unshare or sh is not installed');
+  if (!nsenter || !sh || !unshare) throw unavailable('nsenter, unshare or sh is not installed');
   const uid = process.getuid?.();
   const dropsRoot = uid === 0 && hasEgress;
   if (dropsRoot && !setpriv) throw noEgress('setpriv is not installed');
@@ -107,15 +115,12 @@ async function startPlaceholder(programs: Programs, hasEgress: boolean, bwrap: s
         ...[unshare, ...(hasOwnUsers ? ['--user', '--map-root-user'] : []), '--net', '--'],
         ...[sh, '-c', '"$0" link set lo up && exec "$@"', ip],
       ];
-  const [program = '', ...options] = dropsRoot && setpriv ? [setpriv, ...asEgressUser, '--', ...creator] : creator;
-  const child = startProgram(
-    program,
-    [...options, sh, '-c', placeholderScript],
-    {
-      stdio: ['pipe', 'pipe', 'pipe'],
-      env: {},
-    },
-  );
+  const [program = '', ...options] =
+    dropsRoot && setpriv ? [setpriv, ...asEgressUser, '--', ...creator] : creator;
+  const child = startProgram(program, [...options, sh, '-c', placeholderScript], {
+    stdio: ['pipe', 'pipe', 'pipe'],
+    env: {},
+  });
   const problem = text(child.stderr).catch(() => '');
   const ended = once(child, 'exit').then(
     async ([status]) =>
@@ -249,7 +254,17 @@ function withResolverFile(
     // The file is missing, or is not a link.
     return command;
   }
-  const wrapped = [unshare, '--mount', '--', sh, '-c', resolverScript, searchPath, file, ...command] as const;
+  const wrapped = [
+    unshare,
+    '--mount',
+    '--',
+    sh,
+    '-c',
+    resolverScript,
+    searchPath,
+    file,
+    ...command,
+  ] as const;
   if (process.getuid?.() === 0) return wrapped;
   return [nsenter, `--target=${pid}`, '--preserve-credentials', '--user', '--', ...wrapped];
 }

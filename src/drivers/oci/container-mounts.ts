@@ -64,7 +64,8 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
       isMapped: false,
     },
   );
-  for (const name of Object.values(launch.volumes ?? {})) await adoptVolume(volumes, name, async () => user);
+  for (const name of Object.values(launch.volumes ?? {}))
+    await adoptVolume(volumes, name, async () => user);
   const mounter = { kind: 'oci', rootId } as const;
   for (const [target, staging] of Object.entries(await seedVolumes(volumes, launch, mounter)))
     await fillVolume(programs, { uid, rootId }, image.root, target, staging);

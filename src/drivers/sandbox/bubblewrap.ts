@@ -85,7 +85,9 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...(image ? imageMounts(image, settings) : systemMounts(settings)),
     ...['--proc', '/proc', '--dev', '/dev'],
     ...settings.devices.flatMap(([file, mountPath]) => ['--dev-bind-try', file, mountPath]),
-    ...(image && forDevices.length > 0 ? tmpfsOptions('/sys', { ...settings, memoryBytes: 1 }) : []),
+    ...(image && forDevices.length > 0
+      ? tmpfsOptions('/sys', { ...settings, memoryBytes: 1 })
+      : []),
     ...forDevices.flatMap((path) => ['--ro-bind-try', path, path]),
     ...(settings.supportsTmpfsSize
       ? ['--perms', '1777', ...tmpfsOptions('/dev/shm', settings)]

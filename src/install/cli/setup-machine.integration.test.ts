@@ -6,7 +6,14 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { packageChanges } from './setup-machine.ts';
 
-const common = { bubblewrap: 'bwrap', nftables: 'nft', runc: 'runc', slirp4netns: 'slirp4netns', tar: 'tar', 'util-linux': 'setpriv unshare' };
+const common = {
+  bubblewrap: 'bwrap',
+  nftables: 'nft',
+  runc: 'runc',
+  slirp4netns: 'slirp4netns',
+  tar: 'tar',
+  'util-linux': 'setpriv unshare',
+};
 const enterprise = { ...common, iproute: 'ip', catatonit: 'catatonit' };
 const others = { ...common, restic: 'restic', iproute2: 'ip' };
 /** The programs in each package, by the command that installs it without a prompt. */
@@ -14,7 +21,12 @@ const repositories = {
   'dnf install -y': { ...enterprise, restic: 'restic' },
   'pacman -S --needed --noconfirm': { ...others, catatonit: 'catatonit' },
   'zypper --non-interactive install': { ...others, catatonit: 'catatonit' },
-  'apk add --no-cache': { ...others, 'util-linux': 'unshare', setpriv: 'setpriv', 'tini-static': 'tini-static' },
+  'apk add --no-cache': {
+    ...others,
+    'util-linux': 'unshare',
+    setpriv: 'setpriv',
+    'tini-static': 'tini-static',
+  },
 };
 
 /** Returns a function that plans the changes on a machine with only this package manager. */

@@ -42,7 +42,10 @@ function hasProgram(program: string, directories: string): boolean {
   return path !== undefined && basename(realpathSync(path)) !== 'busybox';
 }
 
-export async function packageChanges(cli: Pick<Cli, 'env' | 'note'>, { PATH } = helperEnvironment): Promise<readonly Change[]> {
+export async function packageChanges(
+  cli: Pick<Cli, 'env' | 'note'>,
+  { PATH } = helperEnvironment,
+): Promise<readonly Change[]> {
   const isInstalled = (program: string) => hasProgram(program, PATH);
   const manager = packageManagers.find(({ program }) => findProgram(program, PATH));
   const packages = missingPackages(manager, isInstalled);
@@ -194,5 +197,6 @@ export async function installOpenRc(home: string): Promise<void> {
     undo: ['rc-update', 'del', 'muster', 'default'],
   });
   // OpenRC does not notice that `muster down` has stopped the node.
-  for (const verb of ['zap', 'start']) await runProgram('rc-service', ['muster', verb], { timeoutMs: null });
+  for (const verb of ['zap', 'start'])
+    await runProgram('rc-service', ['muster', verb], { timeoutMs: null });
 }

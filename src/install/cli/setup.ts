@@ -10,7 +10,13 @@ import { needsLinux, portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { runDoctorCommand } from '../../observability/doctor/cli.ts';
 import { hasTaskUids, tooFewUids } from '../model/uid-map.ts';
-import { appArmorChanges, type Change, firewallChanges, installOpenRc, packageChanges } from './setup-machine.ts';
+import {
+  appArmorChanges,
+  type Change,
+  firewallChanges,
+  installOpenRc,
+  packageChanges,
+} from './setup-machine.ts';
 import { accessChanges, adoption, invokingUser, isNodeRunning } from './setup-user.ts';
 import { installService, restartService, serviceRemovals, serviceState } from './system-service.ts';
 import { createSystemctl, unitName } from './systemd.ts';
@@ -40,7 +46,8 @@ export async function setup(
   // During a package installation, apt is locked and the user cannot confirm that workloads restart.
   const isInPackage = cli.env['DPKG_MAINTSCRIPT_PACKAGE'] !== undefined;
   const start = wantsStart && !(isInPackage && adopted);
-  if (start !== wantsStart) await cli.note(`to adopt the node in ${adopted}, run: sudo muster setup`);
+  if (start !== wantsStart)
+    await cli.note(`to adopt the node in ${adopted}, run: sudo muster setup`);
   const machine = [
     ...(isInPackage ? [] : await packageChanges(cli)),
     ...(await appArmorChanges()),
@@ -108,9 +115,10 @@ async function startChange(
   const hasSystemd = await createSystemctl('system').isRunning();
   const isActive = (await serviceState(cli)) === 'active';
   const hasOpenRc = !hasSystemd && existsSync('/run/openrc/softlevel');
-  const how = hasSystemd || hasOpenRc
-    ? `now and at every boot, as ${hasSystemd ? unitName : 'an OpenRC service'}`
-    : 'now; without systemd, have your init system run `muster up --detach` and `muster down --stop-tasks`';
+  const how =
+    hasSystemd || hasOpenRc
+      ? `now and at every boot, as ${hasSystemd ? unitName : 'an OpenRC service'}`
+      : 'now; without systemd, have your init system run `muster up --detach` and `muster down --stop-tasks`';
   return {
     description: `${isNew ? 'create a new cluster, and ' : ''}run the node ${how}`,
     async apply() {

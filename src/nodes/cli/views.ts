@@ -175,7 +175,12 @@ const gpuHotCelsius = 85;
 
 const percent = (value: number): string => `${Math.round(value)} %`;
 
-function gpuStateText({ state = 'ok', problem, node_state: nodeState, self_tests }: GpuView): string {
+function gpuStateText({
+  state = 'ok',
+  problem,
+  node_state: nodeState,
+  self_tests,
+}: GpuView): string {
   if (nodeState !== 'online') return `node ${nodeState}`;
   const [failure] = gpuFailures(self_tests);
   if (failure !== undefined) return failure;

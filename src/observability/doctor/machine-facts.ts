@@ -202,11 +202,16 @@ export async function probePeerPorts(
 }
 
 /** Returns the on-demand listeners whose ports a peer filters. It assumes this machine's port numbers. */
-export async function probeFilteredPorts(host: string, config: Config): Promise<Readonly<Record<string, ServerFacts>>> {
+export async function probeFilteredPorts(
+  host: string,
+  config: Config,
+): Promise<Readonly<Record<string, ServerFacts>>> {
   const probes = portTable(config).map(async ({ probe, ports }) => {
     if (probe === undefined) return [];
     const results = await Promise.all(
-      ports.map((port) => withRetry((ms) => probeTcp({ host, port: Number.parseInt(port, 10) }, ms, true))),
+      ports.map((port) =>
+        withRetry((ms) => probeTcp({ host, port: Number.parseInt(port, 10) }, ms, true)),
+      ),
     );
     const [first] = results;
     const isFiltered = first && results.every(({ problem }) => problem !== null);
@@ -221,12 +226,18 @@ async function withRetry(probe: (timeoutMs: number) => Promise<ServerFacts>): Pr
 }
 
 /** Tests whether a TCP connection can be opened. Never rejects. */
-async function probeTcp(to: Endpoint, timeoutMs: number, mayBeClosed = false): Promise<ServerFacts> {
+async function probeTcp(
+  to: Endpoint,
+  timeoutMs: number,
+  mayBeClosed = false,
+): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
   const socket = connect({ host: to.host, port: to.port, timeout: timeoutMs });
   socket.once('connect', () => resolve(null));
   socket.once('timeout', () => resolve(noResponse));
-  socket.once('error', (error: NodeJS.ErrnoException) => resolve(mayBeClosed && error.code === 'ECONNREFUSED' ? null : toMusterError(error).message));
+  socket.once('error', (error: NodeJS.ErrnoException) =>
+    resolve(mayBeClosed && error.code === 'ECONNREFUSED' ? null : toMusterError(error).message),
+  );
   const problem = await promise;
   socket.destroy();
   return { port: to.port, problem, clockAheadMs: null };

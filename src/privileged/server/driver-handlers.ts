@@ -10,7 +10,12 @@ import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { AttemptStart } from '../protocol.ts';
-import { assertGpuDevices, assertLaunchAllowed, assertOwnDirectory, assertPrivilegesAllowed } from './owner-rules.ts';
+import {
+  assertGpuDevices,
+  assertLaunchAllowed,
+  assertOwnDirectory,
+  assertPrivilegesAllowed,
+} from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 /** Sends the driver's events to the daemon. A start and an exit that directly follows are one message. */

@@ -281,10 +281,7 @@ function cpusOf({ resources, lifetime }: TaskSpec): number {
   return resources?.cpus ?? (lifetime === 'service' ? defaultServiceCpus : defaultCpus);
 }
 
-function gpuDemandOf(
-  spec: TaskSpec,
-  where: NodeSelector | null,
-): GpuDemand | null {
+function gpuDemandOf(spec: TaskSpec, where: NodeSelector | null): GpuDemand | null {
   const { resources: requested = {} } = spec;
   const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = requested;
   const impliesGpu = memoryBytes !== null || capability !== undefined;
@@ -293,7 +290,13 @@ function gpuDemandOf(
   const matchesSelector = where?.gpu && { matchesSelector: where.gpu };
   const levels = levelsOf(spec) ?? ['none', 'sandbox'];
   const runtimes = levels.map((level) => gpuRuntimeOf(level, spec.image !== undefined)).reverse();
-  return { count, runtimes, memoryBytes, computeCapability: capability ?? null, ...matchesSelector };
+  return {
+    count,
+    runtimes,
+    memoryBytes,
+    computeCapability: capability ?? null,
+    ...matchesSelector,
+  };
 }
 
 /**

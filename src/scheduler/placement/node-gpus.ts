@@ -116,7 +116,9 @@ export class NodeGpus {
 
   /** Changes whenever a GPU is added or removed, or the result of a self-test changes. */
   get signature(): string {
-    return this.#gpus.map(({ selfTests }) => `[${selfTests?.map(({ state }) => state).join()}]`).join();
+    return this.#gpus
+      .map(({ selfTests }) => `[${selfTests?.map(({ state }) => state).join()}]`)
+      .join();
   }
 
   /** Number of GPUs with an exclusive or shared reservation. */
@@ -235,7 +237,12 @@ function isSuitable(gpu: LentGpu, demand: GpuDemand): boolean {
   const { memoryBytes, computeCapability } = demand;
   const isLarge = memoryBytes === null || gpu.memoryBytes >= memoryBytes;
   const isNew = computeCapability === null || (gpu.computeCapability ?? 0) >= computeCapability;
-  return isLarge && isNew && demand.matchesSelector?.(gpu) !== false && failureOf(gpu, demand).length === 0;
+  return (
+    isLarge &&
+    isNew &&
+    demand.matchesSelector?.(gpu) !== false &&
+    failureOf(gpu, demand).length === 0
+  );
 }
 
 /** Empty unless the GPU has failed its test in the runtime that the task would use. */

@@ -267,7 +267,13 @@ export const rules: readonly Rule[] = [
     isPermanent: true,
     passes: ({ gpus }, demand) => demand.gpus === null || gpus.couldFit(demand.gpus),
     describe: ({ gpus }, demand) =>
-      demand.gpus === null ? 'needs no GPU' : [`needs ${gpuRequestText(demand.gpus)}`, ...gpus.failuresFor(demand.gpus), gpus.offer].join('; '),
+      demand.gpus === null
+        ? 'needs no GPU'
+        : [
+            `needs ${gpuRequestText(demand.gpus)}`,
+            ...gpus.failuresFor(demand.gpus),
+            gpus.offer,
+          ].join('; '),
   },
   {
     name: 'mounts',

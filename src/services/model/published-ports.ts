@@ -87,7 +87,8 @@ export function firewallWarnings(
     .map(({ port, protocol }) => `${port}/${protocol ?? 'tcp'}`);
   const [first] = ports;
   if (first === undefined) return [];
-  const some = (all: readonly string[]) => all.slice(0, 5).join(', ') + (all.length > 5 ? ', …' : '');
+  const some = (all: readonly string[]) =>
+    all.slice(0, 5).join(', ') + (all.length > 5 ? ', …' : '');
   const commands = {
     ufw: `sudo ufw allow ${first}`,
     firewalld: `sudo firewall-cmd --permanent --add-port=${first} && sudo firewall-cmd --reload`,

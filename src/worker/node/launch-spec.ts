@@ -35,7 +35,10 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   const { account = '', series } = assignment;
   const { image, secrets, trees } = request.fetched;
   if (assignment.gpus?.length)
-    await deps.gpus.tests?.assertPassed(assignment.gpus, gpuRuntimeOf(isolationLevel, image !== undefined));
+    await deps.gpus.tests?.assertPassed(
+      assignment.gpus,
+      gpuRuntimeOf(isolationLevel, image !== undefined),
+    );
   const mounts = await mountsOf(deps, assignment, isolationLevel);
   return {
     ...processSpecOf(deps, request, image),
@@ -200,7 +203,9 @@ function processSpecOf(
       // The GPU variables come last, so that a task cannot override its GPU reservation.
       ...(isOpenContainer ? {} : access.env),
       // If NVIDIA's runtime is the engine's default, it would add the GPUs that the image names.
-      ...(isEngine && !isOpenContainer && 'NVIDIA_VISIBLE_DEVICES' in access.env && { NVIDIA_VISIBLE_DEVICES: 'void' }),
+      ...(isEngine &&
+        !isOpenContainer &&
+        'NVIDIA_VISIBLE_DEVICES' in access.env && { NVIDIA_VISIBLE_DEVICES: 'void' }),
     },
     stdin: spec.stdin === 'stream' || spec.terminal === true,
     ...(spec.terminal && { terminal: true }),

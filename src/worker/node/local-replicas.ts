@@ -32,7 +32,9 @@ export function localReplicaOperations(
   return {
     selfTest() {
       const { worker } = local();
-      return worker?.capabilities ? { ...selfTestOf(worker.capabilities), gpus: worker.gpuTests } : null;
+      return worker?.capabilities
+        ? { ...selfTestOf(worker.capabilities), gpus: worker.gpuTests }
+        : null;
     },
     list() {
       const { worker, isConnected } = local();

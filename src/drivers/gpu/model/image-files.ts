@@ -47,16 +47,23 @@ export function gpuVariables(
   env: Readonly<Record<string, string>>,
 ): Record<string, string> {
   const filesIn = (directory: string) =>
-    (binds ?? []).map(({ target }) => target).filter((it) => it.startsWith(`${gpuDirectory}/${directory}/`));
+    (binds ?? [])
+      .map(({ target }) => target)
+      .filter((it) => it.startsWith(`${gpuDirectory}/${directory}/`));
   const variables: Record<string, string> = {};
-  const { PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', LD_LIBRARY_PATH } = env;
+  const { PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', LD_LIBRARY_PATH } =
+    env;
   if (filesIn('bin').length > 0) variables['PATH'] = `${PATH}:${gpuDirectory}/bin`;
   if (filesIn('lib').length > 0)
-    variables['LD_LIBRARY_PATH'] = [LD_LIBRARY_PATH, `${gpuDirectory}/lib`].filter(Boolean).join(':');
+    variables['LD_LIBRARY_PATH'] = [LD_LIBRARY_PATH, `${gpuDirectory}/lib`]
+      .filter(Boolean)
+      .join(':');
   for (const { directory, variable } of loaders) {
     const files = filesIn(directory);
     if (files.length > 0 && env[variable] === undefined)
-      variables[variable] = variable.endsWith('FILENAMES') ? files.join(':') : `${gpuDirectory}/${directory}/`;
+      variables[variable] = variable.endsWith('FILENAMES')
+        ? files.join(':')
+        : `${gpuDirectory}/${directory}/`;
   }
   return variables;
 }

@@ -146,7 +146,11 @@ function inNetwork(launch: Launch, joinedNetwork: JoinedNetwork): Launch {
   return { ...launch, joinedNetwork, ...(container && { container }) };
 }
 
-async function withFeature(host: NamespaceHost, capabilities: DriverCapabilities, routerProblem: string | null): Promise<DriverCapabilities> {
+async function withFeature(
+  host: NamespaceHost,
+  capabilities: DriverCapabilities,
+  routerProblem: string | null,
+): Promise<DriverCapabilities> {
   const { networkFeatures = [], notes, isolationLevels } = capabilities;
   // Project networks need outbound access. The sandbox has tested that, and `notes` has any reason.
   const hasOutbound = networkFeatures.includes('outbound');
@@ -179,7 +183,9 @@ async function findEgressProblem(host: NamespaceHost): Promise<string | null> {
   try {
     using exitPipe = await openExitPipe(host);
     const namespace = await makeEmptyNetwork(host.programs, { hasEgress: true });
-    await openEgress(host.programs, namespace.pid, undefined, exitPipe).finally(() => namespace.release());
+    await openEgress(host.programs, namespace.pid, undefined, exitPipe).finally(() =>
+      namespace.release(),
+    );
     return null;
   } catch (error) {
     const { message, details = message } = toMusterError(error);

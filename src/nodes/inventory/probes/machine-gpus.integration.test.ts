@@ -1,6 +1,6 @@
 /** Tests `MachineGpus` against a fake sysfs tree and a scripted `nvidia-smi`. */
 import assert from 'node:assert/strict';
-import { chmod, readFile, rm, writeFile } from 'node:fs/promises';
+import { chmod, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';

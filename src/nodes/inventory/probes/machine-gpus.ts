@@ -380,7 +380,9 @@ export function gpuAccess(
             NVIDIA_VISIBLE_DEVICES: names || 'void',
           }
         : {}),
-      ...(has('amd') ? { ROCR_VISIBLE_DEVICES: rocmList(seesAll ? all : reserved.toSorted(byBus), reserved) } : {}),
+      ...(has('amd')
+        ? { ROCR_VISIBLE_DEVICES: rocmList(seesAll ? all : reserved.toSorted(byBus), reserved) }
+        : {}),
     },
   };
 }

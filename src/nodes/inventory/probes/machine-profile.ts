@@ -58,7 +58,9 @@ export async function readMachineProfile(
 /** The firewalls' own commands need root, so this reads files that every user can see. */
 async function activeFirewalls(files: KernelFiles): Promise<string[]> {
   const hasUfw = /^ENABLED=yes/m.test((await files.read('etc/ufw/ufw.conf')) ?? '');
-  const hasFirewalld = await files.exists('etc/systemd/system/multi-user.target.wants/firewalld.service');
+  const hasFirewalld = await files.exists(
+    'etc/systemd/system/multi-user.target.wants/firewalld.service',
+  );
   return [...(hasUfw ? ['ufw'] : []), ...(hasFirewalld ? ['firewalld'] : [])];
 }
 

@@ -1,6 +1,11 @@
 /** Adds the results of self-tests to a node's GPUs. A failed test is repeated with backoff. */
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
-import { type GpuRuntime, type GpuTest, gpuFailures, gpuRuntimes } from '../../../domain/runtimes/gpu-runtimes.ts';
+import {
+  type GpuRuntime,
+  type GpuTest,
+  gpuFailures,
+  gpuRuntimes,
+} from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { gpuTestImage } from '../../../drivers/gpu/test-image.ts';
 import type { Driver } from '../../../drivers/ports.ts';
@@ -28,7 +33,11 @@ interface Entry {
   dueAtMs: number;
 }
 
-export function withSelfTests(probe: GpuProbe, driver: Pick<Driver, 'pullImage' | 'testGpu'>, clock: Clock): GpuProbe {
+export function withSelfTests(
+  probe: GpuProbe,
+  driver: Pick<Driver, 'pullImage' | 'testGpu'>,
+  clock: Clock,
+): GpuProbe {
   const entries = new Map<string, Entry>();
   let listener: GpuTestListener | undefined;
   let latest: readonly Gpu[] = [];
@@ -41,7 +50,12 @@ export function withSelfTests(probe: GpuProbe, driver: Pick<Driver, 'pullImage' 
         (runtime === 'image' || runtime === 'engine') &&
         (await driver.pullImage({ ...(await gpuTestImage()), isolationLevel }, () => {}));
       const cudaDevice = env['CUDA_VISIBLE_DEVICES'] ?? '';
-      return await driver.testGpu?.({ isolationLevel, devices, cudaDevice, ...(image && { image }) });
+      return await driver.testGpu?.({
+        isolationLevel,
+        devices,
+        cudaDevice,
+        ...(image && { image }),
+      });
     } catch (error) {
       return errorText(toMusterError(error));
     }
@@ -58,14 +72,24 @@ export function withSelfTests(probe: GpuProbe, driver: Pick<Driver, 'pullImage' 
       const entry: Entry =
         known && known.version === version
           ? known
-          : { version, result: { runtime, state: 'pending' }, finished: queue, failures: 0, dueAtMs: -Infinity };
+          : {
+              version,
+              result: { runtime, state: 'pending' },
+              finished: queue,
+              failures: 0,
+              dueAtMs: -Infinity,
+            };
       entries.set(`${uuid} ${runtime}`, entry);
       if (clock.now() < entry.dueAtMs) return [entry];
       entry.dueAtMs = Infinity;
       queue = queue.then(async () => {
         if (!listener) return;
-        const problem = (await findProblem(uuid, runtime, level))?.replace(/\s+/g, ' ').slice(0, 256);
-        entry.result = problem ? { runtime, state: 'failed', problem } : { runtime, state: 'passed' };
+        const problem = (await findProblem(uuid, runtime, level))
+          ?.replace(/\s+/g, ' ')
+          .slice(0, 256);
+        entry.result = problem
+          ? { runtime, state: 'failed', problem }
+          : { runtime, state: 'passed' };
         if (problem) entry.dueAtMs = clock.now() + backoffMs(retestBackoff, entry.failures++);
         listener?.changed();
       });

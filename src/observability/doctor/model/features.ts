@@ -89,10 +89,8 @@ function networkFinding(test: SelfTest, { canOpenTun }: MachineFacts): Finding {
 function projectFinding(test: SelfTest): Finding {
   if (test.network_features.includes('projects'))
     return ok('projects', 'Compose projects get their own networks');
-  const [reason = 'project networks need a container engine, or a sandbox with outbound access'] = notesOn(
-    test,
-    'project networks',
-  );
+  const [reason = 'project networks need a container engine, or a sandbox with outbound access'] =
+    notesOn(test, 'project networks');
   return issue('warning', 'projects', 'Compose projects cannot run', setup, [reason]);
 }
 
@@ -140,7 +138,10 @@ function gpuFinding({ name, tests }: NonNullable<SelfTest['gpus']>[number]): Fin
     return issue('warning', 'gpu', `${name} is not offered to every task`, fix, failures);
   if (tests.some(({ state }) => state === 'pending'))
     return issue('note', 'gpu', `${name} is still being tested`, 'run muster doctor again');
-  return ok('gpu', `${name} works ${tests.map(({ runtime }) => gpuRuntimeText[runtime]).join(', ')}`);
+  return ok(
+    'gpu',
+    `${name} works ${tests.map(({ runtime }) => gpuRuntimeText[runtime]).join(', ')}`,
+  );
 }
 
 /** MicroVMs are optional, so a machine without their packages has no issue. */

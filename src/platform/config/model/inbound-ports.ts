@@ -33,11 +33,17 @@ export function portTable(config: Config): readonly PortUse[] {
     [
       tcp(gateway),
       'Gateway; 8443 is used if 443 is unavailable. Until a service exists, 443 redirects to the console.',
-      'Nodes and clients of services', 'gateway',
+      'Nodes and clients of services',
+      'gateway',
     ],
     [tcp(gateway.includes(443) ? [80] : []), 'Redirect to HTTPS', 'Clients of services'],
     [udp([5353]), 'Multicast DNS for `NAME.local`', 'The LAN'],
-    [tcp(configured('memory', 9999)), 'Remote memory', 'Nodes and remote memory clients', 'remote memory'],
+    [
+      tcp(configured('memory', 9999)),
+      'Remote memory',
+      'Nodes and remote memory clients',
+      'remote memory',
+    ],
   ] as const;
   return rows.map(([ports, purpose, clients, probe]) => ({ ports, purpose, clients, probe }));
 }

@@ -115,7 +115,8 @@ function evaluate(
         obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
       } else obstacles.push({ draft, text: rule.describe(node, demand) });
     }
-    for (const text of demand.policy?.warnings ?? []) warnings.push({ draft, text: `policy warning: ${text}` });
+    for (const text of demand.policy?.warnings ?? [])
+      warnings.push({ draft, text: `policy warning: ${text}` });
     for (const text of firewallWarnings(spec, [node])) warnings.push({ draft, text });
     if (draft.replicas === 0) return { ...completed, spec, node };
     reserved.milliCpus += demand.resources.milliCpus;
