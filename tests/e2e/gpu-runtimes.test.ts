@@ -1,4 +1,4 @@
-/** Tests that programs can use a GPU in every runtime, with a stand-in for CUDA and with PoCL and lavapipe. */
+/** Tests that programs can use a GPU in every runtime, with PoCL, lavapipe and a stand-in for CUDA. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';

@@ -23,23 +23,29 @@ export const etcdComponent = {
   licenses: [{ expression: 'Apache-2.0' }],
 };
 
+/** The checksums make it safe to use any mirror. */
+async function findMirror(): Promise<string> {
+  const query = ['indextargets', '--format', '$(REPO_URI)', 'Label: Debian'];
+  const found = process.env['DEBIAN_MIRROR'] || (await run('apt-get', query).catch(() => ''));
+  const [mirror] = /^https?:\S*[^/\s]/m.exec(found) ?? [];
+  if (mirror !== undefined) return mirror;
+  throw new Error('cannot download etcd; set DEBIAN_MIRROR to the URL of a Debian archive');
+}
+
 export async function downloadEtcd(): Promise<void> {
+  const mirror = await findMirror();
   await mkdir(bundledEtcdDirectory, { recursive: true });
   const scratch = await mkdtemp(join(tmpdir(), 'muster-etcd-'));
   try {
     for (const [name, architecture, sha256] of packages) {
-      const url = `https://deb.debian.org/debian/pool/main/e/etcd/etcd-server_${revision}_${architecture}.deb`;
+      const url = `${mirror}/pool/main/e/etcd/etcd-server_${revision}_${architecture}.deb`;
       const file = join(scratch, 'etcd.deb');
-      await run('curl', [
-        '--fail',
-        '--silent',
-        '--show-error',
-        '--location',
-        '--output',
-        file,
-        url,
-      ]);
-      if (hash('sha256', await readFile(file)) !== sha256)
+      const response = await fetch(url);
+      if (!response.ok)
+        throw new Error(`${url} returned status ${response.status}; set DEBIAN_MIRROR`);
+      const content = await response.bytes();
+      await writeFile(file, content);
+      if (hash('sha256', content) !== sha256)
         throw new Error(`${url} does not have the SHA-256 that tools/release/etcd.ts pins`);
       await run('dpkg-deb', ['--extract', file, scratch]);
       const program = await readFile(join(scratch, 'usr/bin/etcd'));

@@ -83,7 +83,8 @@ export function withSelfTests(
       if (clock.now() < entry.dueAtMs) return [entry];
       entry.dueAtMs = Infinity;
       queue = queue.then(async () => {
-        if (!listener) return;
+        const receiver = listener;
+        if (!receiver) return;
         const problem = (await findProblem(uuid, runtime, level))
           ?.replace(/\s+/g, ' ')
           .slice(0, 256);
@@ -91,7 +92,7 @@ export function withSelfTests(
           ? { runtime, state: 'failed', problem }
           : { runtime, state: 'passed' };
         if (problem) entry.dueAtMs = clock.now() + backoffMs(retestBackoff, entry.failures++);
-        listener?.changed();
+        receiver.changed();
       });
       entry.finished = queue;
       return [entry];
