@@ -89,12 +89,18 @@ declare namespace Bun {
     command: readonly string[],
     options: { readonly stdout: 'pipe'; readonly stderr: 'ignore'; readonly timeout: number },
   ): Subprocess;
+  interface LoadedSource {
+    readonly contents: string;
+    readonly loader: 'js';
+  }
+  /** Applies a plugin to the modules that this process loads from now on. */
+  function plugin(definition: BundlerPlugin): void;
   interface BundlerPlugin {
     readonly name: string;
     setup(build: {
       onLoad(
         files: { readonly filter: RegExp },
-        load: (file: { readonly path: string }) => Promise<{ contents: string; loader: 'js' }>,
+        load: (file: { readonly path: string }) => LoadedSource | Promise<LoadedSource>,
       ): void;
     }): void;
   }

@@ -20,14 +20,14 @@ export const files: readonly (readonly [
     () => import('../tasks/cli/commands.ts'),
   ],
   ['Workloads:', 'rerun receipt', () => import('../tasks/receipts/cli/commands.ts')],
-  ['Workloads:', 'deploy forward projects services', () => import('../services/cli/commands.ts')],
+  ['Workloads:', 'deploy projects services', () => import('../services/cli/commands.ts')],
   [
     'Workloads:',
     'secrets volumes certificates',
     () => import('../services/cli/storage-commands.ts'),
   ],
   ['Workloads:', 'mem', () => import('../memory/cli/commands.ts')],
-  ['Workloads:', 'exec shell', () => import('../tasks/terminals/cli/commands.ts')],
+  ['Workloads:', 'exec cp forward ssh shell', () => import('../tasks/terminals/cli/commands.ts')],
   [
     'Cluster:',
     'status network members events logs doctor backup restore store config',

@@ -31,7 +31,7 @@ export interface Logins {
 }
 
 /** Returns the path of the logins file. Throws INVALID_CONFIG if HOME is not set. */
-function loginsPath(env: Environment): string {
+export function loginsPath(env: Environment): string {
   const { XDG_CONFIG_HOME: config, HOME: home } = env;
   if (isWindows && env['APPDATA']) return `${env['APPDATA']}\\muster\\clusters.json`;
   if (config?.startsWith('/')) return `${config}/muster/clusters.json`;

@@ -32,7 +32,7 @@ import { ClusterMemory } from './remote-memory.ts';
 import { type AllowUndefined, type Arguments, buildApiRequest } from './request-builder.ts';
 import { TerminalClient } from './terminal-client.ts';
 import { apiPath, type ListPage, type Transport } from './transport.ts';
-import { forwardToTaskPort } from './websocket.ts';
+import { type ForwardOptions, forwardToTaskPort } from './websocket.ts';
 
 export interface LogQuery {
   readonly stream: 'stdout' | 'stderr' | 'both';
@@ -149,8 +149,9 @@ export class MusterClient {
     taskId: string,
     port: string | undefined,
     connection: Duplex,
+    options?: ForwardOptions,
   ): Promise<void> {
-    await forwardToTaskPort(this.#transport, taskId, port, connection);
+    await forwardToTaskPort(this.#transport, taskId, port, connection, options);
   }
 
   /**

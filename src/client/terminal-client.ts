@@ -31,6 +31,8 @@ export interface ExecOptions {
   readonly command: readonly string[];
   /** Default: no input. If it fails, the command is terminated before it sees the end of its input. */
   readonly stdin?: AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+  /** Terminates the command. */
+  readonly signal?: AbortSignal;
   /** Receives the output. Resolve the promise when ready for more (backpressure). */
   output(chunk: OutputChunk): Promise<void> | void;
 }
@@ -73,15 +75,19 @@ export class TerminalClient {
    * Runs a command with pipes. Resolves with its exit status once all output has been delivered. Rejects
    * with `MusterError` if the connection ends first.
    */
-  async exec({ target, command, stdin = [], output }: ExecOptions): RemoteTerminal['ended'] {
+  async exec({ target, command, stdin = [], output, signal }: ExecOptions): RemoteTerminal['ended'] {
     const decoder = new FrameDecoder();
     const receive = async (bytes: Uint8Array) => {
       for (const chunk of decoder.decode(bytes)) await output(chunk);
     };
     const { socket, ended } = await this.#connect({ ...target, pipes: true }, command, receive);
+    const abort = () => socket.terminate();
+    signal?.addEventListener('abort', abort);
     try {
+      signal?.throwIfAborted();
       return await Promise.race([ended, sendInput(socket, stdin).then(() => ended)]);
     } finally {
+      signal?.removeEventListener('abort', abort);
       // A closing handshake would wait behind input that the command has not read.
       socket.terminate();
     }

@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { CookieRedactor } from '../gateway/model/cookie-redactor.ts';
 import { MusterError } from '../lib/errors.ts';
-import { endOfBytes, messagesOf } from '../tasks/terminals/model/control.ts';
+import { connectedMessage, endOfBytes, messagesOf } from '../tasks/terminals/model/control.ts';
 import { readBodyText } from './http-connections.ts';
 import { apiPath, type Transport } from './transport.ts';
 
@@ -34,19 +34,27 @@ export function keepAlive(socket: WebSocket): void {
   socket.once('close', () => clearInterval(timer));
 }
 
+export interface ForwardOptions {
+  /** Called when the port has accepted the connection. */
+  onConnect?(this: void): void;
+  /** By default, Muster's session cookie is blanked in HTTP requests, as the peer may be a browser. */
+  readonly keepsCookies?: boolean;
+}
+
 /**
  * Tunnels a connection to a port of a running task until both sides close. Rejects with UNAVAILABLE
  * if the port cannot be reached.
- * @param port The port's name in the task spec. Defaults to the first port.
+ * @param port A name from the task spec, or any number. Defaults to the first declared port.
  */
 export async function forwardToTaskPort(
   transport: Transport,
   taskId: string,
   port: string | undefined,
   connection: Duplex,
+  { onConnect, keepsCookies = false }: ForwardOptions = {},
 ): Promise<void> {
   const path = apiPath('tasks', taskId, 'connect');
-  const socket = await transport.webSocket(path, port === undefined ? {} : { port });
+  const socket = await transport.webSocket(path, { ...(port !== undefined && { port }), ...(onConnect && { confirm: true }) });
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   // A reset keeps the local peer from taking a truncated stream for a complete one.
   promise.catch(() =>
@@ -58,6 +66,7 @@ export async function forwardToTaskPort(
       return;
     }
     const text = data.toString('utf8');
+    if (text === connectedMessage) return onConnect?.();
     if (text === endOfBytes) return void connection.end(() => socket.resume());
     reject(new MusterError('UNAVAILABLE', 'cannot connect to the task port', { details: text }));
   });
@@ -73,14 +82,13 @@ export async function forwardToTaskPort(
     new Promise<void>((sent) => {
       socket.send(message, { binary: typeof message !== 'string' }, () => sent());
     });
-  // The local peer may be a browser, so redact Muster's session cookie.
-  const redactor = new CookieRedactor();
+  const redactor = keepsCookies ? undefined : new CookieRedactor();
   try {
     // A socket without an encoding yields buffers.
     for await (const bytes of connection.iterator({
       destroyOnReturn: false,
     }) as AsyncIterable<Buffer>) {
-      redactor.redact(bytes);
+      redactor?.redact(bytes);
       for (const message of messagesOf(bytes)) await send(message);
     }
     await send(endOfBytes);

@@ -1,6 +1,6 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
 
-import type { Readable, Writable } from 'node:stream';
+import type { Duplex, Readable, Writable } from 'node:stream';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
 import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
@@ -388,6 +388,8 @@ export interface Driver {
   enter(key: AttemptKey, command: readonly string[], mode?: EntryMode): Promise<TerminalCommand>;
   /** Like `enter`, for the serial console of a microVM. Absent if the driver runs no microVMs. */
   enterConsole?(key: AttemptKey): Promise<TerminalCommand>;
+  /** The pid of a process in the attempt's namespaces, or undefined if its command is not running. */
+  commandPid?(key: AttemptKey): Promise<number | undefined>;
   /**
    * Runs a command inside the attempt, as for `enter` but without a terminal. Resolves with null if
    * it exits with status 0, otherwise with a human-readable reason. Never rejects.
@@ -416,7 +418,7 @@ export interface ProjectDriver {
  * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
  * privileges, so the daemon uses `Terminals` instead.
  */
-export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole'> & Partial<ProjectDriver>;
+export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole' | 'commandPid'> & Partial<ProjectDriver>;
 
 export interface TerminalRequest {
   /** The attempt to enter. Absent: the command runs on the node itself. */
@@ -430,7 +432,7 @@ export interface TerminalRequest {
 }
 
 /**
- * Runs commands on pseudo-terminals. Both methods reject like `Driver.enter`, or with PERMISSION_DENIED
+ * Runs commands on pseudo-terminals. The methods reject like `Driver.enter`, or with PERMISSION_DENIED
  * if the machine's owner forbids a shell on the node.
  */
 export interface Terminals {
@@ -438,6 +440,11 @@ export interface Terminals {
   isMainCommand(request: TerminalRequest): Promise<boolean>;
   /** Resolves when the command is running. Rejects with UNAVAILABLE if no terminal can be opened. */
   open(request: TerminalRequest, size: TerminalSize): Promise<Pty>;
+  /**
+   * Connects to a loopback port of an attempt that has its own network namespace. Rejects with UNAVAILABLE
+   * if nothing is listening.
+   */
+  connect(attempt: AttemptKey, port: number): Promise<Duplex>;
 }
 
 /** Runs jobs on the files of this node's volumes. */

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import { executableSuffix, type Platform } from '../lib/executable.ts';
+import { withoutNativeAddons } from '../lib/native-addons.ts';
 import { isSingleExecutable, moduleAddress } from '../lib/subprocess.ts';
 import { builtConsoleDirectory, builtSiteDirectory, bundledEtcdDirectory } from './built-files.ts';
 import { type Environment, runtimeFor } from './runtimes.ts';
@@ -140,7 +141,7 @@ async function bundle(directory: string): Promise<void> {
     // `compile` bundles these chunks again, and does not update the path of a chunk that `require` loads.
     splitRequire: false,
     minify: { whitespace: true, syntax: true, identifiers: true, keepNames: true },
-    plugins: [leanCommander],
+    plugins: [leanCommander, withoutNativeAddons],
   });
 }
 

@@ -13,6 +13,7 @@ export type Subprocess =
   | '__output'
   | '__supervisor'
   | '__sockets'
+  | '__connect'
   | '__files'
   | '__snapshot'
   | '__image'

@@ -300,6 +300,9 @@ export const privilegedOperations = {
   'terminal.open': operationWithBody(fields({ ...terminalRequest, size })).returns<
     WithBody & { readonly id: number; readonly name: string }
   >(),
+  'terminal.connect': operationWithBody(
+    fields({ key, port: Type.Integer({ minimum: 1, maximum: 65_535 }) }),
+  ).returns<WithBody>(),
   'terminal.resize': operation(fields({ id: Count, size })).returns<void>(),
   'terminal.wait': operation(fields({ id: Count })).returns<PtyExit>(),
   'terminal.close': operation(fields({ id: Count })).returns<void>(),

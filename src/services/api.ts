@@ -163,6 +163,16 @@ export const services = defineEndpoints('services', {
     input: { id: Id },
     output: refTo(Service),
   }),
+  debug: endpoint({
+    route: 'GET /services/:id/debug',
+    summary: 'Get the spec of a task that runs a shell in place of a service',
+    description:
+      'The task has the image, variables, storage and networks of the service, but neither its entrypoint ' +
+      'nor its ports. Submit it to POST /api/v1/tasks.',
+    role: 'owner',
+    input: { id: Id },
+    output: refTo(Spec),
+  }),
   deploy: endpoint({
     route: 'POST /services',
     summary: 'Create or update a service',

@@ -153,7 +153,8 @@ function install(root, scope) {
     );
     writeFileSync(join(staging, 'package.json'), JSON.stringify({ ...manifest, devDependencies }));
     const omit = scope === 'none' ? '--omit=dev' : '--include=dev';
-    npm(staging, ['ci', '--include=optional', omit]);
+    // No package needs its install script, and some would compile optional add-ons.
+    npm(staging, ['ci', '--include=optional', '--ignore-scripts', omit]);
     if (existsSync(current)) renameSync(current, join(staging, 'old'));
     renameSync(fresh, current);
   } finally {

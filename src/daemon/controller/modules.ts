@@ -267,6 +267,7 @@ export function createControllerModules(
     secrets: secrets.secrets,
   });
   const terminals = terminalsModule(context, {
+    keepAwake: ({ group }) => services.services.keepAwake(group?.id),
     audit,
     nodeDirectory,
     links,

@@ -318,6 +318,11 @@ export const taskLimits = {
    */
   terminalsPerNodeMax: 16,
   /**
+   * Commands without a terminal per node (`exec`, `cp` and SSH channels), in addition to its terminals.
+   * One caller may use half. Further requests are rejected.
+   */
+  pipedCommandsPerNodeMax: 64,
+  /**
    * Terminals that one controller proxies. One caller may use half. Further requests are rejected
    * with HTTP 429.
    */

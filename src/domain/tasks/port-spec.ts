@@ -59,3 +59,18 @@ export function linkedPortName({ ports = {} }: WithPorts, number?: number): stri
   const names = tcpPortNames({ ports });
   return names.find((name) => number !== undefined && ports[name]?.number === number) ?? names[0];
 }
+
+/** Parses a port number from 1 to 65535. Returns undefined for anything else, such as a port's name. */
+export function portNumberOf(text: string): number | undefined {
+  return /^[1-9]\d{0,4}$/.test(text) && Number(text) <= 65_535 ? Number(text) : undefined;
+}
+
+/** The name of the TCP port that the spec declares with this name or number. */
+export function declaredTcpPort(
+  { ports = {} }: Parameters<typeof publicPortNames>[0],
+  text: string,
+): string | undefined {
+  return Object.entries(ports).find(
+    ([name, { number, protocol }]) => protocol !== 'udp' && (name === text || String(number) === text),
+  )?.[0];
+}

@@ -707,6 +707,10 @@ export class ContainerDriver implements Driver {
     };
   }
 
+  async commandPid(key: AttemptKey): Promise<number | undefined> {
+    return this.#find(key)?.pid;
+  }
+
   ownerOf(): Promise<undefined> {
     return Promise.resolve(undefined);
   }

@@ -83,6 +83,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     usage: (key) => driverOf(key).usage(key),
     load: (key) => driverOf(key).load(key),
     enter: (key, command, mode) => driverOf(key).enter(key, command, mode),
+    commandPid: async (key) => await driverOf(key).commandPid?.(key),
     ...(exec.enterConsole && { enterConsole: exec.enterConsole.bind(exec) }),
     check: (key, command, timeoutMs) => driverOf(key).check(key, command, timeoutMs),
     imageCheck: (key) => driverOf(key).imageCheck(key),

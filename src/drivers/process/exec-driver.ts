@@ -926,6 +926,12 @@ export class ExecDriver implements Driver {
     });
   }
 
+  async commandPid(key: AttemptKey): Promise<number | undefined> {
+    const attempt = this.#attempts.get(attemptName(key));
+    const processes = attempt ? await this.#runtimeOf(attempt).processes(attempt) : [];
+    return processes.toSorted((a, b) => a.startTicks - b.startTicks)[0]?.pid;
+  }
+
   async imageCheck(key: AttemptKey): ReturnType<Driver['imageCheck']> {
     const attempt = this.#attempts.get(attemptName(key));
     if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');

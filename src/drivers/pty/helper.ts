@@ -1,19 +1,20 @@
 /**
  * The helper process that owns one pseudo-terminal. It opens the terminal, runs the command on it,
- * and relays bytes between the terminal and the daemon. When either side closes, it kills all
- * processes on the terminal and exits. Its stdin and stdout carry the terminal's input and output.
+ * and relays bytes between the terminal and the daemon. When either side closes, it ends the
+ * session's processes and exits. Its stdin and stdout carry the terminal's input and output.
  * With `hasPipes`, it relays three pipes instead.
  */
 
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync } from 'node:fs';
+import { closeSync, readlinkSync } from 'node:fs';
 import { encodeFrame, type OutputChunk } from '../../lib/output-frames.ts';
 import { type ProtocolOf, serveParent } from '../../lib/rpc/subprocess.ts';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import {
   descendants,
   environmentValues,
+  type ProcessStat,
   readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
@@ -50,20 +51,20 @@ const handlers = {
       const libc = await import('./libc.ts');
       if (command.hasPipes) {
         const [stdin, stdout, stderr] = [libc.createPipe(), libc.createPipe(), libc.createPipe()];
-        const { ended } = await start(command, mark, [
+        const session = await start(command, mark, [
           stdin.readFd,
           stdout.writeFd,
           stderr.writeFd,
         ]);
         copyInput(stdin.writeFd);
         const copies = [copyOutput('stdout', stdout.readFd), copyOutput('stderr', stderr.readFd)];
-        finished = finishPipes(ended, copies, mark).finally(release);
+        finished = finishPipes(session, copies).finally(release);
         return '';
       }
       const { masterFd, slaveFd, name } = libc.openTerminal(size, command.within);
       master = new libc.TerminalMaster(masterFd, clock);
-      const { ended } = await start(command, mark, [slaveFd, slaveFd, slaveFd]);
-      finished = relay(master, ended, mark).finally(release);
+      const session = await start(command, mark, [slaveFd, slaveFd, slaveFd]);
+      finished = relay(master, session).finally(release);
       return name;
     } catch (error) {
       release();
@@ -78,17 +79,23 @@ const handlers = {
 
 export type TerminalProtocol = ProtocolOf<typeof handlers>;
 
-async function relay(
-  terminal: TerminalMaster,
-  ended: Promise<PtyExit>,
-  mark: string,
-): Promise<PtyExit> {
+interface Session {
+  readonly command: TerminalCommand;
+  readonly mark: string;
+  readonly leaderPid: number | undefined;
+  readonly ended: Promise<PtyExit>;
+}
+
+async function relay(terminal: TerminalMaster, session: Session): Promise<PtyExit> {
+  const { ended } = session;
   const { hungUp, emptied } = terminal.relay(process.stdin, process.stdout);
   await Promise.race([hungUp, ended]);
   // Wait for the remaining output, with a timeout in case another process holds the terminal open.
   await Promise.race([hungUp, emptied, pause(clock, lastOutputMs)]);
   terminal.close();
-  await endProcesses(mark);
+  // Let the kernel's hangup take effect, which leaves disowned jobs alone.
+  if (session.command.isInAttempt) await Promise.race([ended, pause(clock, lastOutputMs)]);
+  await endProcesses(session);
   const exit = await Promise.race([ended, pause(clock, lastOutputMs)]);
   return exit ?? { exitCode: null, signal: 'SIGHUP' };
 }
@@ -98,18 +105,17 @@ async function relay(
  * Background processes keep running, unless the session is abandoned.
  */
 async function finishPipes(
-  ended: Promise<PtyExit>,
+  session: Session,
   copies: readonly Promise<void>[],
-  mark: string,
 ): Promise<PtyExit> {
   process.stdout.on('error', () => abandoned.resolve(null));
   const completed = Promise.all(copies).then(
-    () => ended,
+    () => session.ended,
     () => null,
   );
   const exit = await Promise.race([completed, abandoned.promise]);
   if (exit) return exit;
-  await endProcesses(mark);
+  await endProcesses(session);
   return { exitCode: null, signal: 'SIGHUP' };
 }
 
@@ -151,7 +157,7 @@ async function start(
   command: TerminalCommand,
   mark: string,
   standardFds: readonly number[],
-): Promise<{ readonly ended: Promise<PtyExit> }> {
+): Promise<Session> {
   const { argv, env, directory } = command;
   const stdio = [...standardFds, ...openDescriptors(command)];
   // `setsid -c` creates a new session with this terminal as its controlling terminal.
@@ -166,7 +172,7 @@ async function start(
     child.once('error', reject);
   });
   writeTextDescriptors(command, child);
-  return { ended: endOf(child) };
+  return { command, mark, leaderPid: child.pid, ended: endOf(child) };
 }
 
 function endOf(child: ChildProcess): Promise<PtyExit> {
@@ -181,14 +187,11 @@ const hangUpMs = 1000;
 /** Total time to keep trying. Processes that survive this long are abandoned. */
 const killMs = 5000;
 
-/**
- * Terminates this process's descendants, and any detached processes that have the terminal's marker
- * in their environment. Resolves when none remain, or after `killMs`.
- */
-export async function endProcesses(mark: string): Promise<void> {
+/** Resolves when none of the session's processes remain, or after `killMs`. */
+async function endProcesses(session: Session): Promise<void> {
   const startMs = clock.now();
   for (;;) {
-    const left = await processesLeft(mark);
+    const left = await processesLeft(session);
     const elapsedMs = clock.now() - startMs;
     if (left.length === 0 || elapsedMs > killMs) return;
     for (const pid of left) sendSignal(pid, elapsedMs > hangUpMs ? 'SIGKILL' : 'SIGHUP');
@@ -196,12 +199,28 @@ export async function endProcesses(mark: string): Promise<void> {
   }
 }
 
-async function processesLeft(mark: string): Promise<number[]> {
+/**
+ * Returns this process's descendants. On a node, it adds all detached processes that have the session's
+ * marker. In an attempt, it adds only those that could mistake the end of a pipe for the end of their input.
+ */
+async function processesLeft({ command, mark, leaderPid }: Session): Promise<number[]> {
   const table = (await readProcessTable()).filter(({ isZombie }) => !isZombie);
   const below = new Set(descendants(table, process.pid));
+  if (command.isInAttempt) {
+    const members = command.hasPipes ? table.filter(({ session }) => session === leaderPid) : [];
+    return [...new Set([...below, ...members.filter(readsPipe).map(({ pid }) => pid)])];
+  }
   const pids = table.map(({ pid }) => pid).filter((pid) => pid !== process.pid);
   const marks = await environmentValues(pids, terminalVariable);
   return pids.filter((pid) => below.has(pid) || marks.get(pid) === mark);
+}
+
+function readsPipe({ pid }: ProcessStat): boolean {
+  try {
+    return readlinkSync(`/proc/${pid}/fd/0`).startsWith('pipe:');
+  } catch {
+    return false;
+  }
 }
 
 await serveParent(handlers, 'descriptor');

@@ -1,11 +1,14 @@
 /** Opens terminals in attempts and on the node itself. */
+import type { Duplex } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
-import type { Driver, TerminalRequest, Terminals } from '../ports.ts';
+import { readProcessStat } from '../../lib/system/process-table.ts';
+import { connectInside } from '../network/connect-inside.ts';
+import type { AttemptKey, Driver, TerminalRequest, Terminals } from '../ports.ts';
 import type { Pty, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 
 interface HostTerminalsDeps {
   readonly ptys: PtyOpener;
-  readonly driver: Pick<Driver, 'enter' | 'enterConsole'>;
+  readonly driver: Pick<Driver, 'enter' | 'enterConsole' | 'commandPid'>;
   /**
    * Returns the command line that runs `command`, or a shell if it is empty, on the host. Null if
    * the machine's owner forbids that.
@@ -27,7 +30,7 @@ export class HostTerminals implements Terminals {
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
     const { hasPipes = false } = request;
     const pty = await this.#deps.ptys.open(
-      { ...(await this.#commandFor(request)), hasPipes },
+      { ...(await this.#commandFor(request)), hasPipes, isInAttempt: request.attempt !== undefined },
       size,
     );
     try {
@@ -39,6 +42,12 @@ export class HostTerminals implements Terminals {
       await pty.close();
       throw error;
     }
+  }
+
+  async connect(attempt: AttemptKey, port: number): Promise<Duplex> {
+    const member = readProcessStat((await this.#deps.driver.commandPid?.(attempt)) ?? 0);
+    if (member) return await connectInside(member, port);
+    throw new MusterError('UNAVAILABLE', 'the command of the task is not running');
   }
 
   async #commandFor({

@@ -35,6 +35,8 @@ const devptsType = 0x1cd1;
 const closeOnExec = 0x80000;
 /** linux/nsfs.h: NS_GET_PARENT. */
 const parentNamespace = 0xb702;
+/** linux/nsfs.h: NS_GET_USERNS. */
+const owningNamespace = 0xb701;
 
 /** Calls ioctl(2). On failure, throws an error with the given message. */
 function control(
@@ -138,6 +140,11 @@ export function createPipe(): { readonly readFd: number; readonly writeFd: numbe
 /** Opens the parent of a user namespace and returns its descriptor (ioctl_ns(2)). */
 export function parentOfNamespace(namespaceFd: number): number {
   return control(namespaceFd, parentNamespace, null, 'the namespace has no parent');
+}
+
+/** Opens the user namespace that owns a namespace, and returns its descriptor. */
+export function ownerOfNamespace(namespaceFd: number): number {
+  return control(namespaceFd, owningNamespace, null, 'the namespace belongs to another user');
 }
 
 /**

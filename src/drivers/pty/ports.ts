@@ -30,6 +30,8 @@ export interface TerminalCommand {
    * `Pty.output` has the format of output-frames.ts.
    */
   readonly hasPipes?: boolean;
+  /** Background processes outlive the session, as under sshd, because they end with their attempt. */
+  readonly isInAttempt?: boolean;
   /** Descriptors 3, 4 and so on. All others are closed. */
   readonly descriptors?: readonly CommandDescriptor[];
   /**
@@ -56,9 +58,9 @@ export interface Pty {
   /** The terminal's keyboard input. */
   readonly input: Writable;
   resize(size: TerminalSize): void;
-  /** Resolves when the command and all its descendants have exited. */
+  /** Resolves when the session has ended. */
   readonly ended: Promise<PtyExit>;
-  /** Hangs up and terminates every process that was started on the terminal. Idempotent. */
+  /** Hangs up and terminates the session's processes; see `TerminalCommand.isInAttempt`. Idempotent. */
   close(): Promise<void>;
 }
 

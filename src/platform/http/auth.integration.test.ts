@@ -110,6 +110,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/services/none', 'viewer'],
   ['GET', '/api/v1/access-log?service=none', 'submitter'],
   ['POST', '/api/v1/services', 'submitter', { name: 'x', replicas: 0, spec }],
+  ['GET', '/api/v1/services/:id/debug', 'submitter'],
   ['GET', '/api/v1/projects', 'viewer'],
   ['GET', '/api/v1/projects/:id', 'viewer'],
   ['GET', '/api/v1/projects/:id/one-off?service=web', 'submitter'],

@@ -1,8 +1,8 @@
 /** The daemon's proxies for the adapters that run in the privileged process. */
 
-import { PassThrough } from 'node:stream';
+import { Duplex, PassThrough } from 'node:stream';
 import { hostPathOf, missingShare } from '../../domain/nodes/shares.ts';
-import type { TerminalRequest, Terminals } from '../../drivers/ports.ts';
+import type { AttemptKey, TerminalRequest, Terminals } from '../../drivers/ports.ts';
 import type { Pty, TerminalSize } from '../../drivers/pty/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -58,6 +58,13 @@ class RemoteTerminals implements Terminals {
 
   isMainCommand(request: TerminalRequest): Promise<boolean> {
     return this.#connection.call('terminal.isMainCommand', request);
+  }
+
+  async connect(key: AttemptKey, port: number): Promise<Duplex> {
+    const channel = await this.#connection.channel();
+    const writable = new PassThrough();
+    const { body } = await channel.call('terminal.connect', { key, port, body: writable });
+    return Duplex.from({ readable: body, writable });
   }
 
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {

@@ -27,6 +27,15 @@ export function terminalHandlers({ workloads, daemon }: SessionContext): Handler
       screen.once('close', () => pty.output.resume());
       return { id, name: pty.name, body: screen };
     },
+    async 'terminal.connect'({ key, port, body: input }) {
+      const socket = await workloads.terminals.connect(key, port);
+      const output = new PassThrough();
+      input.on('error', () => socket.destroy()).pipe(socket);
+      socket.on('error', (error) => output.destroy(error)).pipe(output);
+      output.on('error', () => {}).once('close', () => output.readableEnded || socket.destroy());
+      socket.once('close', () => input.destroy());
+      return { body: output };
+    },
     'terminal.resize': ({ id, size }) => open.get(id)?.resize(size),
     'terminal.wait'({ id }) {
       const pty = open.get(id);

@@ -32,10 +32,9 @@ const allowStorageChange = [
   'replace or remove mounts that hold data, without copying it',
 ] as const;
 
-/** Defines `deploy`, `forward`, `services` and `projects`. */
+/** Defines `deploy`, `services` and `projects`. */
 export function define(program: MusterCommand, run: Run): void {
   defineDeploy(program, run);
-  defineForward(program, run);
   defineProjects(program, run);
   const services = group(program, 'services', 'manage long-running services');
   const actions = () => import('./actions.ts');
@@ -127,16 +126,6 @@ function defineLogs(services: MusterCommand, run: Run): void {
     )
     .addOption(tailOption())
     .remoteAction(run(async () => (await import('./actions.ts')).serviceLogs));
-}
-
-function defineForward(program: MusterCommand, run: Run): void {
-  leaf(program, 'forward <service> [port]', 'forward a local port to a service or task', [
-    ['muster forward db 5432', 'then: psql -h localhost'],
-    ['muster forward web', 'use a free local port and print it'],
-    ['muster forward 01hf3k 8888 --port admin', 'a named port of a running task'],
-  ])
-    .option('-p, --port <name>', 'name of the remote port (default: the first)')
-    .action(run(async () => (await import('../../tasks/terminals/cli/forward.ts')).forward));
 }
 
 /** Adds the flags shared by `deploy` and `services update`. */

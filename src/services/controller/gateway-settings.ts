@@ -53,7 +53,7 @@ export function checkGatewaySettings(
   consoleHost: string,
 ): void {
   const { name, spec } = service;
-  const { auth, domains, models, idle_ms: idleMs } = gatewaySettingsOf(service);
+  const { auth, domains, models } = gatewaySettingsOf(service);
   const [routedPort] = publicPortNames(spec);
   if (routedPort === undefined && (auth !== null || domains.length > 0)) {
     const flag = models.length > 0 ? 'model' : auth === null ? 'domain' : 'auth';
@@ -64,12 +64,6 @@ export function checkGatewaySettings(
         suggestion: `add --port, or use --no-${flag}`,
       },
     );
-  }
-  if (idleMs !== null && spec.ports === undefined) {
-    throw new MusterError('INVALID_ARGUMENT', `--idle needs a port, but ${name} has none`, {
-      details: 'no client could start the service again',
-      suggestion: 'add --port, or use --no-idle',
-    });
   }
   const published = publishedPortsOf(spec).find((port) => isRoutedPort(spec, port.name))?.port;
   if (auth !== null && published !== undefined) {

@@ -1,5 +1,6 @@
 /** Handlers for the service endpoints: validation, authorisation and API views. */
 
+import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
@@ -41,6 +42,7 @@ import {
   checkVolumeProjects,
   volumeNamesOf,
 } from '../compose/controller/conflicts.ts';
+import { debugSpec } from '../compose/model/one-off.ts';
 import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
 import { type GrantedAccess, withoutRevokedVersions } from '../grants/controller.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
@@ -158,6 +160,15 @@ export class ServiceOperations {
       }));
       const more = { spec, tasks: this.#replicas(service), previous_versions: versions };
       return this.#visible(caller, service, { ...(view ?? this.#view(service)), ...more });
+    },
+    debug: ({ id }, { caller }) => {
+      const { access, services, queue } = this.#deps;
+      const service = this.#findAuthorised(caller, id);
+      access.require(caller, 'service.readSpec', service);
+      const project = service.member?.isColocated && services.findProject(service.project?.name ?? '');
+      const [replica] = queue.dispatcher.tasksInGroup(service.id);
+      const node = (project ? project.nodeId : null) ?? service.dataNode?.nodeId ?? replica?.record.nodeId;
+      return debugSpec(service, node ?? undefined, randomUUID().slice(0, 8));
     },
     deploy: async (request, { caller, commit }) => {
       const { service, related } = (await this.prepare(request, caller))();

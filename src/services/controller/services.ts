@@ -3,6 +3,7 @@
  * its plans, and publishes gateway routes.
  */
 
+import { activityIntervalMs, idleMsMin } from '../../gateway/model/idle.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
@@ -123,6 +124,19 @@ export class Services implements Reconciler {
     if (service === undefined || gatewaySettingsOf(service).idle_ms === null) return;
     this.#setUsedAt(service.id, this.#deps.clock.now());
     this.#scheduleReconcile(service);
+  }
+
+  /** Marks the service with this id as used, until the result is disposed of. */
+  keepAwake(id: string | undefined): Disposable | undefined {
+    const service = this.all.find((one) => one.id === id);
+    if (service === undefined) return undefined;
+    let cancel: () => void;
+    const mark = () => {
+      this.markUsed(service.name);
+      cancel = this.#deps.clock.after(activityIntervalMs(idleMsMin), mark);
+    };
+    mark();
+    return { [Symbol.dispose]: () => cancel() };
   }
 
   get projects(): readonly ProjectRecord[] {

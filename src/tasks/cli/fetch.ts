@@ -119,7 +119,7 @@ export async function fetchFiles(
   return follow ? taskExitCode(task) : 0;
 }
 
-async function fetchFromTask(
+export async function fetchFromTask(
   cli: Cli,
   client: MusterClient,
   task: TaskView,

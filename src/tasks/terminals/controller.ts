@@ -6,6 +6,8 @@
 import type { Audit } from '../../accounts/controller/audit.ts';
 import type { ApiRole } from '../../domain/roles.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { declaredTcpPort, portNumberOf } from '../../domain/tasks/port-spec.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -21,10 +23,10 @@ import {
 import type { AuditLine } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
-import { pipesFeature } from '../../platform/link/model/core-messages.ts';
+import { anyPortFeature, pipesFeature } from '../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
-import { errorControl, parseControl, type TerminalEnd } from './model/control.ts';
+import { connectedMessage, errorControl, parseControl, type TerminalEnd } from './model/control.ts';
 
 export type TerminalRequestData = Omit<DataOf<'terminal_request'>, 'terminal_id'>;
 
@@ -105,7 +107,11 @@ const requiredRoles = { node: 'admin', task: 'submitter' } as const satisfies Re
   ApiRole
 >;
 
+/** Keeps the service of a replica from scaling to zero, until the result is disposed of. */
+export type KeepAwake = (task: TaskRecord) => Disposable | undefined;
+
 interface TerminalOperationsDeps {
+  readonly keepAwake: KeepAwake;
   readonly audit: Audit;
   readonly nodeDirectory: NodeDirectory;
   readonly tasks: TaskOperations;
@@ -119,7 +125,8 @@ interface TerminalOperationsDeps {
 export class TerminalOperations {
   readonly #deps: TerminalOperationsDeps;
   readonly #quota = new CallerQuota(taskLimits.terminalsMax);
-  readonly #quotaPerNode = new CallerQuota(taskLimits.terminalsPerNodeMax);
+  readonly #terminalsPerNode = new CallerQuota(taskLimits.terminalsPerNodeMax);
+  readonly #commandsPerNode = new CallerQuota(taskLimits.pipedCommandsPerNodeMax);
 
   constructor(deps: TerminalOperationsDeps) {
     this.#deps = deps;
@@ -147,7 +154,7 @@ export class TerminalOperations {
     const role = requiredRoles[options.target.kind];
     const change = changeOf('terminal.open', options, subjectOf(options.target));
     try {
-      const { known, nodeId, params } = await audit.change(
+      const { known, nodeId, params, task } = await audit.change(
         caller,
         role,
         change,
@@ -157,9 +164,11 @@ export class TerminalOperations {
         }),
       );
       if (params.pipes) this.#requirePipes(nodeId);
+      using _awake = task && this.#deps.keepAwake(task);
+      const quotaPerNode = params.pipes ? this.#commandsPerNode : this.#terminalsPerNode;
       const connect = () => this.#deps.terminals.connect(nodeId, params, client);
       const { last, elapsedMs } = await this.#quota.withSlot(known, () =>
-        this.#quotaPerNode.withSlot(known, connect, nodeId),
+        quotaPerNode.withSlot(known, connect, nodeId),
       );
       const outcome = last?.type === 'error' ? `${last.error_code}: ${last.message}` : 'closed';
       const details = `${outcome}, after ${formatDuration(Math.round(elapsedMs / 1000) * 1000)}`;
@@ -196,7 +205,7 @@ export class TerminalOperations {
   async #find(
     caller: AuthenticatedCaller,
     { target, command, pipes, columns, rows }: OpenTerminalOptions,
-  ): Promise<{ readonly nodeId: string; readonly params: TerminalRequestData }> {
+  ): Promise<{ readonly nodeId: string; readonly params: TerminalRequestData; readonly task?: TaskRecord }> {
     const { principal, source } = caller;
     const common = { command: [...command], pipes, columns, rows, actor: principal.actor, source };
     if (target.kind === 'node') {
@@ -216,7 +225,7 @@ export class TerminalOperations {
       });
     }
     const device = target.isConsole && { console: true };
-    return { nodeId, params: { ...common, task_id: id, attempt, ...device } };
+    return { nodeId, task, params: { ...common, task_id: id, attempt, ...device } };
   }
 }
 
@@ -251,8 +260,7 @@ export async function bridge(
   clock: Clock,
   hasPipes = false,
 ): Promise<BridgeEnd> {
-  // A command such as a database restore can be silent for hours.
-  const idleMs = hasPipes ? Infinity : taskLimits.terminalIdleMs;
+  const idleMs = taskLimits.terminalIdleMs;
   const startMs = clock.now();
   let last: BridgeEnd['last'] = null;
   let usedMs = startMs;
@@ -280,7 +288,8 @@ export async function bridge(
     if (remainingMs <= 0) end();
     else stopTimer = clock.after(remainingMs, checkTimeouts);
   };
-  checkTimeouts();
+  // A database restore can be silent for hours, and an editor stays connected for days.
+  if (!hasPipes) checkTimeouts();
   const isExpired = await Promise.race([
     expired.then(() => true),
     client.closed.then(() => false),
@@ -308,6 +317,7 @@ function terminalTimeout(isIdle: boolean): MusterError {
 }
 
 interface ConnectionOperationsDeps {
+  readonly keepAwake: KeepAwake;
   readonly audit: Audit;
   readonly links: Links;
   readonly nodeDirectory: NodeDirectory;
@@ -315,7 +325,9 @@ interface ConnectionOperationsDeps {
 }
 
 interface ConnectOptions {
-  /** The port's name in the task's spec. Default: the first port. */
+  /** Whether to send `connectedMessage`. */
+  readonly confirm?: boolean;
+  /** A name from the task's spec, or any number. Default: the first declared port. */
   readonly port?: string;
   /** Whether the node should also offer a direct connection. */
   readonly direct?: boolean;
@@ -339,36 +351,37 @@ export class ConnectionOperations {
   async run(
     caller: Caller,
     id: string,
-    { port, direct }: ConnectOptions,
+    { port, direct, confirm }: ConnectOptions,
     client: Channel,
   ): Promise<void> {
     const { audit } = this.#deps;
     try {
       requireRole(caller, 'submitter');
-      const { nodeId, data } = await audit.change(
+      const { nodeId, data, found } = await audit.change(
         caller,
         'submitter',
         { action: 'task.connect', subject: id },
         async (_commit, known) => {
           const task = await this.#deps.tasks.findAuthorised(known, id);
           if (task.nodeId === null || task.state !== 'running') throw notRunning(task.state);
-          const names = Object.keys(task.spec.ports ?? {});
-          const name = port ?? names[0];
-          if (name === undefined || !names.includes(name)) throw noSuchPort(names);
+          const name = this.#portOf(known, task, port);
           const { id: taskId, attempt } = task;
           const offer = direct && directHostOf(this.#deps.nodeDirectory.find(task.nodeId));
-          return { nodeId: task.nodeId, data: { task_id: taskId, attempt, port: name, ...offer } };
+          return { found: task, nodeId: task.nodeId, data: { task_id: taskId, attempt, port: name, ...offer } };
         },
       );
+      using _awake = this.#deps.keepAwake(found);
+      const nodeConfirms = confirm && this.#reachesAnyPort(nodeId);
       await this.#quota.withSlot(caller, async () => {
         const disconnected = new AbortController();
         void client.closed.then(() => disconnected.abort());
         const buildRequest = (callId: string) =>
           ({
             message_type: 'connection_request',
-            data: { ...data, connection_id: callId },
+            data: { ...data, connection_id: callId, ...(nodeConfirms && { confirm }) },
           }) as const;
         const node = await this.#calls.from(nodeId, buildRequest, disconnected.signal);
+        if (confirm && !nodeConfirms) void client.send(connectedMessage);
         client.receive((message) => node.send(message));
         node.receive((message) => client.send(message));
         await Promise.race([client.closed, node.closed]);
@@ -387,6 +400,28 @@ export class ConnectionOperations {
    */
   expect(caller: Caller, connectionId: string): void {
     this.#calls.expect(connectionId, requireNode(caller));
+  }
+
+  /** Returns the `port` of a `connection_request`. */
+  #portOf(caller: AuthenticatedCaller, task: TaskRecord, requested: string | undefined): string {
+    const names = Object.keys(task.spec.ports ?? {});
+    const port = requested ?? names[0] ?? '';
+    const declared = declaredTcpPort(task.spec, port);
+    if (declared !== undefined) return declared;
+    if (portNumberOf(port) === undefined) throw noSuchPort(names);
+    // Programs trust their loopback clients, so this is as powerful as running a command.
+    this.#deps.tasks.checkCommandAccess(caller, task);
+    const isMicrovm = task.spec.isolation === 'microvm';
+    if (!isMicrovm && this.#reachesAnyPort(task.nodeId ?? '')) return port;
+    throw new MusterError('UNSATISFIABLE', `the task has not declared port ${port}`, {
+      details: isMicrovm
+        ? 'a microVM accepts connections only on ports from --port or --expose'
+        : 'its node is offline, or needs muster upgrade to reach other ports',
+    });
+  }
+
+  #reachesAnyPort(nodeId: string): boolean {
+    return this.#deps.nodeDirectory.live(nodeId)?.features.has(anyPortFeature) ?? false;
   }
 
   /** Accepts the connection channel that a node opens in response to a request. */

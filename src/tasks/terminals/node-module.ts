@@ -41,11 +41,11 @@ export function terminalsModule(
       terminal_request: (request) => terminals.serve(request),
       connection_request(request) {
         const dial = () => client.openChannel('connections', request.connection_id);
-        const connect = () => connectToPort(worker, adapters.ownPorts, request);
+        const connect = () => connectToPort(worker, adapters, request);
         const { direct_host: host } = request;
         const direct =
           host === undefined ? null : { host, listen: () => adapters.listenForTicket() };
-        void serveConnection(dial, connect, direct).catch((error: unknown) => {
+        void serveConnection(dial, connect, direct, request.confirm).catch((error: unknown) => {
           log.debug('a forwarded connection failed', { problem: toMusterError(error).message });
         });
       },

@@ -174,9 +174,12 @@ const Query = Type.Object({
   port: Type.Optional(
     Type.String({
       maxLength: taskLimits.portNameLengthMax,
-      description: 'Port name. Defaults to the first port',
+      description: 'A port name, or any port number. Defaults to the first declared port',
     }),
   ),
+  confirm: Type.Optional(
+ Type.Boolean({ description: 'Send the text message `connected` before any data' }),
+),
   direct: Type.Optional(
     Type.Boolean({ description: 'Also request a direct connection to the task’s node' }),
   ),

@@ -288,6 +288,11 @@ export class Worker {
     return this.#find(key);
   }
 
+  /** Whether attempts of this task run in the network namespace of the host. */
+  usesHostNetwork(spec: TaskSpec): boolean {
+    return this.#isolationOf(spec).network === 'host';
+  }
+
   /** The replicas that this node restarts while it has no controller. */
   get savedReplicas(): Pick<SavedReplicas, 'all' | 'find'> {
     return this.#saved;

@@ -24,6 +24,7 @@ import {
 } from '../../platform/config/model/config.ts';
 import { timingOf } from '../../platform/config/model/timing.ts';
 import {
+  anyPortFeature,
   gatewayAuthFeature,
   pingFeature,
   pipesFeature,
@@ -112,6 +113,7 @@ export function registration(
       gatewayAuthFeature,
       pingFeature,
       pipesFeature,
+      anyPortFeature,
       signedStateFeature,
       softwareFeature,
     ],

@@ -141,6 +141,8 @@ export const coreMessages = defineMessages({
 export const gatewayAuthFeature = 'gateway_auth';
 /** An entry of `features` in `register`: the node applies `pipes` in a `terminal_request`. */
 export const pipesFeature = 'pipes';
+/** An entry of `features` in `register`: the node connects to ports that a task has not declared. */
+export const anyPortFeature = 'any_port';
 /** An entry of `features` in `register`: the node responds to `ping_request`. */
 export const pingFeature = 'ping';
 /** An entry of `features` in `register`: the node responds to `software_request`. */

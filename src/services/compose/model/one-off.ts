@@ -1,4 +1,4 @@
-/** Derives the task of `muster projects run` from a service. */
+/** Derives the tasks of `muster projects run` and `muster exec --debug` from a service. */
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import type { ServiceRecord } from '../../model/service.ts';
@@ -42,6 +42,12 @@ export function oneOffSpec(
     }),
     ...(nodeId !== undefined && { requirements: { ...spec.requirements, node: nodeId } }),
   };
+}
+
+/** Like `oneOffSpec`, with all volumes of the service, and a shell in place of its entrypoint. */
+export function debugSpec(service: ServiceRecord, nodeId: string | undefined, suffix: string): TaskSpec {
+  const spec = oneOffSpec({ ...service, imageVolumes: [] }, nodeId, suffix);
+  return { ...spec, command: ['sh'], ...(spec.image !== undefined && { entrypoint: [] }) };
 }
 
 /** The names of the services that a service depends on, directly or indirectly. */

@@ -7,6 +7,7 @@ import type {
   RemoteTerminal,
   TerminalTarget,
 } from '../../../client/terminal-client.ts';
+import { findConnectableTask } from '../../../client/workloads.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { disconnectReporter, signalExitCode } from '../../cli/notices.ts';
 import type { RunOptions } from '../../cli/spec.ts';
@@ -27,18 +28,26 @@ interface StreamOptions {
   readonly stdin?: boolean;
 }
 
-/** Runs a command in a task's running attempt, and returns its exit code. */
+/** Runs a command in a running task or service, and returns its exit code. */
 export async function exec(
   cli: Cli,
-  [task = '', ...words]: readonly string[],
-  options: StreamOptions & { readonly console?: boolean } = {},
+  [name = '', ...words]: readonly string[],
+  options: StreamOptions & { readonly console?: boolean; readonly debug?: boolean } = {},
 ): Promise<number> {
-  // commander passes everything after the task through, including options.
-  const command = words[0] === '--console' ? words.slice(1) : words;
-  if (!options.console && command === words) return await connect(cli, { task }, words, options);
-  if (command.length > 0)
+  // commander passes everything after the name through, including options.
+  const late = ['--console', '--debug'].find((flag) => flag === words[0]);
+  const command = commandOf(late === undefined ? words : words.slice(1));
+  const { console: isConsole = late === '--console', debug = late === '--debug' } = options;
+  if (isConsole && (debug || command.length > 0))
     throw new MusterError('INVALID_ARGUMENT', '--console cannot be combined with a command');
-  return await runTerminal(cli, { task, console: true }, []);
+  const client = await cli.client();
+  if (debug) {
+    const { debugService } = await import('../../../services/cli/debug.ts');
+    return await debugService(cli, name, command, options);
+  }
+  const task = await findConnectableTask(client, name);
+  if (isConsole) return await runTerminal(cli, { task, console: true }, []);
+  return await connect(cli, { task }, command, options);
 }
 
 /** Runs a command on a node, and returns its exit code. */
@@ -47,17 +56,16 @@ export async function openShell(
   [node = '', ...words]: readonly string[],
   options: StreamOptions = {},
 ): Promise<number> {
-  return await connect(cli, { node }, words, options);
+  return await connect(cli, { node }, commandOf(words), options);
 }
 
 /** A terminal alters the data that passes through it, so it is the default only for interactive use. */
 async function connect(
   cli: Cli,
   target: ExecOptions['target'],
-  words: readonly string[],
+  command: readonly string[],
   { tty, stdin = true }: StreamOptions,
 ): Promise<number> {
-  const command = commandOf(words);
   const isInteractive = stdin && process.stdin.isTTY && cli.out.isTty && cli.err.isTty;
   if (!(tty ?? isInteractive)) return await runWithPipes(cli, target, command, stdin);
   if (!cli.out.isTty || !process.stdin.isTTY)

@@ -1,7 +1,7 @@
 /** Command definitions for remote commands and terminals. */
-import { leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 
-/** Defines `exec` and `shell`. */
+/** Defines `exec`, `cp`, `forward`, `ssh` and `shell`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
@@ -12,13 +12,38 @@ export function define(program: MusterCommand, run: Run): void {
     [
       ['muster exec 01hf3k', 'a shell with the task’s user, limits and files'],
       ['muster exec db -- pg_dump -Fc > db.dump', 'files and pipes are binary-safe'],
+      ['muster exec --debug web', 'a shell for a service that keeps crashing'],
       ['muster exec 01hf3k --console', 'the serial console of a microVM'],
     ],
   );
   withStreamOptions(exec)
     .alias('attach')
+    .option('--debug', 'run in a new task with the image, variables and mounts of the service')
     .option('--console', 'connect to the serial console of the task’s microVM')
     .action(run(async () => (await actions()).exec));
+
+  leaf(program, 'cp <source> <destination>', 'copy files from or to a task or service', [
+    ['muster cp web:/etc/nginx ./nginx', 'a file or a directory, like docker cp'],
+    ['muster cp site/. web:/srv/www', 'the content of a directory'],
+    ['muster cp train:results .', 'relative to its working directory, also after the task has ended'],
+  ]).action(run(async () => (await import('./copy.ts')).copy));
+
+  leaf(program, 'forward <name> [ports]', 'forward a local port to a task or service', [
+    ['muster forward train 6006', 'any port, declared or not'],
+    ['muster forward db 15432:5432', 'LOCAL:REMOTE; the remote port can be a name'],
+    ['muster forward web', 'its first declared port; prints the free local port that it uses'],
+  ])
+    .option('-p, --port <port>', 'the remote port, if the argument is only the local one')
+    .action(run(async () => (await import('./forward.ts')).forward));
+
+  const ssh = group(program, 'ssh', 'reach tasks and services with ssh, scp, rsync, git and editors');
+  leaf(ssh, 'config', 'print the configuration for OpenSSH', [
+    ['muster ssh config >> ~/.ssh/config', 'then: ssh NAME.muster'],
+    ['muster ssh config --cluster lab >> ~/.ssh/config', 'then: ssh NAME.lab-muster'],
+  ]).action(run(async () => (await import('./ssh.ts')).printSshConfig));
+  leaf(ssh, 'proxy <host>', 'serve SSH on stdin and stdout, as the ProxyCommand of ssh', [
+    ['muster ssh proxy dev.muster', 'the configuration makes ssh run this'],
+  ]).action(run(async () => (await import('./ssh.ts')).proxySsh));
 
   const shell = leaf(
     program,

@@ -105,3 +105,6 @@ export function* messagesOf(bytes: Uint8Array): Generator<Uint8Array> {
 
 /** The text message that signals EOF in one direction of a forwarded connection. */
 export const endOfBytes = 'end';
+
+/** The text message that confirms a forwarded connection, if the client has requested that. */
+export const connectedMessage = 'connected';

@@ -45,7 +45,10 @@ export const terminalMessages = defineMessages({
     data: {
       ...AttemptRef,
       connection_id: Id,
+      /** A name from the spec or, with `anyPortFeature`, a number. */
       port: text(taskLimits.portNameLengthMax),
+      /** Send `connectedMessage` before any data. Requires `anyPortFeature`. */
+      confirm: Type.Optional(Type.Boolean()),
       /** The node's address. If set, the node also offers the client a direct connection there. */
       direct_host: Type.Optional(text(256)),
     },

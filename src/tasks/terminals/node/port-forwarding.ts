@@ -1,9 +1,9 @@
 /** The node's side of port forwarding: connects a task's port to the controller, or to the client. */
 import type { Duplex } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import { toMusterError } from '../../../lib/errors.ts';
+import { errorText } from '../../../lib/errors.ts';
 import type { Channel } from '../../../lib/ports/network.ts';
-import { endOfBytes, messagesOf } from '../model/control.ts';
+import { connectedMessage, endOfBytes, messagesOf } from '../model/control.ts';
 import type { TicketListener } from '../ports.ts';
 
 /**
@@ -63,6 +63,7 @@ export async function serveConnection(
   dial: () => Promise<Channel>,
   connect: () => Promise<Duplex>,
   direct: DirectAccess | null,
+  confirms = false,
 ): Promise<void> {
   const channel = await dial();
   // Without a listener, the client uses the relay.
@@ -70,9 +71,11 @@ export async function serveConnection(
   const served = listener && serveDirectly(listener, connect, channel);
   try {
     if (listener) await channel.send(JSON.stringify({ host: direct?.host, ...listener.offer }));
-    await relayConnection(await connect(), channel);
+    const socket = await connect();
+    if (confirms) void channel.send(connectedMessage);
+    await relayConnection(socket, channel);
   } catch (error) {
-    await channel.send(toMusterError(error).message);
+    await channel.send(errorText(error));
   }
   listener?.close();
   // The direct connection may still be delivering the last output of a task that has exited.

@@ -12,6 +12,11 @@ import { errorControl, messagesOf, parseControl, type TerminalControl } from '..
 /** A shell's exit status for a command that cannot be executed. */
 const cannotExecuteStatus = 126;
 
+const sessionsMax = {
+  terminal: taskLimits.terminalsPerNodeMax,
+  command: taskLimits.pipedCommandsPerNodeMax,
+};
+
 type Request = DataOf<'terminal_request'>;
 
 interface NodeTerminalsDeps {
@@ -34,7 +39,7 @@ export class NodeTerminals {
    * its command exits.
    */
   readonly #taskTerminals = new Map<string, Promise<TaskTerminal>>();
-  #count = 0;
+  readonly #counts = { terminal: 0, command: 0 };
   readonly #sessions = new Set<Promise<void>>();
   #isStopped = false;
 
@@ -110,11 +115,12 @@ export class NodeTerminals {
     target: TerminalRequest,
   ): Promise<Pty> {
     if (this.#isStopped) throw new MusterError('UNAVAILABLE', 'this node is stopping');
-    if (this.#count >= taskLimits.terminalsPerNodeMax) throw tooManyTerminals();
+    const kind = target.hasPipes ? 'command' : 'terminal';
+    if (this.#counts[kind] >= sessionsMax[kind]) throw tooManySessions(kind);
     const free = () => {
-      this.#count -= 1;
+      this.#counts[kind] -= 1;
     };
-    this.#count += 1;
+    this.#counts[kind] += 1;
     const pty = await this.#deps.terminals
       .open(target, { columns, rows })
       .catch((error: unknown) => {
@@ -193,10 +199,10 @@ function needsTerminal({ taskId }: AttemptKey): MusterError {
   });
 }
 
-function tooManyTerminals(): MusterError {
-  return new MusterError('RESOURCE_EXHAUSTED', 'too many terminals on this node', {
-    details: `the limit is ${taskLimits.terminalsPerNodeMax}`,
-    suggestion: 'close a terminal and try again',
+function tooManySessions(kind: keyof typeof sessionsMax): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', `too many ${kind}s on this node`, {
+    details: `the limit is ${sessionsMax[kind]}`,
+    suggestion: `close a ${kind} and try again`,
   });
 }
 

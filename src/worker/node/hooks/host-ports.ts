@@ -1,7 +1,8 @@
 /** Allocates the host ports of an attempt, and finds them again for gateways and forwarded connections. */
 import type { Duplex } from 'node:stream';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
-import type { AttemptKey } from '../../../drivers/ports.ts';
+import { portNumberOf } from '../../../domain/tasks/port-spec.ts';
+import type { AttemptKey, Terminals } from '../../../drivers/ports.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { LocalPorts } from '../../../lib/ports/network.ts';
 import type { AttemptHook, Reservation } from '../attempt-hook.ts';
@@ -65,19 +66,24 @@ export function servingPort(worker: Worker, key: AttemptKey, port: number): numb
   return isServing && name !== undefined ? ports[name] : undefined;
 }
 
-/** Connects to a named port of a running attempt. Rejects with NOT_FOUND or UNAVAILABLE. */
+/** Connects to a port of a running attempt, by name or number. Rejects with NOT_FOUND or UNAVAILABLE. */
 export async function connectToPort(
   worker: Worker,
-  localPorts: LocalPorts,
+  { ownPorts, terminals }: { readonly ownPorts: LocalPorts; readonly terminals: Terminals },
   to: { task_id: string; attempt: number; port: string },
 ): Promise<Duplex> {
-  const { assignment, directory = null } =
-    worker.find({ taskId: to.task_id, attempt: to.attempt }) ?? {};
+  const key = { taskId: to.task_id, attempt: to.attempt };
+  const { assignment, directory = null } = worker.find(key) ?? {};
   const { ports = {} } = assignment ?? {};
-  const port = Object.hasOwn(ports, to.port) ? ports[to.port] : undefined;
-  if (port === undefined)
+  const isDeclared = Object.hasOwn(ports, to.port);
+  const port = isDeclared ? ports[to.port] : portNumberOf(to.port);
+  if (port === undefined || assignment === undefined)
     throw new MusterError('NOT_FOUND', 'the attempt no longer listens on that port');
-  const problem = await localPorts.findPortConflict([port], directory ?? '');
+  if (!isDeclared && !worker.usesHostNetwork(assignment.spec))
+    return await terminals.connect(key, port);
+  if (!isDeclared && ownPorts.isMapped(port))
+    throw new MusterError('UNAVAILABLE', `port ${port} is in use by another task`);
+  const problem = await ownPorts.findPortConflict([port], directory ?? '');
   if (problem !== null) throw new MusterError('UNAVAILABLE', problem);
-  return await localPorts.connect(port);
+  return await ownPorts.connect(port);
 }

@@ -1,0 +1,31 @@
+/** Handler for `muster exec --debug`, which runs a command in a copy of a service's replica. */
+import type { Cli } from '../../cli/cli.ts';
+import { findWorkload, onlyServiceOf } from '../../client/workloads.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { takesStdin } from '../../tasks/cli/follow-task.ts';
+import { runSpec } from '../../tasks/cli/run.ts';
+
+export async function debugService(
+  cli: Cli,
+  name: string,
+  command: readonly string[],
+  { tty: wantsTerminal = true, stdin = true }: { readonly tty?: boolean; readonly stdin?: boolean },
+): Promise<number> {
+  const client = await cli.client();
+  const workload = await findWorkload(client, name, 'active');
+  if (workload.kind === 'task') {
+    throw new MusterError('NOT_FOUND', `--debug needs a service, and none is named ${name}`, {
+      suggestion: `to get the files of a failed task, run: muster cp ${name}:. DIRECTORY`,
+    });
+  }
+  const { name: id } = onlyServiceOf(workload);
+  // Only this function holds the response, so it is safe to treat as mutable.
+  const spec = (await client.request('GET /services/:id/debug', { id })) as TaskSpec;
+  if (command.length > 0) spec.command = [...command];
+  const tty = wantsTerminal && stdin && process.stdin.isTTY && cli.out.isTty;
+  if (tty) spec.terminal = true;
+  else if (stdin && (await takesStdin(cli, {}))) spec.stdin = 'stream';
+  if (tty) await cli.note(`muster: this is a copy of ${id}; only changes to its mounts are kept`);
+  return await runSpec(cli, spec, { tty });
+}
