@@ -21,6 +21,8 @@ export type FollowedEvent =
       /** Byte offset of this chunk in the attempt's stream. */
       readonly offset: number;
       readonly bytes: Uint8Array;
+      /** With `since`: the time by which the chunk had been written, in ISO 8601. */
+      readonly time?: string;
     }
   | ({ readonly type: 'state' } & StateEventView)
   /** Always the last event. */
@@ -32,6 +34,12 @@ export interface FollowOptions extends ReconnectOptions {
   readonly attempt?: number;
   /** Start with only this many bytes from the end of the existing output. */
   readonly tailBytes?: number;
+  /** Omits older output, and adds `time` to the events. */
+  readonly since?: Date;
+  /** False ends after the existing output. */
+  readonly follow?: boolean;
+  /** Starts at these byte offsets of an attempt. */
+  readonly from?: { readonly attempt: number } & Readonly<Record<OutputStreamName, number>>;
 }
 
 /** Tracks the read offset of each stream of each attempt, so that no output is delivered twice. */
@@ -71,9 +79,9 @@ function decode({ event, data }: SseEvent): FollowedEvent | undefined {
   }
 }
 
-function logEvent({ stream, attempt, offset, text, base64 }: LogEventView): FollowedEvent {
+function logEvent({ stream, attempt, offset, text, base64, time }: LogEventView): FollowedEvent {
   const bytes = base64 === undefined ? Buffer.from(text ?? '') : Buffer.from(base64, 'base64');
-  return { type: 'log', stream, attempt, offset, bytes };
+  return { type: 'log', stream, attempt, offset, bytes, ...(time !== undefined && { time }) };
 }
 
 /** Yields a task's events, reconnecting as needed. See `MusterClient.followLog`. */
@@ -83,13 +91,16 @@ export async function* followLog(
   options: FollowOptions,
 ): AsyncGenerator<FollowedEvent> {
   const cursor = new LogCursor();
-  const position = { lastEventId: '', started: false };
+  const { from } = options;
+  const lastEventId = from ? `${from.attempt}.${from.stdout}.${from.stderr}` : '';
+  const position = { lastEventId, started: false };
   const read = () => readOnce(transport, path, options, position);
-  for await (const event of reconnecting(read, path, options)) {
+  for await (const event of options.follow === false ? read() : reconnecting(read, path, options)) {
     const fresh = event.type === 'log' ? cursor.unseenPart(event) : event;
     if (fresh) yield fresh;
     if (event.type === 'end') return;
   }
+  if (options.follow === false) throw new MusterError('UNAVAILABLE', 'the output is incomplete');
 }
 
 /** Yields the events of one connection and records the resume point in `position`. */
@@ -100,7 +111,8 @@ async function* readOnce(
   position: { lastEventId: string; started: boolean },
 ): AsyncGenerator<FollowedEvent> {
   const query = {
-    follow: true,
+    follow: options.follow ?? true,
+    since: options.since?.toISOString(),
     stream: options.stream ?? 'both',
     attempt: options.attempt,
     tail_bytes: position.started ? undefined : options.tailBytes,

@@ -5,6 +5,7 @@
  * request, and server/owner-rules.ts is the second.
  */
 
+import { logNames } from '../domain/tasks/log-times.ts';
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
 import type { LendingRules } from '../domain/nodes/lending-rules.ts';
@@ -59,7 +60,7 @@ const key = fields({ taskId: TaskId, attempt: Count });
 /** The handlers check that this is an attempt directory. */
 const directory = AbsolutePath;
 const isolationLevel = Type.Enum([...isolationNames]);
-const stream = Type.Enum(['stdout', 'stderr']);
+const stream = Type.Enum([...logNames]);
 /** The tag of a socket that the daemon has offered; see socket-handover.ts. */
 const socket = Count;
 

@@ -1,5 +1,6 @@
 /** Control link messages for attempts and their output. */
 
+import { logNames } from '../domain/tasks/log-times.ts';
 import { clusterLimits } from '../domain/cluster/limits.ts';
 import { apiRoles } from '../domain/roles.ts';
 import { CheckpointContent } from '../domain/tasks/checkpoint.ts';
@@ -183,7 +184,8 @@ export const taskMessages = defineMessages({
     data: {
       ...AttemptRef,
       stream_id: Id,
-      stream: Type.Enum(['stdout', 'stderr']),
+      /** The indexes require `logTimesFeature`. */
+      stream: Type.Enum([...logNames]),
       offset_bytes: SafeCount,
       /** Starts this many bytes before the current end, if that is later than `offset_bytes`. */
       tail_bytes: Type.Optional(SafeCount),

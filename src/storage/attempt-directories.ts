@@ -8,6 +8,7 @@ import { basename, join, relative } from 'node:path/posix';
 import { Readable } from 'node:stream';
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
+import { decodeMarks, encodeMarks, type LogName, markBytes, marksMax, resultMarksMax, thinMarks } from '../domain/tasks/log-times.ts';
 import { progressFile } from '../domain/tasks/mount-points.ts';
 import type { OutputTail } from '../domain/tasks/outcome.ts';
 import { writableCopiesDirectory } from '../drivers/images/model/image-paths.ts';
@@ -387,7 +388,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // Flush a log that is longer than its tail. The controller stores only the tail, so the rest
     // must survive a power cut on this node. A failed flush does not fail the attempt.
     if (size > taskLimits.outputTailBytesMax) await attempt?.sync(stream).catch(() => {});
+    const name = `${stream}.times`;
+    const index = end && attempt?.stat(name) && (await attempt.read(name, marksMax * markBytes));
+    const marks = index && thinMarks(decodeMarks(index.bytes), resultMarksMax);
     return {
+      ...(marks && { times_base64: encodeMarks(marks).toString('base64') }),
       size_bytes: end?.stats.size ?? size,
       tail_base64: end?.bytes.toString('base64') ?? '',
     };
@@ -440,7 +445,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async openLog(
     directory: string,
-    stream: OutputStream,
+    stream: LogName,
     isFollowed: boolean,
   ): Promise<LogFile | undefined> {
     // The attempt may have been retired since the caller located it.

@@ -1,7 +1,7 @@
 /** Command definitions for cluster status, diagnostics, backups and configuration. */
 import { group, type LeafOptions, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { logLevels } from '../../lib/log-line.ts';
-import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
+import { withLogFlags } from '../../tasks/cli/commands.ts';
 
 /** Defines `status`, `network`, `events`, `logs`, `doctor`, `backup`, `restore`, `store` and `config`. */
 export function define(program: MusterCommand, run: Run): void {
@@ -105,24 +105,22 @@ function defineMembers(parent: MusterCommand, run: Run, options?: LeafOptions): 
 }
 
 function defineLogs(program: MusterCommand, run: Run): void {
-  leaf(program, 'logs [task]', 'print a task’s output, or the daemon log if no task is given', [
+  const logs = leaf(program, 'logs [name]', 'print the output of a workload, or the daemon log', [
     ['muster logs train -f', 'follow a task, like muster tasks logs'],
+    ['muster logs web --since 1h', 'a service or project, across restarts'],
     ['muster logs @last -n 20', 'the last 20 lines of your latest task'],
     ['muster logs', 'the local daemon log, even if the daemon is down'],
     ['muster logs --node nas --level warn --since 2h', 'recent warnings from another node'],
     ['muster logs --follow --level debug', 'stream all messages until Ctrl-C'],
     ['muster logs --request 5f0c1e7a9b42-1c', 'everything that one API request caused'],
-  ])
-    .option('-f, --follow', 'stream new lines')
+  ]);
+  withLogFlags(logs, 'show only the last n lines (default for a daemon: 100)')
     .option('--node <node>', 'show this node’s daemon log (default: the local node)')
     .option(
       '--request <id>',
       'search all daemon logs, the audit log and events for this request id',
     )
     .choice('--level <level>', 'minimum log level (default: info)', logLevels)
-    .duration('--since <duration>', 'show only lines newer than this')
-    .addOption(linesOption('number of past lines (default: 100, or all for a task)'))
-    .addOption(tailOption())
     .option('--stdout', 'show only the task’s stdout')
     .option('--stderr', 'show only the task’s stderr')
     .number('--attempt <n>', 'show the output of this attempt of the task', { min: 1, max: 1e6 })

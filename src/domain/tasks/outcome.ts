@@ -5,6 +5,7 @@
 import { type Static, Type } from '../../lib/schema.ts';
 import { TreeMetadata } from './file-tree.ts';
 import { taskLimits } from './limits.ts';
+import { markBytes, resultMarksMax } from './log-times.ts';
 import { OutputFile, Sha256 } from './spec.ts';
 import type { AttemptState } from './states.ts';
 
@@ -29,6 +30,8 @@ export const OutputTail = Type.Object({
   size_bytes: Count,
   /** The last bytes (at most `taskLimits.outputTailBytesMax`), base64. */
   tail_base64: Type.String({ maxLength: 2 * taskLimits.outputTailBytesMax }),
+  /** See log-times.ts. Absent if all output was written just before the end. */
+  times_base64: Type.Optional(Type.String({ maxLength: 2 * resultMarksMax * markBytes })),
 });
 export type OutputTail = Static<typeof OutputTail>;
 

@@ -41,6 +41,7 @@ import type {
 import { checkMountPaths } from '../process/check-mounts.ts';
 import type { LaunchRecord } from '../process/launch-record.ts';
 import { readTerminalCommand } from '../process/launch-script.ts';
+import { markLogs } from '../process/mark-logs.ts';
 import { discardOldestOutput, largestLogBytes, logBytes } from '../process/oldest-output.ts';
 import { giveWorkTo, statDevice } from '../process/prepare-directory.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
@@ -508,6 +509,7 @@ export class ContainerDriver implements Driver {
 
   async #enforceOutputLimit(attempt: Attempt): Promise<void> {
     const { outputBytes } = attempt.record;
+    await markLogs(attempt.directory);
     const isTooLong = largestLogBytes(attempt.directory) > outputBytes;
     if (!isTooLong || attempt.killReason !== undefined) return;
     if (attempt.record.losesOldest && (await discardOldestOutput(attempt.directory, outputBytes)))

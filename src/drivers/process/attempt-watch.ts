@@ -12,6 +12,7 @@ import type { DriverLoad } from '../ports.ts';
 import type { Attempt } from './attempt.ts';
 import { supervisorPid } from './attempt.ts';
 import type { DiskUsageMonitor } from './disk-usage.ts';
+import { markLogs } from './mark-logs.ts';
 import { largestLogBytes } from './oldest-output.ts';
 
 /** Poll interval. Attempts that end sooner than this are never polled. */
@@ -95,6 +96,7 @@ export class AttemptWatch {
           if (supervisor !== undefined) sampleProcesses(attempt, supervisor, table);
         }
       }
+      await Promise.all([...attempts.values()].map(({ facts }) => markLogs(facts.directory)));
       for (const attempt of mature) {
         const sizeBytes = largestLogBytes(attempt.facts.directory);
         if (sizeBytes > attempt.facts.record.outputBytes) await this.#deps.outputExceeded(attempt);

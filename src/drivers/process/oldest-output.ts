@@ -4,13 +4,14 @@
  */
 import { closeSync, constants, readSync } from 'node:fs';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { type LogName, logNames } from '../../domain/tasks/log-times.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 
 export type OutputStream = 'stdout' | 'stderr';
 
 /** The file that holds the offset of the first retained byte of a truncated log. */
-const startOffsetFile = (stream: OutputStream) => `${stream}.begins`;
+const startOffsetFile = (stream: LogName) => `${stream}.begins`;
 /** Maximum distance to search for the end of a line. */
 const lineBytesMax = 64 << 10;
 const FALLOC_FL_KEEP_SIZE = 1;
@@ -46,7 +47,7 @@ export function openLog(attempt: Directory, stream: OutputStream): number {
 
 /** Whether an entry of an attempt directory is a log or describes one. */
 export function isLogFile(name: string): boolean {
-  return (['stdout', 'stderr'] as const).some(
+  return logNames.some(
     (log) => name === log || name === startOffsetFile(log),
   );
 }
@@ -54,7 +55,7 @@ export function isLogFile(name: string): boolean {
 /** The offset of the first retained byte. */
 export function firstRetainedOffset(
   attempt: Pick<Directory, 'stat' | 'openDescriptor'>,
-  stream: OutputStream,
+  stream: LogName,
 ): number {
   if (!attempt.stat(startOffsetFile(stream))?.isFile()) return 0;
   let fd: number | undefined;

@@ -15,6 +15,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import { replicasWithoutController } from '../../tasks/cli/local-logs.ts';
+import type { LogOptions } from '../../tasks/cli/log-history.ts';
 import { showLocalLogs } from '../../tasks/cli/logs.ts';
 import { printPolicyWarnings } from '../../tasks/cli/notices.ts';
 import { prepareSpec } from '../../tasks/cli/prepare-spec.ts';
@@ -30,7 +31,7 @@ import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady, withInterruptNote } from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
-import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from './replica-logs.ts';
+import { printReplicaLogs } from './replica-logs.ts';
 
 type Arguments = readonly string[];
 
@@ -294,13 +295,15 @@ function accessLine(cli: Cli, entry: AccessLogEntryView): string {
   return `${printable([time, service, address, method, path, status, bytes, `${ms}ms`, node].join(' '))}\n`;
 }
 
-interface LogOptions extends ReplicaLogOptions {
+interface ServiceLogOptions extends LogOptions {
   readonly access?: boolean;
 }
 
-export async function serviceLogs(cli: Cli, [id]: Arguments, options: LogOptions): Promise<void> {
+export async function serviceLogs(cli: Cli, [id]: Arguments, options: ServiceLogOptions): Promise<void> {
   const { follow = false, access, lines = options.tail } = options;
   const client = await cli.client();
+  if (access && options.since !== undefined)
+ throw new MusterError('INVALID_ARGUMENT', '--since cannot be used with --access', { suggestion: 'use --lines' });
   if (access)
     return await accessLog(cli, client, id, { follow, ...(lines !== undefined && { lines }) });
   if (id === undefined) {
@@ -311,8 +314,8 @@ export async function serviceLogs(cli: Cli, [id]: Arguments, options: LogOptions
   }
   const local = await replicasWithoutController(cli, ({ service }) => service === id);
   if (local.length > 0) return await showLocalLogs(cli, local, options);
-  await printReplicaLogs(cli, client, options, async () =>
-    logSourcesOf(await client.request('GET /services/:id', { id })),
+  await printReplicaLogs(cli, options, async () =>
+    [{ service: await client.request('GET /services/:id', { id }) }],
   );
 }
 

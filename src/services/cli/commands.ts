@@ -12,7 +12,7 @@ import {
 import { clusterRoles } from '../../domain/roles.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
-import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
+import { withLogFlags } from '../../tasks/cli/commands.ts';
 import {
   defineInputs,
   definePlacementFlags,
@@ -109,22 +109,16 @@ function defineRollback(services: MusterCommand, run: Run): void {
 }
 
 function defineLogs(services: MusterCommand, run: Run): void {
-  leaf(services, 'logs [service]', 'print a service’s output or access log', [
+  const logs = leaf(services, 'logs [service]', 'print a service’s output or access log', [
     ['muster services logs web', 'output of all replicas'],
     ['muster services logs web --follow', 'stream new output'],
     ['muster services logs --access -f', 'access log of all services and gateways'],
-  ])
-    .option('-f, --follow', 'stream new lines until Ctrl-C')
+  ]);
+  withLogFlags(logs, 'show only the last n lines (default for --access: 100)')
     .option(
       '--access',
       'print the access log: time, service, client, request, status, bytes, duration, node',
     )
-    .addOption(
-      linesOption(
-        'show only the last n lines of each replica’s stdout and stderr, or n access log entries (default: 100)',
-      ),
-    )
-    .addOption(tailOption())
     .remoteAction(run(async () => (await import('./actions.ts')).serviceLogs));
 }
 

@@ -1,6 +1,7 @@
 /** The interface to a node's on-disk storage for attempts. */
 import type { Readable } from 'node:stream';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
+import type { LogName } from '../../domain/tasks/log-times.ts';
 import type { OutputTail } from '../../domain/tasks/outcome.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import type { Ending } from '../../scheduler/attempt-result.ts';
@@ -167,7 +168,7 @@ export interface AttemptDirectories {
   /** Undefined if there is no such log. A log that is followed is created if it is missing. */
   openLog(
     directory: string,
-    stream: 'stdout' | 'stderr',
+    stream: LogName,
     isFollowed: boolean,
   ): Promise<LogFile | undefined>;
 }
@@ -175,6 +176,6 @@ export interface AttemptDirectories {
 /** Streams a part of stdout or stderr. */
 export type ReadLog = (
   directory: string,
-  stream: 'stdout' | 'stderr',
+  stream: LogName,
   range: LogRange,
 ) => Promise<LogStream>;

@@ -10,6 +10,8 @@ export interface LogEventView {
   readonly attempt: number;
   /** Byte offset of the chunk in the attempt's stream. */
   readonly offset: number;
+  /** With `since`: the time by which the chunk had been written, in ISO 8601. */
+  readonly time?: string;
   /** The chunk, if it is valid UTF-8. */
   readonly text?: string;
   /** The chunk, if it is not valid UTF-8. */

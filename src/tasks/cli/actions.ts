@@ -34,7 +34,7 @@ const finished = [
   'timeout',
 ] as const satisfies readonly TaskState[];
 
-interface ListOptions {
+export interface ListOptions {
   readonly state?: readonly TaskState[];
   readonly node?: string;
   readonly owner?: string;
@@ -244,7 +244,7 @@ async function showVerdicts(
   await cli.showList({ id: ({ node }) => node, columns }, explanation.nodes, '');
 }
 
-interface CancelOptions {
+export interface CancelOptions {
   readonly all?: boolean;
   readonly signal?: InputOf<'POST /tasks/:id/cancel'>['signal'];
   readonly yes?: boolean;
@@ -273,9 +273,11 @@ export async function cancelTasks(
   const ignored = options.all ? 'CONFLICT' : undefined;
   const work = async (id: string): Promise<TaskEnd> => {
     const array = options.all ? null : await resolveArrayId(client, id);
-    return array === null
-      ? await client.request('POST /tasks/:id/cancel', { id, signal: options.signal })
-      : endOfArray(await client.request('POST /arrays/:id/cancel', { id: array }));
+    if (array !== null) return endOfArray(await client.request('POST /arrays/:id/cancel', { id: array }));
+    const task = await client.request('POST /tasks/:id/cancel', { id, signal: options.signal });
+    if (task.is_replica)
+      await cli.note(`muster: the service will replace this replica; to prevent that, run: muster stop ${task.name}`);
+    return task;
   };
   const { done, failure } = await forEach(selection, work, { ignored, concurrency: cancelsMax });
   if (done.length > 0 || !failure) await cli.showList(taskEndView, done, 'nothing to cancel');
@@ -378,7 +380,7 @@ const callMsMax = 30_000;
 /** Maximum number of tasks that are waited for concurrently. */
 const waitsMax = 32;
 
-interface WaitOptions {
+export interface WaitOptions {
   readonly timeout?: number;
 }
 

@@ -1,7 +1,6 @@
 /** Command definitions for managing tasks. */
 import { Option } from 'commander';
 import {
-  type Example,
   group,
   type LeafOptions,
   leaf,
@@ -15,22 +14,12 @@ import { defineResultFlags } from './run-commands.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
 
-/** Defines `tasks`, `why`, `fetch`, and the hidden shortcuts such as `ps`. */
+/** Defines `tasks`, `fetch`, and the verbs that accept the name of any workload. */
 export function define(program: MusterCommand, run: Run): void {
   const tasks = group(program, 'tasks', 'manage tasks');
   defineReading(tasks, run);
   defineChanging(tasks, run);
-  defineList(program, run, 'ps');
-  defineShow(program, run, 'show');
-  defineWait(program, run, 'wait');
-  defineCancel(program, run, 'stop');
-  defineCancel(program, run, 'cancel');
-  defineRetry(program, run, 'retry');
-
-  leaf(program, 'why <task>', 'explain why a task is waiting, node by node', [
-    ['muster why 01hf3k', 'by ID or ID prefix'],
-    ['muster why 01hf3k --format json', 'every placement rule on every node'],
-  ]).remoteAction(run(async () => (await import('./actions.ts')).why));
+  defineVerbs(program, run);
 
   leaf(
     program,
@@ -70,16 +59,49 @@ function definePrune(parent: MusterCommand, run: Run, options?: LeafOptions): vo
     .remoteAction(run(async () => (await import('./actions.ts')).prune));
 }
 
-/** @param shortcut Name of the hidden top-level shortcut, if that is what is being defined. */
-function defineList(parent: MusterCommand, run: Run, shortcut?: string): void {
-  const name = shortcut ?? 'tasks list';
-  const examples: readonly Example[] = [
-    [`muster ${name}`, 'the latest 50, active tasks first'],
-    [`muster ${name} --state running --on nas`, 'tasks running on one node'],
-    [`muster ${name} --state failed --since 2h`, 'failures in the last two hours'],
-    [`muster ${name} --state queued --quiet`, 'print only the IDs'],
-  ];
-  leaf(parent, shortcut ?? 'list', 'list tasks, newest first', examples, shortcutOptions(shortcut))
+function defineVerbs(program: MusterCommand, run: Run): void {
+  const actions = () => import('../../services/cli/workload-actions.ts');
+  withListFlags(
+    leaf(program, 'ps [name]', 'list tasks, or those of a job array, service or project', [
+      ['muster ps', 'the latest 50, active tasks first'],
+      ['muster ps shop', 'the replicas of a project'],
+    ]),
+  ).remoteAction(run(async () => (await actions()).ps));
+  leaf(program, 'show <name>', 'show a task, job array, service or project', [
+    ['muster show train', 'by name, ID or ID prefix'],
+    ['muster show service/web', 'if a task or project has the same name'],
+  ]).remoteAction(run(async () => (await actions()).show));
+  leaf(program, 'why <name>', 'explain why a workload is waiting or failing', [
+    ['muster why web', 'how its replicas last ended'],
+    ['muster why 01hf3k --format json', 'every placement rule on every node'],
+  ]).remoteAction(run(async () => (await actions()).why));
+  withWaitFlags(
+    leaf(program, 'wait <name...>', 'wait until tasks have ended and services are ready', [
+      ['muster wait train', 'exit with its exit code'],
+      ['muster wait shop --timeout 5m', 'exit with 1 if a service fails or is stopped'],
+    ]),
+  ).remoteAction(run(async () => (await actions()).wait));
+  withCancelFlags(
+    leaf(program, 'stop [name...]', 'cancel tasks, or stop services and projects', [
+      ['muster stop train', 'SIGTERM, then SIGKILL after the grace period'],
+      ['muster stop web', 'until: muster services start web'],
+    ]),
+  ).remoteAction(run(async () => (await actions()).stop));
+}
+
+function defineList(tasks: MusterCommand, run: Run): void {
+  withListFlags(
+    leaf(tasks, 'list', 'list tasks, newest first', [
+      ['muster tasks list', 'the latest 50, active tasks first'],
+      ['muster tasks list --state running --on nas', 'tasks running on one node'],
+      ['muster tasks list --state failed --since 2h', 'failures in the last two hours'],
+      ['muster tasks list --state queued --quiet', 'print only the IDs'],
+    ]),
+  ).remoteAction(run(async () => (await import('./actions.ts')).listTasks));
+}
+
+function withListFlags(command: MusterCommand): MusterCommand {
+  return command
     .choices('--state <state>', 'show only tasks in this state', taskStates)
     .option('--on, --node <node>', 'show only tasks on this node')
     .option('--owner <owner>', 'show only tasks of this owner')
@@ -96,12 +118,7 @@ function defineList(parent: MusterCommand, run: Run, shortcut?: string): void {
     .number('-n, --limit <n>', 'maximum number of tasks (default: 50 in a table, otherwise all)', {
       min: 1,
       max: taskLimits.finishedTasksMax + taskLimits.activeTasksMax,
-    })
-    .remoteAction(run(async () => (await import('./actions.ts')).listTasks));
-}
-
-function shortcutOptions(name: string | undefined): LeafOptions {
-  return name === undefined ? {} : { isHidden: true };
+    });
 }
 
 function defineReading(tasks: MusterCommand, run: Run): void {
@@ -117,18 +134,16 @@ function defineReading(tasks: MusterCommand, run: Run): void {
     ['muster tasks graph train --format json', 'with the IDs of the dependencies'],
   ]).remoteAction(run(async () => (await import('../insights/cli.ts')).showTaskGraph));
 
-  leaf(tasks, 'logs <task>', 'print a task’s output', [
+  const logs = leaf(tasks, 'logs <task>', 'print a task’s output', [
     ['muster tasks logs 01hf3k', 'stdout and stderr of the latest attempt'],
     ['muster tasks logs 01hf3k --follow', 'stream new output'],
     ['muster tasks logs train --stderr -n 20', 'the last 20 lines of stderr'],
     ['muster tasks logs 01hf3k --attempt 1', 'output of an earlier attempt'],
-  ])
-    .option('-f, --follow', 'stream output until the task ends')
+  ]);
+  withLogFlags(logs, 'show only the last n lines of each stream')
     .option('--stdout', 'show only stdout')
     .option('--stderr', 'show only stderr')
     .number('--attempt <n>', 'show the output of this attempt', { min: 1, max: 1e6 })
-    .addOption(linesOption('show only the last n lines of each stream'))
-    .addOption(tailOption())
     .remoteAction(run(async () => (await import('./logs.ts')).showLogs));
 
   leaf(tasks, 'outputs <task>', 'list a task’s output files', [
@@ -138,36 +153,33 @@ function defineReading(tasks: MusterCommand, run: Run): void {
   defineWait(tasks, run);
 }
 
-export function linesOption(description: string): Option {
-  return numberOption('-n, --lines <n>', description, { min: 0, max: taskLimits.logLinesShownMax });
+/** Adds the flags that all `logs` commands share. */
+export function withLogFlags(command: MusterCommand, linesDescription: string): MusterCommand {
+  const range = { min: 0, max: taskLimits.logLinesShownMax };
+  return command
+    .option('-f, --follow', 'stream new lines')
+    .duration('--since <duration>', 'show only lines newer than this, with their times')
+    .option('-t, --timestamps', 'start each line with its time')
+    .option('--no-timestamps', 'omit the times, also with --since')
+    .number('-n, --lines <n>', linesDescription, range)
+    .addOption(numberOption('--tail <n>', 'same as --lines, as in Docker', range).hideHelp());
 }
 
-/** Hidden alias of `--lines`, as in Docker and kubectl. */
-export function tailOption(): Option {
-  return numberOption('--tail <n>', 'same as --lines', {
-    min: 0,
-    max: taskLimits.logLinesShownMax,
-  }).hideHelp();
+function defineCancel(tasks: MusterCommand, run: Run): void {
+  withCancelFlags(
+    leaf(tasks, 'cancel [task...]', 'cancel tasks: SIGTERM, then SIGKILL after the grace period (default: 10s)', [
+      ['muster tasks cancel train', 'cancel one task'],
+      ['muster tasks cancel --all', 'cancel all active tasks'],
+      ['muster tasks cancel 01hf3k --signal SIGINT', 'send SIGINT instead of SIGTERM'],
+    ]),
+  ).remoteAction(run(async () => (await import('./actions.ts')).cancelTasks));
 }
 
-/** @param shortcut See `defineList`. */
-function defineCancel(parent: MusterCommand, run: Run, shortcut?: string): void {
-  const name = shortcut ?? 'tasks cancel';
-  leaf(
-    parent,
-    `${shortcut ?? 'cancel'} [task...]`,
-    'cancel tasks: SIGTERM, then SIGKILL after the grace period (default: 10s)',
-    [
-      [`muster ${name} train`, 'cancel one task'],
-      [`muster ${name} --all`, 'cancel all active tasks'],
-      [`muster ${name} 01hf3k --signal SIGINT`, 'send SIGINT instead of SIGTERM'],
-    ],
-    shortcutOptions(shortcut),
-  )
+function withCancelFlags(command: MusterCommand): MusterCommand {
+  return command
     .option('--all', 'cancel all running and queued tasks')
     .choice('--signal <signal>', 'signal to send first (default: SIGTERM)', signalNames)
-    .option('-y, --yes', 'skip the confirmation prompt')
-    .remoteAction(run(async () => (await import('./actions.ts')).cancelTasks));
+    .option('-y, --yes', 'skip the confirmation prompt');
 }
 
 /** Defines `submit`, which exists both at the top level and under `tasks`. */
@@ -216,42 +228,30 @@ function defineChanging(tasks: MusterCommand, run: Run): void {
     .remoteAction(run(async () => (await import('./orphans.ts')).stopOrphans));
 }
 
-/** @param shortcut See `defineList`. */
-function defineShow(parent: MusterCommand, run: Run, shortcut?: string): void {
-  const name = shortcut ?? 'tasks show';
-  const examples: readonly Example[] = [
-    [`muster ${name} train`, 'by name, ID or ID prefix'],
-    [`muster ${name} @last`, 'your latest task'],
-  ];
-  const summary = 'show a task’s details and attempts';
-  leaf(parent, 'show <task>', summary, examples, shortcutOptions(shortcut)).remoteAction(
-    run(async () => (await import('./actions.ts')).showTask),
-  );
+function defineShow(tasks: MusterCommand, run: Run): void {
+  leaf(tasks, 'show <task>', 'show a task’s details and attempts', [
+    ['muster tasks show train', 'by name, ID or ID prefix'],
+    ['muster tasks show @last', 'your latest task'],
+  ]).remoteAction(run(async () => (await import('./actions.ts')).showTask));
 }
 
-/** @param shortcut See `defineList`. */
-function defineWait(parent: MusterCommand, run: Run, shortcut?: string): void {
-  const name = shortcut ?? 'tasks wait';
-  const examples: readonly Example[] = [
-    [`muster ${name} 01hf3k`, 'print its final state, and exit with its exit code'],
-    [`muster ${name} $(cat ids) --timeout 1h`, 'wait for several, for up to an hour'],
-  ];
-  leaf(parent, 'wait <task...>', 'wait for tasks to end', examples, shortcutOptions(shortcut))
+function defineWait(tasks: MusterCommand, run: Run): void {
+  withWaitFlags(
+    leaf(tasks, 'wait <task...>', 'wait for tasks to end', [
+      ['muster tasks wait 01hf3k', 'print its final state, and exit with its exit code'],
+      ['muster tasks wait $(cat ids) --timeout 1h', 'wait for several, for up to an hour'],
+    ]),
+  ).remoteAction(run(async () => (await import('./actions.ts')).waitTasks));
+}
+
+function withWaitFlags(command: MusterCommand): MusterCommand {
+  return command
     .option('--exit-code', 'exit with the first non-zero exit code of the tasks (default)')
-    .duration('--timeout <duration>', 'maximum time to wait; exit with 8 if it expires')
-    .remoteAction(run(async () => (await import('./actions.ts')).waitTasks));
+    .duration('--timeout <duration>', 'maximum time to wait; exit with 8 if it expires');
 }
 
-/** @param shortcut See `defineList`. */
-function defineRetry(parent: MusterCommand, run: Run, shortcut?: string): void {
-  const examples: readonly Example[] = [
-    [`muster ${shortcut ?? 'tasks retry'} 01hf3k`, 'prints the ID of the new task'],
-  ];
-  leaf(
-    parent,
-    'retry <task...>',
-    'resubmit tasks as new tasks',
-    examples,
-    shortcutOptions(shortcut),
-  ).remoteAction(run(async () => (await import('./actions.ts')).retryTasks));
+function defineRetry(tasks: MusterCommand, run: Run): void {
+  leaf(tasks, 'retry <task...>', 'resubmit tasks as new tasks', [
+    ['muster tasks retry 01hf3k', 'prints the ID of the new task'],
+  ]).remoteAction(run(async () => (await import('./actions.ts')).retryTasks));
 }

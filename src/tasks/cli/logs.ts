@@ -23,17 +23,8 @@ import { printable } from '../../lib/printable.ts';
 import type { RequestEntryView } from '../../observability/requests/api.ts';
 import type { OutputStreamName } from '../api/logs.ts';
 import { copyLocalLog, readLocalChunk, replicasWithoutController } from './local-logs.ts';
+import { type LogOptions, LogPrinter, streamsOf } from './log-history.ts';
 import { disconnectReporter } from './notices.ts';
-
-interface LogOptions {
-  readonly follow?: boolean;
-  readonly stdout?: boolean;
-  readonly stderr?: boolean;
-  readonly attempt?: number;
-  readonly lines?: number;
-  /** Alias of `lines`. */
-  readonly tail?: number;
-}
 
 /** Initial number of bytes read from the end of a stream to find its last lines. */
 const tailBytesMin = 64 << 10;
@@ -43,7 +34,7 @@ function singleTaskError(id: string): MusterError {
   const all = `${commandName()} tasks logs ${id}`;
   return new MusterError(
     'INVALID_ARGUMENT',
-    '--lines, --attempt, --stdout and --stderr require a single task',
+    '--since, --timestamps, --lines, --attempt, --stdout and --stderr require a single task',
     {
       details: `${id} is a job array`,
       suggestion: `name one task as ${id}.INDEX; for the last lines: ${all} | tail; for stdout only: ${all} 2>/dev/null`,
@@ -67,9 +58,13 @@ export async function showLogs(
   if (local.length > 0) return await showLocalLogs(cli, local, options);
   const array = await resolveArrayId(await cli.client(), id);
   if (array !== null) {
-    const singleTaskFlags = [lines, attempt, options.stdout, options.stderr];
+    const singleTaskFlags = [lines, attempt, options.stdout, options.stderr, options.since, options.timestamps];
     if (singleTaskFlags.some((one) => one !== undefined)) throw singleTaskError(array);
     return (await import('../arrays/cli/actions.ts')).arrayLogs(cli, array, follow);
+  }
+  if (options.since !== undefined || options.timestamps) {
+    const task = await cli.request('GET /tasks/:id', { id });
+    return await new LogPrinter(cli, await cli.client(), options).print([[{ id: task.id, label: '' }]]);
   }
   const attemptQuery = attempt === undefined ? {} : { attempt };
   const streams = streamsOf(options);
@@ -94,6 +89,9 @@ export async function showLocalLogs(
   options: LogOptions,
 ): Promise<void> {
   const { follow = false, lines = options.tail } = options;
+  if (options.since !== undefined || options.timestamps) {
+    throw new MusterError('UNAVAILABLE', '--since and --timestamps need a controller', { suggestion: 'use --lines instead' });
+  }
   const show = async (query: { readonly id: string; readonly stream: OutputStreamName }) => {
     if (lines === undefined) return await copyLocalLog(cli, query, { follow });
     const { bytes, end } = await readLocalChunk(cli, {
@@ -116,31 +114,23 @@ async function explainNoOutput(cli: Cli, id: string): Promise<void> {
   if (code === 'not_started' && reason !== null) await cli.note(`muster: ${printable(reason)}`);
 }
 
-function streamsOf({ stdout, stderr }: LogOptions): readonly OutputStreamName[] {
-  if (stdout === stderr) return ['stdout', 'stderr'];
-  return stdout ? ['stdout'] : ['stderr'];
-}
-
 interface StreamQuery extends LogQuery {
   readonly stream: OutputStreamName;
 }
 
-type Write = (bytes: Uint8Array) => Promise<void>;
-
 /** Writes the last lines of a stream and, with `follow`, the output that comes after them. */
-export async function copyTail(
+async function copyTail(
   cli: Cli,
   id: string,
   query: StreamQuery,
   { lines, follow }: { readonly lines: number; readonly follow: boolean },
-  write: Write = (bytes) => (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes),
 ): Promise<void> {
   const { bytes, isComplete } = await readTail(cli, id, query, lines);
-  if (!follow) return await write(bytes);
-  if (isComplete) return await followLogs(cli, id, query, { write });
+  if (!follow) return await (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
+  if (isComplete) return await followLogs(cli, id, query);
   // Request the tail plus the newline before it, and skip to the first newline. If the task has
   // written more in the meantime, the requested bytes start in the middle of a line.
-  await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, { fromLine: true, write });
+  await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, { fromLine: true });
 }
 
 /** Reads the last `lines` lines of a stream, up to `taskLimits.tailBytesMax` bytes. */
@@ -193,15 +183,12 @@ async function copy(cli: Cli, id: string, query: LogQuery): Promise<void> {
   }
 }
 
-/**
- * @param options `fromLine` skips everything up to and including the first newline. `write` replaces
- *   the standard streams.
- */
+/** @param options `fromLine` skips everything up to and including the first newline. */
 async function followLogs(
   cli: Cli,
   id: string,
   query: LogQuery,
-  { fromLine = false, write }: { readonly fromLine?: boolean; readonly write?: Write } = {},
+  { fromLine = false } = {},
 ): Promise<void> {
   let isSkipping = fromLine;
   const client = await cli.client();
@@ -214,8 +201,7 @@ async function followLogs(
     if (isSkipping && start === 0) continue;
     isSkipping = false;
     const bytes = event.bytes.subarray(start);
-    if (write) await write(bytes);
-    else await (event.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
+    await (event.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
   }
 }
 
@@ -233,7 +219,7 @@ const linesDefault = 100;
 /** Number of bytes read from the end of the log file when the daemon is down. */
 const fileBytesMax = 1 << 20;
 
-/** Handles `muster logs`: prints a task's output, or a daemon's log if no task is given. */
+/** Handles `muster logs`: prints a workload's output, or a daemon's log if no name is given. */
 export async function showLogsOf(
   cli: Cli,
   args: readonly string[],
@@ -242,11 +228,11 @@ export async function showLogsOf(
   if (options['request'] !== undefined) return await showRequestLogs(cli, args, options);
   const isTask = args.length > 0;
   const others = isTask
-    ? (['node', 'level', 'since'] as const)
+    ? (['node', 'level'] as const)
     : (['stdout', 'stderr', 'attempt'] as const);
   const wrong = others.find((name) => options[name] !== undefined);
   if (wrong !== undefined) throw wrongFlag(wrong, isTask);
-  if (isTask) return await showLogs(cli, args, options);
+  if (isTask) return await (await import('../../services/cli/workload-actions.ts')).logs(cli, args, options);
   return await showNodeLog(cli, options);
 }
 

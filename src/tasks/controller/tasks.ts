@@ -525,7 +525,8 @@ function statesOf(text: string): TaskState[] {
   });
 }
 
-function timeOf(text: string): number {
+/** Parses the `since` parameter to ms since 1970. Throws INVALID_ARGUMENT. */
+export function timeOf(text: string): number {
   const at = Date.parse(text);
   if (!Number.isNaN(at)) return at;
   throw invalidField('since', {

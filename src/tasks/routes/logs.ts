@@ -5,6 +5,7 @@ import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Static, Type } from '../../lib/schema.ts';
+import { isoTime } from '../../lib/wall-time.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
@@ -32,6 +33,7 @@ import {
   type OutputStream,
 } from '../controller/logs/log-reader.ts';
 import type { LogOperations } from '../controller/logs/logs.ts';
+import { timeOf } from '../controller/tasks.ts';
 
 const LogQuery = Type.Object(
   {
@@ -39,6 +41,12 @@ const LogQuery = Type.Object(
     follow: Type.Boolean({ default: false, description: 'Keep streaming until the task ends' }),
     attempt: Type.Optional(
       Type.Integer({ minimum: 1, description: 'Defaults to the current attempt' }),
+    ),
+    since: Type.Optional(
+      Type.String({
+        maxLength: 40,
+        description: 'Omit output from before this ISO 8601 time, and add `time` to each `log` event',
+      }),
     ),
     tail_bytes: Type.Optional(
       Type.Integer({
@@ -136,7 +144,7 @@ async function sendBytes(
     });
   }
   const options = { ...readOptionsOf(task, request.query), streams: [stream], resume: null };
-  const output = new RawLog(reply, abortSignal, options.tailBytes !== null);
+  const output = new RawLog(reply, abortSignal, (options.tailBytes ?? options.sinceAt) !== undefined);
   if (options.follow) output.start();
   try {
     await logs.read(authenticatedCaller(request.caller), task, options, output.emit, abortSignal);
@@ -154,6 +162,7 @@ function readOptionsOf(task: TaskRecord, query: Query): Omit<LogReadOptions, 'st
     attempt: query.attempt ?? null,
     follow: query.follow,
     tailBytes: query.tail_bytes ?? null,
+    sinceAt: query.since === undefined ? undefined : timeOf(query.since),
   };
 }
 
@@ -247,13 +256,13 @@ class LogStream {
     await this.#sse.send('failure', view);
   }
 
-  async #output({ attempt, stream, offsetBytes, bytes }: OutputEvent): Promise<void> {
+  async #output({ attempt, stream, offsetBytes, bytes, writtenAt }: OutputEvent): Promise<void> {
     if (attempt !== this.#attempt) {
       await this.#flush();
       this.#attempt = attempt;
       this.#chunkers = createChunkers();
     }
-    await this.#send(stream, this.#chunkers[stream].push(offsetBytes, bytes));
+    await this.#send(stream, this.#chunkers[stream].push(offsetBytes, bytes), writtenAt);
   }
 
   async #flush(): Promise<void> {
@@ -262,9 +271,9 @@ class LogStream {
     }
   }
 
-  async #send(stream: OutputStream, chunks: readonly EncodedLogChunk[]): Promise<void> {
+  async #send(stream: OutputStream, chunks: readonly EncodedLogChunk[], writtenAt?: number): Promise<void> {
     for (const encoded of chunks) {
-      const view: LogEventView = { stream, attempt: this.#attempt, ...encoded };
+      const view: LogEventView = { stream, attempt: this.#attempt, ...encoded, ...(writtenAt !== undefined && { time: isoTime(writtenAt) }) };
       const { stdout, stderr } = this.#chunkers;
       await this.#sse.send('log', view, `${this.#attempt}.${stdout.offset}.${stderr.offset}`);
     }

@@ -12,6 +12,7 @@ import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { Readiness } from '../../domain/tasks/outcome.ts';
 import { publicTitle } from '../../domain/tasks/records.ts';
+import type { LogName } from '../../domain/tasks/log-times.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
@@ -741,7 +742,7 @@ export class Worker {
   }
 
   /** Reads a part of an attempt's log. The log is empty if the node no longer has it. */
-  async readLog(key: AttemptKey, stream: 'stdout' | 'stderr', range: LogRange): Promise<LogStream> {
+  async readLog(key: AttemptKey, stream: LogName, range: LogRange): Promise<LogStream> {
     const { directories } = this.#deps;
     const directory = this.#find(key)?.directory ?? (await directories.locate(key));
     if (directory === undefined) return { offsetBytes: range.offsetBytes, body: Readable.from([]) };

@@ -26,6 +26,7 @@ import { timingOf } from '../../platform/config/model/timing.ts';
 import {
   anyPortFeature,
   gatewayAuthFeature,
+  logTimesFeature,
   pingFeature,
   pipesFeature,
   signedStateFeature,
@@ -113,6 +114,7 @@ export function registration(
       gatewayAuthFeature,
       pingFeature,
       pipesFeature,
+      logTimesFeature,
       anyPortFeature,
       signedStateFeature,
       softwareFeature,

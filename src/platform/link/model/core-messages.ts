@@ -141,6 +141,8 @@ export const coreMessages = defineMessages({
 export const gatewayAuthFeature = 'gateway_auth';
 /** An entry of `features` in `register`: the node applies `pipes` in a `terminal_request`. */
 export const pipesFeature = 'pipes';
+/** An entry of `features` in `register`: a `log_request` can name the time index of a log. */
+export const logTimesFeature = 'log_times';
 /** An entry of `features` in `register`: the node connects to ports that a task has not declared. */
 export const anyPortFeature = 'any_port';
 /** An entry of `features` in `register`: the node responds to `ping_request`. */

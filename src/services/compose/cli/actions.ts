@@ -7,10 +7,11 @@ import type { MusterClient } from '../../../client/muster-client.ts';
 import { deleteProject, stopProjectAndWait } from '../../../client/projects.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
+import type { LogOptions } from '../../../tasks/cli/log-history.ts';
 import type { ServiceView } from '../../api.ts';
 import { ready, state, stateTones } from '../../cli/columns.ts';
 import { withAddress, withInterruptNote } from '../../cli/deployment.ts';
-import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from '../../cli/replica-logs.ts';
+import { printReplicaLogs } from '../../cli/replica-logs.ts';
 import type { ProjectView } from '../api.ts';
 import { toleratedRestarts } from '../model/coordination.ts';
 
@@ -69,7 +70,7 @@ export async function showProject(cli: Cli, [id = '']: Arguments): Promise<void>
 }
 
 /** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */
-function outcomeOf(service: ServiceView, deployedVersion: number): string | null | undefined {
+export function outcomeOf(service: ServiceView, deployedVersion: number): string | null | undefined {
   const { state: current, reason, failure, tasks = [] } = service;
   if (failure?.version === deployedVersion)
     return `the update failed and was rolled back: ${failure.reason}`;
@@ -200,10 +201,10 @@ export async function removeProject(
 export async function projectLogs(
   cli: Cli,
   [id = '', ...keys]: Arguments,
-  options: ReplicaLogOptions,
+  options: LogOptions,
 ): Promise<void> {
   const client = await cli.client();
-  await printReplicaLogs(cli, client, options, async () => {
+  await printReplicaLogs(cli, options, async () => {
     const { services } = await client.request('GET /projects/:id', { id });
     const unknown = keys.find((wanted) => !services.some(({ key }) => key === wanted));
     if (unknown !== undefined) {
@@ -213,6 +214,6 @@ export async function projectLogs(
     }
     const chosen = services.filter(({ key }) => keys.length === 0 || keys.includes(key));
     const width = Math.max(...chosen.map(({ key }) => key.length));
-    return chosen.flatMap(({ key, service }) => logSourcesOf(service, key.padEnd(width)));
+    return chosen.map(({ key, service }) => ({ service, name: key.padEnd(width) }));
   });
 }

@@ -4,6 +4,7 @@
  * ran the attempt.
  */
 
+import { decodeMarks, type LogMark, type LogName, markBytes, marksMax, offsetSince } from '../../../domain/tasks/log-times.ts';
 import type { OutputTail } from '../../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
@@ -29,6 +30,8 @@ export interface OutputEvent {
    */
   readonly offsetBytes: number;
   readonly bytes: Buffer;
+  /** With `LogReadOptions.sinceAt`: the time by which the bytes had been written, in ms since 1970. */
+  readonly writtenAt?: number;
 }
 
 export interface TaskEvent {
@@ -51,6 +54,8 @@ export interface LogReadOptions {
   readonly follow: boolean;
   /** Read only this many trailing bytes of the existing output. Null means all of it. */
   readonly tailBytes: number | null;
+  /** Skips older output, and adds `writtenAt` to the events. In ms since 1970. */
+  readonly sinceAt?: number | undefined;
   /** The position at which an earlier read was interrupted, or null to read from the start. */
   readonly resume: LogPosition | null;
 }
@@ -84,7 +89,7 @@ export async function readExistingOutput(
   const isDecided = isTerminal(state) && outcome !== null;
   if (spec.verify !== undefined && query.attempt === null && !isDecided) return;
   for (const stream of query.streams) {
-    const output = outputOf(deps, query, attempt, stream);
+    const output = await outputOf(deps, query, attempt, stream);
     if (query.tailBytes !== null) await output.skipToTail(query.tailBytes);
     await output.sendExisting();
   }
@@ -133,7 +138,7 @@ async function followAttempt(
   const failed = new AbortController();
   const signal = AbortSignal.any([deps.signal, failed.signal]);
   const follow = async (stream: OutputStream) => {
-    const output = outputOf({ ...deps, signal }, query, attempt, stream);
+    const output = await outputOf({ ...deps, signal }, query, attempt, stream);
     // If the tail cannot be located, fall back to the entire output.
     if (query.tailBytes !== null) await output.skipToTail(query.tailBytes).catch(() => undefined);
     await output.sendAll();
@@ -145,14 +150,16 @@ async function followAttempt(
   }
 }
 
-function outputOf(
+async function outputOf(
   deps: AttemptOutputDeps,
-  { resume }: LogReadOptions,
+  { resume, sinceAt }: LogReadOptions,
   attempt: number,
   stream: OutputStream,
-): AttemptOutput {
+): Promise<AttemptOutput> {
   const offset = resume?.attempt === attempt ? resume.offsets[stream] : 0;
-  return new AttemptOutput(deps, attempt, stream, offset);
+  const output = new AttemptOutput(deps, attempt, stream, offset);
+  if (sinceAt !== undefined) await output.skipToTime(sinceAt);
+  return output;
 }
 
 function noSuchAttempt(task: TaskRecord, attempt: number): MusterError {
@@ -194,6 +201,8 @@ class AttemptOutput {
   #offset: number;
   /** Whether only the end was requested, and none of it has been sent yet. */
   #mayStartLater = false;
+  /** The marks of the bytes that remain to be sent, last first. Null unless times were requested. */
+  #marks: LogMark[] | null = null;
 
   constructor(deps: AttemptOutputDeps, attempt: number, stream: OutputStream, offset: number) {
     this.#deps = deps;
@@ -256,8 +265,33 @@ class AttemptOutput {
     this.#mayStartLater = true;
     const end = await this.#end();
     const tail = tailOf(end, this.#stream);
-    if (tail !== undefined) this.#offset = Math.max(0, tail.size_bytes - tailBytes);
+    if (tail !== undefined) this.#offset = Math.max(this.#offset, tail.size_bytes - tailBytes);
     else if (end === undefined) await this.#sendTailFromNode(tailBytes);
+  }
+
+  /** Seeks past the output that is older than `sinceAt`, and makes all events carry their time. */
+  async skipToTime(sinceAt: number): Promise<void> {
+    const { watch, signal } = this.#deps;
+    const known = tailOf(await this.#end(), this.#stream);
+    const chunks: Buffer[] = [];
+    let sizeBytes = 0;
+    const collect = async (chunk: Buffer) => {
+      sizeBytes += chunk.length;
+      if (sizeBytes > marksMax * markBytes) throw new Error('the index is too large');
+      chunks.push(chunk);
+    };
+    // A node deletes output that the result contains in full.
+    if (!(known && reaches(known, 0)) && (await watch.hasLogTimes(this.#attempt))) {
+      const range = { stream: `${this.#stream}.times`, offset_bytes: 0, follow: false } as const;
+      // If the node is unreachable, the read of the output reports that.
+      await this.#request(range, signal, collect).catch(() => {});
+    }
+    const tail = tailOf(await this.#end(), this.#stream);
+    const stored = Buffer.from(tail?.times_base64 ?? '', 'base64');
+    const marks = decodeMarks(chunks.length > 0 ? Buffer.concat(chunks) : stored);
+    if (tail) marks.push([tail.size_bytes, await watch.latestWriteAt(this.#attempt)]);
+    this.#offset = Math.max(this.#offset, offsetSince(marks, sinceAt));
+    this.#marks = marks.reverse();
   }
 
   #end(): Promise<KnownOutcome | undefined> {
@@ -297,7 +331,13 @@ class AttemptOutput {
   async #sendFromNode(follow: boolean): Promise<'ended' | 'stopped'> {
     const send = (chunk: Buffer) => this.#send(chunk);
     const agreed = this.#agreed();
-    if (!agreed) return await this.#receive({ follow }, send);
+    if (!agreed) {
+      return await this.#receive({ follow }, (chunk, offsetBytes) => {
+        // A node starts later if it has discarded old lines, and marks apply only to true offsets.
+        if (this.#marks) this.#offset = offsetBytes;
+        return send(chunk);
+      });
+    }
     await readAgreedOutput(
       agreed,
       (offsetBytes, consume) =>
@@ -352,6 +392,7 @@ class AttemptOutput {
   /** Requests a range from the attempt's node, and resolves with the offset of its end. */
   async #request(
     range: {
+      readonly stream?: LogName;
       readonly offset_bytes: number;
       readonly tail_bytes?: number;
       readonly follow: boolean;
@@ -394,6 +435,18 @@ class AttemptOutput {
   }
 
   async #send(bytes: Buffer): Promise<void> {
+    const marks = this.#marks;
+    if (marks === null) return await this.#emit(bytes);
+    for (let rest = bytes; rest.length > 0; ) {
+      while ((marks.at(-1)?.[0] ?? Infinity) <= this.#offset) marks.pop();
+      const [endBytes = Infinity, timeMs] = marks.at(-1) ?? [];
+      const part = rest.subarray(0, Math.min(rest.length, endBytes - this.#offset));
+      rest = rest.subarray(part.length);
+      await this.#emit(part, timeMs ?? (await this.#deps.watch.latestWriteAt(this.#attempt)));
+    }
+  }
+
+  async #emit(bytes: Buffer, writtenAt?: number): Promise<void> {
     const offsetBytes = this.#offset;
     this.#offset += bytes.length;
     this.#mayStartLater = false;
@@ -403,6 +456,7 @@ class AttemptOutput {
       attempt: this.#attempt,
       offsetBytes,
       bytes,
+      ...(writtenAt !== undefined && { writtenAt }),
     });
   }
 }
