@@ -70,7 +70,9 @@ describe('nodes that lack root or a program', () => {
       test -e ${home}/identity && echo sees the keys
       ls -l /proc/self/ns/ | grep -F -e '${net}' -e '${pid}'
       grep -q '^Seccomp:.2' /proc/self/status || echo has no seccomp filter
-      grep -q '^NoNewPrivs:.1' /proc/self/status || echo can gain privileges
+      # As under Docker, sudo works in a container, whose root is one of its own range of host ids.
+      grep -Eq '^ *0 +[0-9]{6,} +[0-9]{5,6}$' /proc/self/uid_map ||
+        grep -q '^NoNewPrivs:.1' /proc/self/status || echo can gain privileges
       grep -q '^ *0 *0 *4294967295' /proc/self/uid_map && echo has the users of the host
       for host in 127.0.0.1 10.0.2.2; do curl -sm 2 $host:5000/v2/ && echo reaches loopback; done
       echo checked`;
