@@ -1,6 +1,7 @@
 /** Parses and runs one command line, and reports its errors. */
 import { type Command, CommanderError } from 'commander';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { expandAlias } from './aliases.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
 import type { CliContext } from './environment.ts';
@@ -9,12 +10,13 @@ import { buildProgram } from './program.ts';
 
 /**
  * Runs one command line, prints its output and errors, and resolves with the exit code.
- * @param argv The arguments, without the executable name.
+ * @param words The arguments, without the executable name.
  */
 export async function runCommandLine(
-  argv: readonly string[],
+  words: readonly string[],
   context: CliContext,
 ): Promise<number> {
+  const argv = expandAlias(words);
   let cli = new Cli(context, guessOptions(argv));
   let exitCode = 0;
   let help = '';
@@ -37,7 +39,7 @@ export async function runCommandLine(
   const isGuest = context.remoteCaller !== null;
   // Normally only the named command is built. For a remote caller, build all commands and then
   // remove the forbidden ones, so that those are reported as unknown.
-  const program = await buildProgram(run, isVersionRequest ? ['version'] : isGuest ? [] : argv);
+  const program = await buildProgram(run, isVersionRequest ? ['system', 'version'] : isGuest ? [] : argv);
   if (isGuest) restrictToRemoteCommands(program);
   configureOutput(program, (text) => (help += text));
   try {

@@ -1,5 +1,5 @@
 /** Helpers for defining commands and typed flags on top of commander. */
-import { Command, Option } from 'commander';
+import { Command, type HelpContext, Option } from 'commander';
 import { formatDuration, parseDuration } from '../lib/duration.ts';
 import { type ErrorExtras, MusterError, reworded } from '../lib/errors.ts';
 import { parseSize } from '../lib/size.ts';
@@ -44,6 +44,9 @@ export function addGlobalOptions(program: Command): void {
       new Option('-q, --quiet', 'print only IDs and errors'),
       new Option('--no-color', 'disable colour (automatic with NO_COLOR or without a terminal)'),
     ];
+    // A script can pass `--yes` to every removal, whether or not it prompts.
+    if (command.name() === 'remove' && !command.options.some(({ long }) => long === '--yes'))
+      command.addOption(new Option('-y, --yes').hideHelp());
     for (const option of options) {
       // A command may define its own flag with the same name.
       if (command.options.some(({ long }) => long === option.long)) continue;
@@ -81,7 +84,7 @@ const dockerVerbs = new Map([
 export interface LeafOptions {
   /** The command runs when its group is given without a subcommand. Defaults to true for `list`. */
   readonly isDefault?: boolean;
-  /** The command works, but help and completion do not list it. Used for shortcuts such as `ps`. */
+  /** The command works, but help and completion do not list it. */
   readonly isHidden?: boolean;
 }
 
@@ -128,6 +131,31 @@ export function globalOptions(command: Command): GlobalOptions {
 export class MusterCommand extends Command {
   /** Flags hidden from remote callers. Null hides the whole command. */
   hiddenFromRemoteCallers: readonly string[] | null = null;
+
+  /** If set, `--help` lists only these flags. */
+  commonFlags: readonly string[] | null = null;
+
+  /** Limits `--help` to some flags, and adds `--help-all`. */
+  withCommonFlags(flags: string): this {
+    this.commonFlags = [...flags.split(/\s+/), '--help-all'];
+    return this.addOption(new Option('--help-all', 'show all flags').helpGroup(globalHeading)).on(
+      'option:help-all',
+      () => {
+        this.commonFlags = null;
+        this.help();
+      },
+    );
+  }
+
+  /** Completion and suggestions still use all flags. */
+  override helpInformation(context?: HelpContext): string {
+    const { commonFlags: common } = this;
+    const rare = this.options.filter(({ hidden, long = '' }) => common && !hidden && !common.includes(long));
+    for (const option of rare) option.hideHelp();
+    const text = super.helpInformation(context);
+    for (const option of rare) option.hideHelp(false);
+    return rare.length === 0 ? text : `${text}\nRun with --help-all for ${rare.length} more flags.\n`;
+  }
 
   override createCommand(name?: string): MusterCommand {
     return new MusterCommand(name);
@@ -267,6 +295,8 @@ interface NumberRange {
   readonly max: number;
   /** Whether non-integer values are allowed. */
   readonly fractions?: boolean;
+  /** For the error about an invalid value. */
+  readonly suggestion?: string;
 }
 
 export function numberOption(flags: string, description: string, range: NumberRange): Option {
@@ -282,6 +312,7 @@ export function parseNumber(text: string, range: NumberRange): number {
   const kind = range.fractions ? 'number' : 'whole number';
   throw invalidFlagValue(null, text, {
     details: `expected a ${kind} from ${range.min} to ${range.max}`,
+    suggestion: range.suggestion,
   });
 }
 

@@ -4,6 +4,7 @@ import type { Argument, Command, Option } from 'commander';
 import { shellWords } from '../lib/command-text.ts';
 import { printable } from '../lib/printable.ts';
 import { version } from '../lib/version.ts';
+import { expandAlias } from './aliases.ts';
 import type { Cli } from './cli.ts';
 import { findCommand, listedCommands, restrictToRemoteCommands } from './command.ts';
 
@@ -101,7 +102,7 @@ export function candidatesFor(program: Command, words: readonly string[]): Candi
   let command = program;
   let operands = 0;
   // bash splits words at `=`, so `--format=json` arrives as `--format`, `=`, `json`.
-  const earlier = words.slice(0, -1).filter((word) => word !== '=');
+  const earlier = expandAlias(words.slice(0, -1).filter((word) => word !== '='));
   for (let at = 0; at < earlier.length; at++) {
     const word = earlier[at] ?? '';
     if (word === '--') return fileCandidates;
@@ -142,7 +143,7 @@ function inCommand(command: Command, current: string, operands: number): Candida
   const declared = command.registeredArguments;
   const argument = declared[Math.min(operands, declared.length - 1)];
   const isFull = operands >= declared.length && !declared.at(-1)?.variadic;
-  return argument && !isFull ? argumentValues(argument) : noCandidates;
+  return argument && !isFull ? argumentValues(command, argument) : noCandidates;
 }
 
 /** The command's visible flags, with the global flags last. */
@@ -164,13 +165,14 @@ function optionValues(option: Option, prefix: string): Candidates {
   return fileValues.test(option.flags) ? fileCandidates : noCandidates;
 }
 
-function argumentValues(argument: Argument): Candidates {
+function argumentValues(command: Command, argument: Argument): Candidates {
   if (argument.argChoices) {
     return { words: argument.argChoices.map((choice) => [choice, '']), files: false };
   }
   const name = argument.name();
   if (name === 'node') return { words: [], live: 'nodes', files: false };
-  if (name === 'task') return { words: [], live: 'tasks', files: false };
+  const isWorkload = name === 'name' && command.parent?.parent === null;
+  if (name === 'task' || isWorkload) return { words: [], live: 'tasks', files: false };
   return fileValues.test(name) || name === 'command' ? fileCandidates : noCandidates;
 }
 

@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Command } from 'commander';
+import { aliases, expandAlias } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';
+import { runCliToCompletion } from './testing/run-cli.ts';
 import { buildProgram, files } from './program.ts';
 
 const run = () => async () => {};
@@ -43,23 +45,22 @@ test('no command shadows a global flag or declares a flag twice', async () => {
   }
 });
 
-test('a known command loads only its own module; anything else loads all modules', async () => {
+test('help lists at most 35 commands, and every other command is in a group', async () => {
+  const listed = listedCommands(await buildProgram(run)).map((command) => command.name());
+  assert.ok(listed.length <= 35, listed.join(' '));
+  const unreachable = files.flatMap(([names]) => names.split(' ')).filter((name) => !listed.includes(name) && !aliases.has(name));
+  assert.deepEqual(unreachable, []);
+});
+
+test('a known command builds only its own part of the tree; anything else builds all of it', async () => {
   const all = (await buildProgram(run)).commands.map((command) => command.name());
-  assert.deepEqual(
-    all,
-    files.flatMap(([, commands]) => commands.split(' ')),
-  );
-  for (const [, commands] of files) {
-    const names = commands.split(' ');
-    for (const name of names) {
-      const program = await buildProgram(run, [name, '--help']);
-      assert.deepEqual(
-        program.commands.map((command) => command.name()),
-        names,
-      );
-    }
+  for (const name of all) {
+    const { commands } = await buildProgram(run, [name, '--help']);
+    assert.deepEqual(commands.map((command) => command.name()), [name]);
   }
-  for (const argv of [['nodez'], ['--format', 'json', 'nodes'], ['help', 'nodes'], []]) {
+  const [admin] = (await buildProgram(run, ['admin', 'keys'])).commands;
+  assert.deepEqual(admin?.commands.map((command) => command.name()), ['keys']);
+  for (const argv of [['nodez'], ['--format', 'json', 'nodes'], []]) {
     assert.equal((await buildProgram(run, argv)).commands.length, all.length);
   }
 });
@@ -75,18 +76,18 @@ test('every command group uses the verbs create, list, show and remove', async (
   for (const command of await allListedCommands()) {
     const [verb] =
       Object.entries(synonyms).find(([, words]) => words.includes(command.name())) ?? [];
-    if (verb === undefined) continue;
+    if (verb === undefined || pathOf(command) === 'muster ps') continue;
     assert.ok(command.aliases().includes(verb), `${pathOf(command)} should be named ${verb}`);
     exceptions.push(pathOf(command));
   }
   // These accept the standard verbs as aliases. `mem` mirrors the memory client libraries, and
   // `controllers add` creates nothing: it changes the role of existing nodes. `pools add` also updates.
   assert.deepEqual(exceptions, [
-    'muster mem alloc',
+    'muster nodes pools add',
+'muster mem alloc',
     'muster mem stat',
     'muster mem free',
-    'muster pools add',
-    'muster controllers add',
+    'muster admin controllers add',
   ]);
 });
 
@@ -99,15 +100,11 @@ test('alternative spellings work but do not appear in help', async () => {
     'alerts rule',
     'alerts silence',
     'alerts unsilence',
-    'members',
-    'metrics',
-    'prune',
-    'share',
-    'unshare',
+    ...aliases.keys(),
   ];
   for (const spelling of spellings) {
     let command: Command | undefined = program;
-    for (const word of spelling.split(' ')) command &&= findCommand(command, word);
+    for (const word of expandAlias(spelling.split(' '))) command &&= findCommand(command, word);
     assert.ok(command, spelling);
     assert.ok(!listed.includes(`muster ${spelling}`), spelling);
     assert.doesNotMatch(command.helpInformation().split('\n')[0] ?? '', /\|/, spelling);
@@ -132,7 +129,50 @@ test('-f means --file on deploy, --follow on commands that stream, and nothing e
   }
 });
 
-test('groups is an alias of arrays', async () => {
-  const { commands } = await buildProgram(run, ['groups', 'list']);
-  assert.equal(commands.find((command) => command.aliases().includes('groups'))?.name(), 'arrays');
+test('an alias is expanded only in the position of the command', () => {
+  const expand = (line: string) => expandAlias(line.split(' ')).join(' ');
+  assert.equal(expand('--cluster lab -q keys list'), '--cluster lab -q admin keys list');
+  assert.equal(expand('help groups list'), 'arrays list --help');
+  assert.equal(expand('run -- top'), 'run -- top');
+});
+
+test('commands share their flags', async () => {
+  for (const command of await allCommands()) {
+    const flags = command.options.flatMap(({ short, long }) => [short, long]);
+    const expected = [
+      ...(flags.includes('--node') ? ['--on'] : []),
+      ...(flags.includes('--output-dir') ? ['--into'] : []),
+      ...(flags.includes('--yes') || command.name() === 'remove' ? ['-y', '--yes'] : []),
+      ...(command.name() === 'logs' ? ['--follow', '--lines', '--since', '--timestamps'] : []),
+    ];
+    assert.deepEqual(expected.filter((flag) => !flags.includes(flag)), [], pathOf(command));
+  }
+});
+
+test('run and deploy list their common flags, and point to the rest', async () => {
+  for (const name of ['run', 'deploy']) {
+    const { stdout } = await runCliToCompletion([name, '--help']);
+    const count = stdout.match(/^ {2}-/gm)?.length ?? 0;
+    assert.ok(count > 20 && count < 25, stdout);
+    assert.doesNotMatch(stdout, /--shm-size/);
+    assert.match((await runCliToCompletion([name, '--help-all'])).stdout, /--shm-size/);
+  }
+});
+
+test('the spellings of Docker and Slurm lead to the right suggestion', async () => {
+  const suggestions = {
+    'run --time=10 true': /--timeout/,
+    'run --gres=gpu:1 true': /--gpus N/,
+    'run --gpus 3090:1 true': /--on model:3090/,
+    'run -v a:/b true': /--volume NAME:PATH/,
+    'run --rm true': /omit it/,
+    'deploy web -p 8088:8080 true': /--publish 8088:8080/,
+    'ps --json': /--format json/,
+    squeue: /muster ps/,
+    keyz: /did you mean keys/,
+    'ssh dev': /ssh dev\.muster/,
+    'services rename a b': /Suggestion: see/,
+  };
+  for (const [line, suggestion] of Object.entries(suggestions))
+    assert.match((await runCliToCompletion(line.split(' '))).stderr, suggestion, line);
 });

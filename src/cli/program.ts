@@ -1,61 +1,71 @@
 /** Builds the command tree from the features' command definitions, which are loaded on demand. */
 import { type Command, Help } from 'commander';
-import { addGlobalOptions, MusterCommand, type Run } from './command.ts';
+import { groupedCommands } from './aliases.ts';
+import { addGlobalOptions, findCommand, group, MusterCommand, type Run } from './command.ts';
 
 interface CommandModule {
   define(program: MusterCommand, run: Run): void;
 }
 
-/** The modules that define commands, each with its help heading and its top-level command names. */
+/** The modules that define commands, each with the names that it defines. */
 export const files: readonly (readonly [
-  heading: string,
   commands: string,
   load: () => Promise<CommandModule>,
 ])[] = [
-  ['Workloads:', 'run plan', () => import('../tasks/cli/run-commands.ts')],
-  ['Workloads:', 'map submit schedules arrays', () => import('../tasks/arrays/cli/commands.ts')],
+  ['run plan', () => import('../tasks/cli/run-commands.ts')],
+  ['map schedules arrays', () => import('../tasks/arrays/cli/commands.ts')],
   [
-    'Workloads:',
-    'tasks ps show wait stop cancel retry why fetch prune',
+    'tasks ps show why wait stop fetch',
     () => import('../tasks/cli/commands.ts'),
   ],
-  ['Workloads:', 'rerun receipt', () => import('../tasks/receipts/cli/commands.ts')],
-  ['Workloads:', 'deploy projects services', () => import('../services/cli/commands.ts')],
+  ['rerun receipt', () => import('../tasks/receipts/cli/commands.ts')],
+  ['deploy projects services', () => import('../services/cli/commands.ts')],
   [
-    'Workloads:',
     'secrets volumes certificates',
     () => import('../services/cli/storage-commands.ts'),
   ],
-  ['Workloads:', 'mem', () => import('../memory/cli/commands.ts')],
-  ['Workloads:', 'exec cp forward ssh shell', () => import('../tasks/terminals/cli/commands.ts')],
+  ['mem', () => import('../memory/cli/commands.ts')],
+  ['exec cp forward ssh shell', () => import('../tasks/terminals/cli/commands.ts')],
   [
-    'Cluster:',
-    'status network members events logs doctor backup restore store config',
+    'status network events logs doctor backup restore store config',
     () => import('../cluster/cli/commands.ts'),
   ],
-  ['Cluster:', 'nodes', () => import('../nodes/cli/commands.ts')],
-  ['Cluster:', 'pools', () => import('../pools/cli/commands.ts')],
-  ['Cluster:', 'usage', () => import('../tasks/usage/cli.ts')],
-  ['Cluster:', 'policy', () => import('../policy/cli/commands.ts')],
-  ['Cluster:', 'controllers promote', () => import('../controllers/cli/commands.ts')],
-  ['Cluster:', 'auto-backup recovery-key', () => import('../controllers/backups/cli/commands.ts')],
-  ['Cluster:', 'top gpus metrics', () => import('../nodes/inventory/cli/commands.ts')],
-  ['Cluster:', 'alerts', () => import('../observability/alerts/cli/commands.ts')],
+  ['nodes', () => import('../nodes/cli/commands.ts')],
+  ['pools', () => import('../pools/cli/commands.ts')],
+  ['usage', () => import('../tasks/usage/cli.ts')],
+  ['policy', () => import('../policy/cli/commands.ts')],
+  ['controllers promote', () => import('../controllers/cli/commands.ts')],
+  ['auto-backup recovery-key', () => import('../controllers/backups/cli/commands.ts')],
+  ['top gpus', () => import('../nodes/inventory/cli/commands.ts')],
+  ['alerts', () => import('../observability/alerts/cli/commands.ts')],
   [
-    'Cluster:',
     'keys signin-link audit users sessions',
     () => import('../accounts/cli/commands.ts'),
   ],
-  ['Cluster:', 'ca', () => import('../cluster/pki/cli/commands.ts')],
-  ['Cluster:', 'login logout clusters', () => import('../accounts/cli/login-commands.ts')],
+  ['ca', () => import('../cluster/pki/cli/commands.ts')],
+  ['login logout clusters', () => import('../accounts/cli/login-commands.ts')],
   [
-    'This machine:',
     'setup up join down restart leave upgrade signing-key uninstall lab daemon',
     () => import('../daemon/cli/commands.ts'),
   ],
-  ['This machine:', 'lend shares share unshare', () => import('../nodes/lending/cli/commands.ts')],
-  ['Other commands:', 'completion mcp version', () => import('./help-commands.ts')],
+  ['lend shares', () => import('../nodes/lending/cli/commands.ts')],
+  ['completion mcp version', () => import('./help-commands.ts')],
+  ['admin system', async () => ({ define: defineGroups })],
 ];
+
+function defineGroups(program: MusterCommand): void {
+  group(program, 'admin', 'manage accounts, policies, alerts, controllers and backups');
+  group(program, 'system', 'manage this machine: upgrades, lending, shares and saved clusters');
+}
+
+/** The top-level commands, as `muster --help` lists them. */
+const sections = {
+  'Start work:': 'run map deploy',
+  'For any task, job array, service or project:': 'ps show logs why exec cp forward ssh wait stop',
+  'Resources:': 'tasks arrays schedules services projects volumes secrets nodes mem',
+  'Cluster:': 'status admin',
+  'This machine:': 'setup up join down login doctor system',
+};
 
 const helpFooter = `
 Getting started:
@@ -65,7 +75,8 @@ Getting started:
   muster nodes invite          # add another machine
   muster lab                   # or try a three-node cluster on this machine
 
-Run 'muster COMMAND --help' for a command's flags and examples.
+Run 'muster COMMAND --help' for a command's flags and examples. The words admin and system are
+optional: 'muster keys' is short for 'muster admin keys'.
 
 Environment variables:
   MUSTER_HOME      data directory of the local node
@@ -81,7 +92,7 @@ Exit codes: 0 ok, 1 failed, 2 usage, 3 configuration, 4 network, 5 authenticatio
 
 /**
  * Builds the part of the command tree that a command line needs. Handlers are loaded when they run.
- * @param argv The command line. If it is empty or does not start with a command, the whole tree is
+ * @param argv The command line, without aliases. If it is empty or does not start with a command, the whole tree is
  *   built.
  */
 export async function buildProgram(run: Run, argv: readonly string[] = []): Promise<Command> {
@@ -90,16 +101,30 @@ export async function buildProgram(run: Run, argv: readonly string[] = []): Prom
     .usage('[flags] <command> [arguments]')
     .addHelpText('after', helpFooter)
     .configureHelp({ subcommandTerm: commandTerm, commandUsage })
+    .helpCommand(false)
     .enablePositionalOptions();
 
-  const [word = ''] = argv;
-  const matching = files.filter(([, commands]) => commands.split(' ').includes(word));
-  for (const [heading, , load] of matching.length > 0 ? matching : files) {
-    const { define } = await load();
-    define(program.commandsGroup(heading), run);
+  const defined = new MusterCommand().copyInheritedSettings(program);
+  const unloaded = new Set(files);
+  const load = async (name: string) => {
+    const file = [...unloaded].find(([names]) => names.split(' ').includes(name));
+    if (file && unloaded.delete(file)) (await file[1]()).define(defined, run);
+    const command = findCommand(defined, name);
+    if (command === undefined) throw new Error(`no module defines the command ${name}`);
+    return command;
+  };
+  const [word = '', next = ''] = argv;
+  const all = Object.entries(sections).flatMap(([heading, names]) =>
+    names.split(' ').map((name) => ({ heading, name })),
+  );
+  const named = all.find(({ name }) => name === word);
+  for (const { heading, name } of named ? [named] : all) {
+    const command = await load(name);
+    program.commandsGroup(heading).addCommand(command);
+    const members = groupedCommands[name] ?? [];
+    const isKnown = named && (members.includes(next) || findCommand(command, next));
+    for (const member of members) if (!isKnown || member === next) command.addCommand(await load(member));
   }
-  program.commandsGroup('Other commands:');
-  program.helpCommand('help [command]', 'show help for a command');
   program.option('-V, --version', 'show the version');
   addGlobalOptions(program);
   return program;

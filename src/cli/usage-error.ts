@@ -5,7 +5,9 @@ import { errorMeanings, MusterError } from '../lib/errors.ts';
 import { replacementForLegacyCommand } from '../lib/legacy-names.ts';
 import { printable } from '../lib/printable.ts';
 import { mostSimilar } from '../lib/suggestions.ts';
+import { aliases } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';
+import { equivalentCommands, equivalentFlags, needlessFlags } from './other-tools.ts';
 import type { Paint } from './output.ts';
 
 /** The deepest command that the arguments name, its full name, and the word that follows it. */
@@ -29,8 +31,16 @@ function helpCommand(program: Command, argv: readonly string[]): string {
   return `${resolveCommand(program, argv).path} --help`;
 }
 
-/** Muster's equivalents of Docker commands. */
-const dockerCommands = new Map([['compose', 'muster deploy -f compose.yaml']]);
+/** Returns advice for a flag of another tool. */
+function adviceForFlag(command: Command, word: string): string | undefined {
+  const [flag = ''] = word.split('=');
+  const needless = needlessFlags.get(`${command.name()}/${flag}`);
+  if (needless !== undefined) return `omit it: ${needless}`;
+  const equivalent = equivalentFlags.get(flag);
+  const [name] = /^[a-z-]+/.exec(equivalent ?? '') ?? [];
+  const exists = command.options.some(({ short, long }) => [short, long].includes(name ?? ''));
+  return exists ? `did you mean ${equivalent}?` : undefined;
+}
 
 function missingCommand(program: Command, argv: readonly string[]): MusterError {
   const { command } = resolveCommand(program, argv);
@@ -49,7 +59,11 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
   const { command, nextWord: word } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
   if (names.length === 0 || word === undefined || word.startsWith('-')) return undefined;
-  const suggested = mostSimilar(word, names);
+  if (command.name() === 'ssh') {
+ return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, { suggestion: `run muster ssh config >> ~/.ssh/config once, and then: ssh ${word}.muster` });
+}
+  // Never lead from a harmless word, such as `rename`, to a deletion.
+  const suggested = mostSimilar(word, names.filter((name) => name !== 'remove' || word.startsWith('rem')));
   const help = `see: ${helpCommand(program, argv)}`;
   return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, {
     suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,
@@ -77,7 +91,7 @@ function mistakenArgument(path: string): MusterError | undefined {
         'run muster secrets set NAME and type the value, or pipe the value to that command',
     });
   }
-  const verb = { 'muster up': 'start', 'muster down': 'stop', 'muster restart': 'restart' }[path];
+  const verb = { 'muster up': 'start', 'muster down': 'stop', 'muster system restart': 'restart' }[path];
   if (verb === undefined) return undefined;
   return new MusterError(
     'INVALID_ARGUMENT',
@@ -101,6 +115,12 @@ function qualifySubcommand(program: Command, subcommand: string): string | undef
   return parent && `${parent.name()} ${subcommand}`;
 }
 
+/** Includes the aliases. Returns undefined if the tree has only the command that the line starts with. */
+function similarCommand(program: Command, word: string): string | undefined {
+  if (program.commands.length === 1) return undefined;
+  return mostSimilar(word, [...program.commands.map((one) => one.name()), ...aliases.keys()]);
+}
+
 /** Converts a commander error to a MusterError with a suggestion. */
 export function usageError(
   program: Command,
@@ -115,19 +135,23 @@ export function usageError(
       submittedCommand(argv);
     if (unknown) return unknown;
   }
+  const misplaced = error.code === 'commander.unknownCommand' && argv[0] === 'ssh' && unknownCommand(program, argv);
+  if (misplaced) return misplaced;
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
   const word = error.code === 'commander.unknownCommand' ? unknownWord(first) : '';
   const replacement =
     word === ''
       ? undefined
       : (replacementForLegacyCommand(word) ??
-        dockerCommands.get(word) ??
-        qualifySubcommand(program, word));
+        equivalentCommands.get(word) ??
+        qualifySubcommand(program, word) ?? similarCommand(program, word));
   const suggested = replacement ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
   const [message = '', ...details] = first.split(/(?<=\.) (?=[A-Z])/);
   // The words after an unknown command are not Muster's commands, such as `up` in `compose up`.
   const known = word === '' ? argv : argv.slice(0, argv.indexOf(word));
   const help = `see: ${helpCommand(program, known)}`;
+  const advice = error.code === 'commander.unknownOption' ? adviceForFlag(resolveCommand(program, argv).command, unknownWord(first)) : undefined;
+  if (advice !== undefined) return new MusterError('INVALID_ARGUMENT', message, { suggestion: advice });
   return new MusterError('INVALID_ARGUMENT', message.replace(/\.$/, ''), {
     ...(details.length > 0 ? { details: details.join(' ') } : {}),
     suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,

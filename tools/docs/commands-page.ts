@@ -1,6 +1,6 @@
 /** Generator of the CLI reference. */
 import type { Command } from 'commander';
-import { listedCommands } from '../../src/cli/command.ts';
+import { listedCommands, MusterCommand } from '../../src/cli/command.ts';
 import { buildProgram } from '../../src/cli/program.ts';
 import { generatedFrom } from './generated-from.ts';
 
@@ -30,6 +30,7 @@ function sections(command: Command, name: string): readonly string[] {
 
 /** Renders help at a fixed width and without colour, so that it does not depend on the terminal. */
 function help(command: Command): string {
+  if (command instanceof MusterCommand) command.commonFlags = null;
   let text = '';
   command.configureOutput({
     writeOut: (part) => (text += part),

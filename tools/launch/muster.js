@@ -21,16 +21,17 @@ const isClone = existsSync(join(root, 'package-lock.json'));
 const startsNode = ['up', 'join', 'lab', 'daemon', 'setup'];
 /** `daemon` is omitted, because a build would count towards the limits of its systemd unit. */
 const buildsSite = ['up', 'join', 'lab'];
+const [command = ''] = process.argv.slice(process.argv[2] === 'system' ? 3 : 2);
 
 try {
   if (isClone) {
     const { ensureInstalled } = await import('./install.js');
     ensureInstalled(root, { dev: false });
-    if (startsNode.includes(process.argv[2] ?? '')) {
+    if (startsNode.includes(command)) {
       const { ensureConsole } = await import('./console.js');
       ensureConsole(root);
     }
-    if (buildsSite.includes(process.argv[2] ?? '')) {
+    if (buildsSite.includes(command)) {
       const { startSiteBuild } = await import('./site.js');
       startSiteBuild(root);
     }

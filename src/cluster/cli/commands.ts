@@ -1,5 +1,5 @@
 /** Command definitions for cluster status, diagnostics, backups and configuration. */
-import { group, type LeafOptions, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { logLevels } from '../../lib/log-line.ts';
 import { withLogFlags } from '../../tasks/cli/commands.ts';
 
@@ -24,7 +24,6 @@ export function define(program: MusterCommand, run: Run): void {
     { isDefault: true },
   ).remoteAction(run(async () => (await import('./actions.ts')).showNetwork));
   defineMembers(network, run);
-  defineMembers(program, run, { isHidden: true });
 
   leaf(program, 'events', 'show node, task and cluster events', [
     ['muster events', 'the last 50 events'],
@@ -91,7 +90,7 @@ function defineStore(program: MusterCommand, run: Run): void {
     .action(run(async () => (await import('./actions.ts')).migrateStore));
 }
 
-function defineMembers(parent: MusterCommand, run: Run, options?: LeafOptions): void {
+function defineMembers(parent: MusterCommand, run: Run): void {
   leaf(
     parent,
     'members',
@@ -100,7 +99,6 @@ function defineMembers(parent: MusterCommand, run: Run, options?: LeafOptions): 
       ['muster network members', 'works even if the controller is unreachable'],
       ['muster network members --format json', 'includes all tags'],
     ],
-    options,
   ).remoteAction(run(async () => (await import('./actions.ts')).listMembers));
 }
 
@@ -115,7 +113,7 @@ function defineLogs(program: MusterCommand, run: Run): void {
     ['muster logs --request 5f0c1e7a9b42-1c', 'everything that one API request caused'],
   ]);
   withLogFlags(logs, 'show only the last n lines (default for a daemon: 100)')
-    .option('--node <node>', 'show this node’s daemon log (default: the local node)')
+    .option('--on, --node <node>', 'show this node’s daemon log (default: the local node)')
     .option(
       '--request <id>',
       'search all daemon logs, the audit log and events for this request id',

@@ -219,6 +219,8 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     })
     .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]');
   defineComposeFlags(command);
+  command.withCommonFlags(`--file --project --dry-run --yes --pull --replicas --publish --health --detach
+    --auth --domain --idle --node --image --memory --gpus --network --port --env --secret --volume`);
   command.remoteAction(
     run(async () => (await import('./actions.ts')).deploy),
     '--env-from',

@@ -2,7 +2,6 @@
 import { Option } from 'commander';
 import {
   group,
-  type LeafOptions,
   leaf,
   type MusterCommand,
   numberOption,
@@ -39,10 +38,9 @@ export function define(program: MusterCommand, run: Run): void {
     .action(run(async () => (await import('./fetch.ts')).fetchFiles));
 
   definePrune(tasks, run);
-  definePrune(program, run, { isHidden: true });
 }
 
-function definePrune(parent: MusterCommand, run: Run, options?: LeafOptions): void {
+function definePrune(parent: MusterCommand, run: Run): void {
   leaf(
     parent,
     'prune',
@@ -52,7 +50,6 @@ function definePrune(parent: MusterCommand, run: Run, options?: LeafOptions): vo
       ['muster tasks prune --unused 7d --yes', 'only files unused for a week'],
       ['muster tasks prune --unused 0', 'include outputs from the last 30 minutes'],
     ],
-    options,
   )
     .duration('--unused <duration>', 'delete only files unused for this long')
     .option('-y, --yes', 'skip the confirmation prompt')
@@ -182,8 +179,7 @@ function withCancelFlags(command: MusterCommand): MusterCommand {
     .option('-y, --yes', 'skip the confirmation prompt');
 }
 
-/** Defines `submit`, which exists both at the top level and under `tasks`. */
-export function defineSubmit(parent: MusterCommand, run: Run): void {
+function defineSubmit(parent: MusterCommand, run: Run): void {
   const submit = leaf(parent, 'submit [file]', 'submit tasks from a TOML, YAML or JSON file', [
     ['muster submit sweep.toml', 'named tasks with dependencies; prints their IDs'],
     ['generate | muster submit -', 'one task or a list, as JSON on stdin'],

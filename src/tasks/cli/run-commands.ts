@@ -47,6 +47,11 @@ export function define(program: MusterCommand, run: Run): void {
   ]).passThroughOptions();
 
   defineRun(command);
+  command
+    .optionsGroup('Task:')
+    .option('--dry-run', 'show where the task would run and why, without submitting it')
+    .withCommonFlags(`--node --image --cpus --memory --gpus --network --env --secret --volume --mount
+      --sync --setup --input --output --tty --array --timeout --retries --name --detach --dry-run`);
   command.remoteAction(
     run(async () => (await import('./run.ts')).run),
     '--env-from',
@@ -177,7 +182,7 @@ export function defineOutcome(command: MusterCommand): void {
     )
     .addOption(
       new Option(
-        '--output-dir <directory>',
+        '--into, --output-dir <directory>',
         'directory for downloaded files (default: the current one)',
       ).conflicts('detach'),
     )
@@ -314,7 +319,7 @@ export function defineResources(command: MusterCommand): void {
     .number('--cpus <n>', 'CPU reservation and limit', { min: 0.01, max: 4096, fractions: true })
     .resourceSize('--memory <size>', 'memory reservation and limit, e.g. 1g')
     .resourceSize('--disk <size>', 'disk space that must be free; also limits disk usage, e.g. 10g')
-    .number('--gpus <n>', 'number of dedicated GPUs', { min: 0, max: 64 })
+    .number('--gpus <n>', 'number of dedicated GPUs', { min: 0, max: 64, suggestion: "give a count, and select the model with --on, as in --gpus 1 --on model:3090" })
     .resourceSize('--gpu-memory <size>', 'GPU memory to reserve on a shared GPU')
     .number('--gpu-capability <n>', 'minimum CUDA compute capability, e.g. 8.6', {
       min: 1,

@@ -36,9 +36,13 @@ import { localFlags, type RunOptions } from './spec.ts';
 export async function run(
   cli: Cli,
   command: readonly string[],
-  options: RunOptions,
+  options: RunOptions & { readonly dryRun?: boolean },
 ): Promise<number> {
   requireCommand(command, options);
+  if (options.dryRun) {
+    await (await import('./actions.ts')).plan(cli, command, options);
+    return 0;
+  }
   if (options.nodes !== undefined)
     return await (await import('../arrays/cli/actions.ts')).runMultiNode(cli, command, options);
   if (options.tty) requireTerminal(options);

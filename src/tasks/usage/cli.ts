@@ -19,7 +19,7 @@ export function define(program: MusterCommand, run: Run): void {
       max: taskLimits.usageDaysMax,
     })
     .option('--account <name>', 'only this account')
-    .option('--node <name>', 'only this node')
+    .option('--on, --node <name>', 'only this node')
     .remoteAction(run(() => Promise.resolve(showUsage)));
 }
 

@@ -1,9 +1,9 @@
 /** Command definitions for live resource monitoring. */
 import { Option } from 'commander';
-import { type LeafOptions, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+import { leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { topIntervals, topSorts } from './top-view.ts';
 
-/** Defines `top`, `gpus` and the hidden shortcut `metrics`. */
+/** Defines `top` and `gpus`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
@@ -23,14 +23,13 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster gpus --node rig', 'the GPUs of one node'],
     ['muster gpus --format json', 'includes processes'],
   ])
-    .option('--node <node>', 'show only this node’s GPUs')
+    .option('--on, --node <node>', 'show only this node’s GPUs')
     .remoteAction(run(async () => (await actions()).listGpus));
 
-  defineMetrics(program, run, { isHidden: true });
 }
 
-/** `muster nodes metrics`, which is also a hidden top-level command. */
-export function defineMetrics(parent: MusterCommand, run: Run, options?: LeafOptions): void {
+/** Defines `muster nodes metrics`. */
+export function defineMetrics(parent: MusterCommand, run: Run): void {
   leaf(
     parent,
     'metrics <node>',
@@ -40,7 +39,6 @@ export function defineMetrics(parent: MusterCommand, run: Run, options?: LeafOpt
       ['muster nodes metrics nas --follow', 'one line per second until Ctrl-C'],
       ['muster nodes metrics nas --range 7d --format json', 'a week of hourly means and maxima'],
     ],
-    options,
   )
     .option('-f, --follow', 'print new samples every second')
     .addOption(

@@ -2,7 +2,7 @@
 import {
   group,
   invalidFlagValue,
-  type LeafOptions,
+ 
   leaf,
   type MusterCommand,
   parseDurationWithin,
@@ -16,7 +16,7 @@ import { defineGrants } from '../../../services/grants/cli/commands.ts';
 
 const onOff = ['on', 'off'];
 const nodeFlag = [
-  '--node <node>',
+  '--on, --node <node>',
   'apply to another node, if its owner allows changes by admins',
 ] as const;
 
@@ -35,7 +35,7 @@ export function define(program: MusterCommand, run: Run): void {
     ],
     { isDefault: true },
   )
-    .option('--node <node>', 'show another node')
+    .option('--on, --node <node>', 'show another node')
     .action(run(async () => (await actions()).showLending));
 
   leaf(lend, 'off', 'stop accepting new tasks on this machine', [
@@ -79,14 +79,10 @@ export function define(program: MusterCommand, run: Run): void {
   defineShares(program, run);
 }
 
-/** `muster shares`, and its hidden shortcuts `share` and `unshare`. */
 function defineShares(program: MusterCommand, run: Run): void {
   const shares = group(program, 'shares', 'manage the directories that tasks may mount');
   const actions = () => import('./actions.ts');
-  const defineCreate = (parent: MusterCommand, usage: string, options?: LeafOptions) =>
-    leaf(
-      parent,
-      usage,
+leaf(shares, 'create [directory]',
       'give tasks access to a directory on this machine',
       [
         ['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND'],
@@ -96,29 +92,18 @@ function defineShares(program: MusterCommand, run: Run): void {
           'on each node that has mounted it',
         ],
       ],
-      options,
     )
       .option('--read-only', 'let tasks read the files that every user can read (default)')
       .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
       .option('--as <name>', 'name of a file system that several nodes have mounted, such as NFS')
       .action(run(async () => (await actions()).share));
-  const defineRemove = (parent: MusterCommand, usage: string, options?: LeafOptions) =>
-    leaf(
-      parent,
-      usage,
-      'stop sharing a directory with new tasks',
-      [['muster shares remove /mnt/models', 'running tasks keep their access']],
-      options,
-    ).action(run(async () => (await actions()).unshare));
-
-  defineCreate(shares, 'create <directory>');
   leaf(shares, 'list', 'list the shared directories', [
     ['muster shares list', 'includes the access and the name'],
   ]).action(run(async () => (await actions()).share));
-  defineRemove(shares, 'remove <directory>');
+  leaf(shares, 'remove <directory>', 'stop sharing a directory with new tasks', [
+    ['muster shares remove /mnt/models', 'running tasks keep their access'],
+  ]).action(run(async () => (await actions()).unshare));
   defineGrants(shares, 'share', run);
-  defineCreate(program, 'share [directory]', { isHidden: true });
-  defineRemove(program, 'unshare <directory>', { isHidden: true });
 }
 
 function defineRules(lend: MusterCommand, run: Run): void {

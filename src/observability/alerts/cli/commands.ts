@@ -117,7 +117,7 @@ function defineCreateSilence(
     .addOption(
       durationOption('--for <duration>', 'duration of the silence, e.g. 2h').makeOptionMandatory(),
     )
-    .option('--node <node>', 'silence only this node’s alerts')
+    .option('--on, --node <node>', 'silence only this node’s alerts')
     .choice('--rule <rule>', 'silence only this rule', alertRuleNames)
     .option('--note <note>', 'reason for the silence')
     .remoteAction(run(async () => (await import('./actions.ts')).silence));

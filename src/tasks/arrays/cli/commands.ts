@@ -2,7 +2,6 @@
 import { Option } from 'commander';
 import { choiceOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { defineSubmit } from '../../cli/commands.ts';
 import {
   arrayOption,
   defineArrayFlags,
@@ -111,13 +110,12 @@ export function define(program: MusterCommand, run: Run): void {
     '--output-dir',
   );
 
-  defineSubmit(program, run);
   defineSchedules(program, run);
   const arrays = group(
     program,
     'arrays',
     'inspect job arrays (from map, run --array and run --each)',
-  ).alias('groups');
+  );
   const actions = () => import('./actions.ts');
   leaf(arrays, 'list', 'list job arrays, newest first', [
     ['muster arrays list', 'progress and estimated time remaining'],

@@ -17,7 +17,6 @@ export function define(program: MusterCommand, run: Run): void {
     ],
   );
   withStreamOptions(exec)
-    .alias('attach')
     .option('--debug', 'run in a new task with the image, variables and mounts of the service')
     .option('--console', 'connect to the serial console of the task’s microVM')
     .action(run(async () => (await actions()).exec));

@@ -1,0 +1,47 @@
+/** The top-level words that work although `muster --help` does not list them. */
+
+/**
+ * Commands that belong to a group, by group. Their modules define them like top-level commands, and the name
+ * of the group is optional on a command line.
+ */
+export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
+  tasks: ['plan', 'fetch', 'rerun', 'receipt'],
+  services: ['certificates'],
+  nodes: ['top', 'gpus', 'shell', 'network', 'pools'],
+  admin: [
+    ...['users', 'keys', 'sessions', 'signin-link', 'audit', 'ca', 'policy', 'usage', 'events'],
+    ...['alerts', 'controllers', 'promote', 'backup', 'restore', 'auto-backup', 'recovery-key', 'store'],
+  ],
+  system: [
+    ...['restart', 'leave', 'upgrade', 'signing-key', 'uninstall', 'daemon', 'config', 'lend'],
+    ...['shares', 'lab', 'clusters', 'logout', 'completion', 'mcp', 'version'],
+  ],
+};
+
+export const aliases: ReadonlyMap<string, string> = new Map([
+  ...Object.entries(groupedCommands).flatMap(([group, names]) =>
+    names.map((name) => [name, `${group} ${name}`] as const),
+  ),
+  ['attach', 'exec'],
+  ['cancel', 'stop'],
+  ['groups', 'arrays'],
+  ['inspect', 'show'],
+  ['ls', 'ps'],
+  ['members', 'nodes network members'],
+  ['metrics', 'nodes metrics'],
+  ['prune', 'tasks prune'],
+  ['retry', 'tasks retry'],
+  ['share', 'system shares create'],
+  ['submit', 'tasks submit'],
+  ['unshare', 'system shares remove'],
+]);
+
+/** Replaces an alias in the position of the command, which may follow global flags and `help`. */
+export function expandAlias(argv: readonly string[]): readonly string[] {
+  const at = argv.findIndex(
+    (word, index) => !word.startsWith('-') && !['--format', '--cluster'].includes(argv[index - 1] ?? ''),
+  );
+  if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
+  const words = aliases.get(argv[at] ?? '')?.split(' ');
+  return words ? argv.toSpliced(at, 1, ...words) : argv;
+}
