@@ -167,6 +167,8 @@ export const stages = [
       'bindfs',
       'restic',
       'rsync',
+      'openssh-client',
+      'openssh-sftp-server',
       'tinyproxy-bin',
       'busybox',
       'caddy',

@@ -95,6 +95,8 @@ export const systemPackages = /** @type {const} */ ({
   'redis-server': 'redis-server',
   restic: 'restic',
   rsync: 'rsync',
+  'openssh-client': 'ssh',
+  'openssh-sftp-server': '/usr/lib/openssh/sftp-server',
   rsyslog: 'rsyslogd',
   // See `hasRsyslogTls`.
   'rsyslog-gnutls': 'lmnsd_gtls.so',
@@ -183,6 +185,7 @@ export function systemPath() {
 export function missingPackages(names) {
   return names.filter((name) => {
     if (name === 'rsyslog-gnutls') return !hasRsyslogTls();
+    if (name === 'openssh-sftp-server') return !existsSync(systemPackages[name]);
     if (name === 'librust-native-tls-dev') return !hasCrate(systemPackages[name]);
     if (pythonModules.has(name)) return !hasPythonModule(systemPackages[name]);
     return name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]);
