@@ -218,12 +218,12 @@ for (const [name, resolver, skip] of resolvers) {
       using nested = directory.openDirectory('a/b');
       const inherited = execFileSync('ls', ['-l', '/proc/self/fd/'], { encoding: 'utf8' });
       assert.ok(!inherited.includes(inside), inherited);
-      // The descriptor of the listing itself is closed before its entry is read.
-      const open = fs
-        .readdirSync('/proc/self/fd')
-        .map((fd) => `/proc/self/fd/${fd}`)
-        .filter((path) => fs.existsSync(path))
-        .map((path) => fs.readlinkSync(path));
+      // Other descriptors, such as that of the listing itself, may close before their entries are read.
+      const open = await Promise.all(
+        fs
+          .readdirSync('/proc/self/fd')
+          .map((fd) => fs.promises.readlink(`/proc/self/fd/${fd}`).catch(() => '')),
+      );
       assert.equal(open.filter((path) => path.includes(inside)).length, 2, open.join());
       assert.equal(nested.realPath(), join(fs.realpathSync(inside), 'a/b'));
     });
