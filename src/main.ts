@@ -25,7 +25,9 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
       process.argv.slice(3),
     ),
   __connect: async () =>
-    (await import('./drivers/network/connect-inside.ts')).sendLoopbackSocket(Number(process.argv[3])),
+    (await import('./drivers/network/connect-inside.ts')).sendLoopbackSocket(
+      Number(process.argv[3]),
+    ),
   __snapshot: () => import('./storage/confined/snapshot-main.ts'),
   __files: () => import('./storage/confined/main.ts'),
   __image: () => import('./drivers/images/confined/helper.ts'),

@@ -10,7 +10,16 @@ export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
   nodes: ['top', 'gpus', 'shell', 'network', 'pools'],
   admin: [
     ...['users', 'keys', 'sessions', 'signin-link', 'audit', 'ca', 'policy', 'usage', 'events'],
-    ...['alerts', 'controllers', 'promote', 'backup', 'restore', 'auto-backup', 'recovery-key', 'store'],
+    ...[
+      'alerts',
+      'controllers',
+      'promote',
+      'backup',
+      'restore',
+      'auto-backup',
+      'recovery-key',
+      'store',
+    ],
   ],
   system: [
     ...['restart', 'leave', 'upgrade', 'signing-key', 'uninstall', 'daemon', 'config', 'lend'],
@@ -39,7 +48,8 @@ export const aliases: ReadonlyMap<string, string> = new Map([
 /** Replaces an alias in the position of the command, which may follow global flags and `help`. */
 export function expandAlias(argv: readonly string[]): readonly string[] {
   const at = argv.findIndex(
-    (word, index) => !word.startsWith('-') && !['--format', '--cluster'].includes(argv[index - 1] ?? ''),
+    (word, index) =>
+      !word.startsWith('-') && !['--format', '--cluster'].includes(argv[index - 1] ?? ''),
   );
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
   const words = aliases.get(argv[at] ?? '')?.split(' ');

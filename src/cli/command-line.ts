@@ -39,7 +39,10 @@ export async function runCommandLine(
   const isGuest = context.remoteCaller !== null;
   // Normally only the named command is built. For a remote caller, build all commands and then
   // remove the forbidden ones, so that those are reported as unknown.
-  const program = await buildProgram(run, isVersionRequest ? ['system', 'version'] : isGuest ? [] : argv);
+  const program = await buildProgram(
+    run,
+    isVersionRequest ? ['system', 'version'] : isGuest ? [] : argv,
+  );
   if (isGuest) restrictToRemoteCommands(program);
   configureOutput(program, (text) => (help += text));
   try {

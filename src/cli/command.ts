@@ -150,11 +150,15 @@ export class MusterCommand extends Command {
   /** Completion and suggestions still use all flags. */
   override helpInformation(context?: HelpContext): string {
     const { commonFlags: common } = this;
-    const rare = this.options.filter(({ hidden, long = '' }) => common && !hidden && !common.includes(long));
+    const rare = this.options.filter(
+      ({ hidden, long = '' }) => common && !hidden && !common.includes(long),
+    );
     for (const option of rare) option.hideHelp();
     const text = super.helpInformation(context);
     for (const option of rare) option.hideHelp(false);
-    return rare.length === 0 ? text : `${text}\nRun with --help-all for ${rare.length} more flags.\n`;
+    return rare.length === 0
+      ? text
+      : `${text}\nRun with --help-all for ${rare.length} more flags.\n`;
   }
 
   override createCommand(name?: string): MusterCommand {

@@ -3,10 +3,13 @@
 /** Parses lines of the form `SPELLING SPELLING: equivalent`. */
 function table(text: string): ReadonlyMap<string, string> {
   return new Map(
-    text.trim().split('\n').flatMap((line) => {
-      const [spellings = '', equivalent = ''] = line.trim().split(/: (.*)/);
-      return spellings.split(' ').map((spelling) => [spelling, equivalent] as const);
-    }),
+    text
+      .trim()
+      .split('\n')
+      .flatMap((line) => {
+        const [spellings = '', equivalent = ''] = line.trim().split(/: (.*)/);
+        return spellings.split(' ').map((spelling) => [spelling, equivalent] as const);
+      }),
   );
 }
 

@@ -48,7 +48,9 @@ test('no command shadows a global flag or declares a flag twice', async () => {
 test('help lists at most 35 commands, and every other command is in a group', async () => {
   const listed = listedCommands(await buildProgram(run)).map((command) => command.name());
   assert.ok(listed.length <= 35, listed.join(' '));
-  const unreachable = files.flatMap(([names]) => names.split(' ')).filter((name) => !listed.includes(name) && !aliases.has(name));
+  const unreachable = files
+    .flatMap(([names]) => names.split(' '))
+    .filter((name) => !listed.includes(name) && !aliases.has(name));
   assert.deepEqual(unreachable, []);
 });
 
@@ -56,10 +58,16 @@ test('a known command builds only its own part of the tree; anything else builds
   const all = (await buildProgram(run)).commands.map((command) => command.name());
   for (const name of all) {
     const { commands } = await buildProgram(run, [name, '--help']);
-    assert.deepEqual(commands.map((command) => command.name()), [name]);
+    assert.deepEqual(
+      commands.map((command) => command.name()),
+      [name],
+    );
   }
   const [admin] = (await buildProgram(run, ['admin', 'keys'])).commands;
-  assert.deepEqual(admin?.commands.map((command) => command.name()), ['keys']);
+  assert.deepEqual(
+    admin?.commands.map((command) => command.name()),
+    ['keys'],
+  );
   for (const argv of [['nodez'], ['--format', 'json', 'nodes'], []]) {
     assert.equal((await buildProgram(run, argv)).commands.length, all.length);
   }
@@ -83,10 +91,10 @@ test('every command group uses the verbs create, list, show and remove', async (
   // These accept the standard verbs as aliases. `mem` mirrors the memory client libraries, and
   // `controllers add` creates nothing: it changes the role of existing nodes. `pools add` also updates.
   assert.deepEqual(exceptions, [
-    'muster nodes pools add',
-'muster mem alloc',
+    'muster mem alloc',
     'muster mem stat',
     'muster mem free',
+    'muster nodes pools add',
     'muster admin controllers add',
   ]);
 });
@@ -145,7 +153,11 @@ test('commands share their flags', async () => {
       ...(flags.includes('--yes') || command.name() === 'remove' ? ['-y', '--yes'] : []),
       ...(command.name() === 'logs' ? ['--follow', '--lines', '--since', '--timestamps'] : []),
     ];
-    assert.deepEqual(expected.filter((flag) => !flags.includes(flag)), [], pathOf(command));
+    assert.deepEqual(
+      expected.filter((flag) => !flags.includes(flag)),
+      [],
+      pathOf(command),
+    );
   }
 });
 

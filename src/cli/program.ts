@@ -8,22 +8,13 @@ interface CommandModule {
 }
 
 /** The modules that define commands, each with the names that it defines. */
-export const files: readonly (readonly [
-  commands: string,
-  load: () => Promise<CommandModule>,
-])[] = [
+export const files: readonly (readonly [commands: string, load: () => Promise<CommandModule>])[] = [
   ['run plan', () => import('../tasks/cli/run-commands.ts')],
   ['map schedules arrays', () => import('../tasks/arrays/cli/commands.ts')],
-  [
-    'tasks ps show why wait stop fetch',
-    () => import('../tasks/cli/commands.ts'),
-  ],
+  ['tasks ps show why wait stop fetch', () => import('../tasks/cli/commands.ts')],
   ['rerun receipt', () => import('../tasks/receipts/cli/commands.ts')],
   ['deploy projects services', () => import('../services/cli/commands.ts')],
-  [
-    'secrets volumes certificates',
-    () => import('../services/cli/storage-commands.ts'),
-  ],
+  ['secrets volumes certificates', () => import('../services/cli/storage-commands.ts')],
   ['mem', () => import('../memory/cli/commands.ts')],
   ['exec cp forward ssh shell', () => import('../tasks/terminals/cli/commands.ts')],
   [
@@ -38,10 +29,7 @@ export const files: readonly (readonly [
   ['auto-backup recovery-key', () => import('../controllers/backups/cli/commands.ts')],
   ['top gpus', () => import('../nodes/inventory/cli/commands.ts')],
   ['alerts', () => import('../observability/alerts/cli/commands.ts')],
-  [
-    'keys signin-link audit users sessions',
-    () => import('../accounts/cli/commands.ts'),
-  ],
+  ['keys signin-link audit users sessions', () => import('../accounts/cli/commands.ts')],
   ['ca', () => import('../cluster/pki/cli/commands.ts')],
   ['login logout clusters', () => import('../accounts/cli/login-commands.ts')],
   [
@@ -92,8 +80,7 @@ Exit codes: 0 ok, 1 failed, 2 usage, 3 configuration, 4 network, 5 authenticatio
 
 /**
  * Builds the part of the command tree that a command line needs. Handlers are loaded when they run.
- * @param argv The command line, without aliases. If it is empty or does not start with a command, the whole tree is
- *   built.
+ * @param argv The command line, without aliases. Unless it starts with a command, the whole tree is built.
  */
 export async function buildProgram(run: Run, argv: readonly string[] = []): Promise<Command> {
   const program = new MusterCommand('muster')
@@ -123,7 +110,8 @@ export async function buildProgram(run: Run, argv: readonly string[] = []): Prom
     program.commandsGroup(heading).addCommand(command);
     const members = groupedCommands[name] ?? [];
     const isKnown = named && (members.includes(next) || findCommand(command, next));
-    for (const member of members) if (!isKnown || member === next) command.addCommand(await load(member));
+    for (const member of members)
+      if (!isKnown || member === next) command.addCommand(await load(member));
   }
   program.option('-V, --version', 'show the version');
   addGlobalOptions(program);

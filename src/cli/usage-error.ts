@@ -60,10 +60,15 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
   const names = listedCommands(command).map((one) => one.name());
   if (names.length === 0 || word === undefined || word.startsWith('-')) return undefined;
   if (command.name() === 'ssh') {
- return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, { suggestion: `run muster ssh config >> ~/.ssh/config once, and then: ssh ${word}.muster` });
-}
+    return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, {
+      suggestion: `run muster ssh config >> ~/.ssh/config once, and then: ssh ${word}.muster`,
+    });
+  }
   // Never lead from a harmless word, such as `rename`, to a deletion.
-  const suggested = mostSimilar(word, names.filter((name) => name !== 'remove' || word.startsWith('rem')));
+  const suggested = mostSimilar(
+    word,
+    names.filter((name) => name !== 'remove' || word.startsWith('rem')),
+  );
   const help = `see: ${helpCommand(program, argv)}`;
   return new MusterError('INVALID_ARGUMENT', `unknown command '${word}'`, {
     suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,
@@ -91,7 +96,9 @@ function mistakenArgument(path: string): MusterError | undefined {
         'run muster secrets set NAME and type the value, or pipe the value to that command',
     });
   }
-  const verb = { 'muster up': 'start', 'muster down': 'stop', 'muster system restart': 'restart' }[path];
+  const verb = { 'muster up': 'start', 'muster down': 'stop', 'muster system restart': 'restart' }[
+    path
+  ];
   if (verb === undefined) return undefined;
   return new MusterError(
     'INVALID_ARGUMENT',
@@ -135,7 +142,8 @@ export function usageError(
       submittedCommand(argv);
     if (unknown) return unknown;
   }
-  const misplaced = error.code === 'commander.unknownCommand' && argv[0] === 'ssh' && unknownCommand(program, argv);
+  const misplaced =
+    error.code === 'commander.unknownCommand' && argv[0] === 'ssh' && unknownCommand(program, argv);
   if (misplaced) return misplaced;
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
   const word = error.code === 'commander.unknownCommand' ? unknownWord(first) : '';
@@ -144,14 +152,19 @@ export function usageError(
       ? undefined
       : (replacementForLegacyCommand(word) ??
         equivalentCommands.get(word) ??
-        qualifySubcommand(program, word) ?? similarCommand(program, word));
+        qualifySubcommand(program, word) ??
+        similarCommand(program, word));
   const suggested = replacement ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
   const [message = '', ...details] = first.split(/(?<=\.) (?=[A-Z])/);
   // The words after an unknown command are not Muster's commands, such as `up` in `compose up`.
   const known = word === '' ? argv : argv.slice(0, argv.indexOf(word));
   const help = `see: ${helpCommand(program, known)}`;
-  const advice = error.code === 'commander.unknownOption' ? adviceForFlag(resolveCommand(program, argv).command, unknownWord(first)) : undefined;
-  if (advice !== undefined) return new MusterError('INVALID_ARGUMENT', message, { suggestion: advice });
+  const advice =
+    error.code === 'commander.unknownOption'
+      ? adviceForFlag(resolveCommand(program, argv).command, unknownWord(first))
+      : undefined;
+  if (advice !== undefined)
+    return new MusterError('INVALID_ARGUMENT', message, { suggestion: advice });
   return new MusterError('INVALID_ARGUMENT', message.replace(/\.$/, ''), {
     ...(details.length > 0 ? { details: details.join(' ') } : {}),
     suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,

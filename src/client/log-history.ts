@@ -65,7 +65,11 @@ export async function* readLines(
 }
 
 /** Returns the last `count` lines of a stream, one per item. */
-export async function readLastLines(client: MusterClient, query: StreamQuery, count: number): Promise<TimedLines[]> {
+export async function readLastLines(
+  client: MusterClient,
+  query: StreamQuery,
+  count: number,
+): Promise<TimedLines[]> {
   for (let tailBytes = 64 << 10; ; tailBytes *= 16) {
     const isWhole = tailBytes > taskLimits.tailBytesMax;
     let lines: TimedLines[] = [];
@@ -91,7 +95,9 @@ export interface TimedSource<Item> {
 export async function* mergeByTime<Item extends { readonly at: number }>(
   sources: readonly TimedSource<Item>[],
 ): AsyncGenerator<Item> {
-  const heads = new Map<TimedSource<Item>, Item | undefined>(sources.map((source) => [source, undefined]));
+  const heads = new Map<TimedSource<Item>, Item | undefined>(
+    sources.map((source) => [source, undefined]),
+  );
   const timeOf = (source: TimedSource<Item>) => heads.get(source)?.at ?? source.startsAt;
   while (heads.size > 0) {
     const source = [...heads.keys()].reduce((a, b) => (timeOf(b) < timeOf(a) ? b : a));

@@ -75,7 +75,13 @@ export class TerminalClient {
    * Runs a command with pipes. Resolves with its exit status once all output has been delivered. Rejects
    * with `MusterError` if the connection ends first.
    */
-  async exec({ target, command, stdin = [], output, signal }: ExecOptions): RemoteTerminal['ended'] {
+  async exec({
+    target,
+    command,
+    stdin = [],
+    output,
+    signal,
+  }: ExecOptions): RemoteTerminal['ended'] {
     const decoder = new FrameDecoder();
     const receive = async (bytes: Uint8Array) => {
       for (const chunk of decoder.decode(bytes)) await output(chunk);

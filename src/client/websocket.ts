@@ -54,7 +54,10 @@ export async function forwardToTaskPort(
   { onConnect, keepsCookies = false }: ForwardOptions = {},
 ): Promise<void> {
   const path = apiPath('tasks', taskId, 'connect');
-  const socket = await transport.webSocket(path, { ...(port !== undefined && { port }), ...(onConnect && { confirm: true }) });
+  const socket = await transport.webSocket(path, {
+    ...(port !== undefined && { port }),
+    ...(onConnect && { confirm: true }),
+  });
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   // A reset keeps the local peer from taking a truncated stream for a complete one.
   promise.catch(() =>

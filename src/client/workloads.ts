@@ -57,7 +57,9 @@ export async function findWorkload(
     ...(task === undefined ? [] : [{ ...asTask, name: task }]),
   ];
   if (matches.length <= 1) return matches[0] ?? first;
-  const names = matches.map((one) => `${isArrayId(one.name) && one.kind === 'task' ? 'array' : one.kind}/${name}`);
+  const names = matches.map(
+    (one) => `${isArrayId(one.name) && one.kind === 'task' ? 'array' : one.kind}/${name}`,
+  );
   throw new MusterError('CONFLICT', `the name ${name} is ambiguous`, {
     details: `it matches ${names.join(' and ')}`,
     suggestion: `write the kind in front of the name, as in ${names[0]}`,
@@ -81,10 +83,14 @@ async function ownTask(client: MusterClient, name: string, scope: Scope) {
     const { actor: owner } = await client.request('GET /session');
     return (await client.first('GET /tasks', { name, owner }, namesakesMax)).items;
   };
-  if (isArrayId(name) && (await ifVisible(client.request('GET /arrays/:id', { id: name }))).length > 0)
+  if (
+    isArrayId(name) &&
+    (await ifVisible(client.request('GET /arrays/:id', { id: name }))).length > 0
+  )
     return name;
   const tasks = (await ifVisible(list())).flat().filter((task) => !task.is_replica);
-  const found = tasks.find(({ state }) => !isTerminal(state)) ?? (scope === 'all' ? tasks[0] : undefined);
+  const found =
+    tasks.find(({ state }) => !isTerminal(state)) ?? (scope === 'all' ? tasks[0] : undefined);
   return found?.array ?? found?.id;
 }
 
@@ -99,9 +105,13 @@ export function onlyServiceOf(workload: Workload): ServiceView {
   const services = servicesOf(workload);
   const [only] = services;
   if (only !== undefined && services.length === 1) return only;
-  throw new MusterError('CONFLICT', `the project ${workload.name} has ${services.length} services`, {
-    suggestion: `name one of them: ${services.map(({ name }) => name).join(', ')}`,
-  });
+  throw new MusterError(
+    'CONFLICT',
+    `the project ${workload.name} has ${services.length} services`,
+    {
+      suggestion: `name one of them: ${services.map(({ name }) => name).join(', ')}`,
+    },
+  );
 }
 
 /**
@@ -128,7 +138,8 @@ export async function connectableTasks(
     const isStarting = state === 'starting' || state === 'updating';
     const [first, ...others] = ready.length > 0 || (wasAsleep && isStarting) ? ready : running;
     if (first !== undefined) return [first.id, ...others.map((task) => task.id)];
-    const isQueued = tasks?.some((task) => task.state === 'queued') || service.reason_code !== undefined;
+    const isQueued =
+      tasks?.some((task) => task.state === 'queued') || service.reason_code !== undefined;
     if (tasks !== undefined && (!isStarting || (isQueued && !wasAsleep))) {
       throw new MusterError('CONFLICT', `no replica of ${id} is running: the service is ${state}`, {
         details: reason ?? undefined,

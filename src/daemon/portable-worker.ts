@@ -43,7 +43,11 @@ export function portableAdapters(
       hasNvidiaDriver: probe.machine().tools.includes('nvidia-smi'),
     }),
     presence: sensors,
-    terminals: { isMainCommand: unavailable('a terminal'), open: unavailable('a terminal'), connect: unavailable('a network namespace') },
+    terminals: {
+      isMainCommand: unavailable('a terminal'),
+      open: unavailable('a terminal'),
+      connect: unavailable('a network namespace'),
+    },
     sharedDirectories: {
       shareable: unavailable('sharing a directory'),
       find: unavailable('a mount'),

@@ -418,7 +418,8 @@ export interface ProjectDriver {
  * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
  * privileges, so the daemon uses `Terminals` instead.
  */
-export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole' | 'commandPid'> & Partial<ProjectDriver>;
+export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole' | 'commandPid'> &
+  Partial<ProjectDriver>;
 
 export interface TerminalRequest {
   /** The attempt to enter. Absent: the command runs on the node itself. */

@@ -35,7 +35,8 @@ export function parseDuration(text: string): number {
   if (text === '0') return 0;
   if (text.length > textLengthMax) throw invalid(text, 'the duration is too long');
   if (/^\d+(\.\d+)?$/.test(text)) throw invalid(text, 'the unit is missing');
-  const [, days = '0', hours, minutes, seconds] = /^(?:(\d+)-)?(\d+):(\d\d):(\d\d)$/.exec(text) ?? [];
+  const [, days = '0', hours, minutes, seconds] =
+    /^(?:(\d+)-)?(\d+):(\d\d):(\d\d)$/.exec(text) ?? [];
   // Slurm's shorter forms are rejected, because 1:30 means minutes there, and hours to most people.
   if (hours !== undefined) return parseDuration(`${days}d${hours}h${minutes}m${seconds}s`);
   if (!/^(\d+(\.\d+)?(ms|[smhd]))+$/.test(text)) {

@@ -8,7 +8,15 @@ import { basename, join, relative } from 'node:path/posix';
 import { Readable } from 'node:stream';
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
-import { decodeMarks, encodeMarks, type LogName, markBytes, marksMax, resultMarksMax, thinMarks } from '../domain/tasks/log-times.ts';
+import {
+  decodeMarks,
+  encodeMarks,
+  type LogName,
+  markBytes,
+  marksMax,
+  resultMarksMax,
+  thinMarks,
+} from '../domain/tasks/log-times.ts';
 import { progressFile } from '../domain/tasks/mount-points.ts';
 import type { OutputTail } from '../domain/tasks/outcome.ts';
 import { writableCopiesDirectory } from '../drivers/images/model/image-paths.ts';

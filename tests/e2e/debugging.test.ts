@@ -14,7 +14,8 @@ import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
 import { useTestBed } from './support/test-bed.ts';
 
 const missing = missingPackages(['busybox', 'openssh-client', 'openssh-sftp-server', 'rsync']);
-const skip = (missing.length > 0 && `not installed: ${missing.join(', ')}`) || runtimeSkipReason('dockerd');
+const skip =
+  (missing.length > 0 && `not installed: ${missing.join(', ')}`) || runtimeSkipReason('dockerd');
 const nobody = 65_534;
 
 describe('debugging', { skip }, () => {
@@ -25,24 +26,29 @@ describe('debugging', { skip }, () => {
   after(() => Promise.all(cleanups.map((clean) => clean())));
 
   useTestBed(async (bed) => {
-    [node] = await bed.cluster(['main']);
+    node = await bed.node('engine');
+    const docker = (await runtimes['dockerd']?.(node.machine)) ?? {};
+    await node.up({ env: docker });
     const invite = async () => (await (await node.client()).request('POST /join/codes', {})).code;
-    const [rootless, engine] = [await bed.node('rootless'), await bed.node('engine')];
+    const [rootless, main] = [await bed.node('rootless'), await bed.node('main')];
     await mkdir(rootless.home);
     await chown(rootless.home, nobody, nobody);
     await rootless.up({ join: await invite(), uid: nobody });
-    const docker = (await runtimes['dockerd']?.(engine.machine)) ?? {};
-    await engine.up({ join: await invite(), env: docker });
-    await until('all nodes are online', async () =>
-      (await node.nodes()).filter(({ state }) => state === 'online').length === 3,
+    await main.up({ join: await invite() });
+    await until(
+      'all nodes are online',
+      async () => (await node.nodes()).filter(({ state }) => state === 'online').length === 3,
     );
     image = await makeImage(
       { after: (clean) => cleanups.push(clean) },
-      { hostPrograms: ['/usr/bin/rsync', '/usr/lib/openssh/sftp-server'] },
+      {
+        hostPrograms: ['/usr/bin/rsync', '/usr/lib/openssh/sftp-server'],
+        links: { 'bin/rsync': '/usr/bin/rsync' },
+      },
     );
     const HOME = join(node.machine.directory, 'user');
     await mkdir(HOME);
-    env = { ...docker, HOME, MUSTER_HOME: node.home, GIT_SSH_COMMAND: `ssh -F ${HOME}/config` };
+    env = { ...docker, HOME, MUSTER_HOME: node.home, GIT_SSH_COMMAND: `env ssh -F ${HOME}/config` };
     await writeFile(join(HOME, 'config'), `BatchMode yes${await sh('muster ssh config')}`);
   });
 
@@ -50,12 +56,17 @@ describe('debugging', { skip }, () => {
   async function sh(script: string): Promise<string> {
     const prelude = `muster() { ${shellWords(musterCommand)} "$@"; }
       ssh() { $GIT_SSH_COMMAND "$@"; }; cd "$(mktemp -dp ~)"; trap 'echo "failed: $BASH_COMMAND" >&2' ERR`;
-    const { exitCode, stdout, stderr } = await node.machine.execute('bash', ['-ec', `${prelude}\n${script}`], { env });
+    const { exitCode, stdout, stderr } = await node.machine.execute(
+      'bash',
+      ['-ec', `${prelude}\n${script}`],
+      { env },
+    );
     assert.equal(exitCode, 0, `${stdout}${stderr}`);
     return stdout;
   }
 
-  const stateOf = async (name: string) => (await node.json<ServiceView>('show', `service/${name}`)).state;
+  const stateOf = async (name: string) =>
+    (await node.json<ServiceView>('show', `service/${name}`)).state;
   const tree = `mkdir -p tree/sub tree/empty; echo a >'tree/sub/a b'; chmod 751 'tree/sub/a b'
     head -c 3M /dev/urandom >tree/big; ln tree/big tree/hard; ln -s /etc/passwd tree/link
     touch -d 2020-01-02 tree/big`;
@@ -69,16 +80,30 @@ describe('debugging', { skip }, () => {
   };
   for (const [name, flags] of Object.entries(places)) {
     test(`${name}: ssh, scp, rsync, cp and forward reach a task that has prepared nothing`, async () => {
-      const id = await node.submit([...flags(), '--name', name, '--cpus', '0.5', '--env', 'COLOUR=red'], 'sleep', '600');
+      const id = await node.submit(
+        [...flags(), '--name', name, '--cpus', '0.5', '--env', 'COLOUR=red'],
+        'sleep',
+        '600',
+      );
       await node.untilTask(id, 'runs', ({ state }) => state === 'running');
+      // sftp-server needs an entry in /etc/passwd, which the uid of a plain process lacks.
+      const upload = name === 'process' ? 'rsync -e "$GIT_SSH_COMMAND"' : 'scp -F ~/config';
       const host = `${name}.muster`;
-      assert.equal(await sh(`ssh ${host} 'echo $COLOUR; echo e >&2; exit 7' 2>err || echo $?; cat err`), 'red\n7\ne\n');
-      await sh(`${tree}; scp -F ~/config tree/big ${host}:; rsync -e "$GIT_SSH_COMMAND" ${host}:big .; cmp big tree/big
+      assert.equal(
+        await sh(`ssh ${host} 'echo $COLOUR; echo e >&2; exit 7' 2>err || echo $?; cat err`),
+        'red\n7\ne\n',
+      );
+      await sh(`${tree}; ${upload} tree/big ${host}:; rsync -e "$GIT_SSH_COMMAND" ${host}:big .; cmp big tree/big
         muster cp tree ${name}:; muster cp ${name}:tree back
         test -z "$(rsync -nrlpHci --delete tree/ back)"; test ! back/big -nt tree/big`);
       // The server must survive the terminal in which it was started.
-      assert.match(await sh(`ssh -tt ${host} 'tty; trap "" HUP; busybox httpd -p 127.0.0.1:6006'`), /\/dev\/pts/);
-      await sh(`ssh ${host} cat big >big; printf 'GET /big HTTP/1.0\r\n\r\n' | ssh -W localhost:6006 ${host} | tail -c 3M | cmp big`);
+      assert.match(
+        await sh(`ssh -tt ${host} 'tty; trap "" HUP; busybox httpd -p 127.0.0.1:6006'`),
+        /\/dev\/pts/,
+      );
+      await sh(
+        `ssh ${host} cat big >big; printf 'GET /big HTTP/1.0\r\n\r\n' | ssh -W localhost:6006 ${host} | tail -c 3M | cmp big`,
+      );
       const forward = node.start(['forward', name, '7007:6006'], { isLongRunning: true });
       await until('the port is open', () => forward.stdout !== '');
       assert.equal(await sh('curl -fsS http://127.0.0.1:7007/tree/sub/a%20b'), 'a\n');
@@ -137,37 +162,80 @@ describe('debugging', { skip }, () => {
 
   test('cp reads the declared and the undeclared files of a failed task', async () => {
     const script = 'mkdir out; echo 1 >out/a.csv; echo 2 >out/core; exit 1';
-    await node.submit(['--on', 'main', '--name', 'train', '--output', 'out/*.csv'], 'sh', '-c', script);
+    await node.submit(
+      ['--on', 'main', '--name', 'train', '--output', 'out/*.csv'],
+      'sh',
+      '-c',
+      script,
+    );
     assert.equal((await node.muster(['wait', 'train'])).exitCode, 1);
-    assert.equal(await sh('muster cp train:/work/out got; muster cp train:out/core .; muster cp train:. all; cat got/* core all/out/*'), '1\n2\n2\n1\n2\n');
+    assert.equal(
+      await sh(
+        'muster cp train:/work/out got; muster cp train:out/core .; muster cp train:. all; cat got/* core all/out/*',
+      ),
+      '1\n2\n2\n1\n2\n',
+    );
   });
 
   for (const name of ['runc', 'docker'] as const)
     test(`${name}: a crash loop shows in why and logs, and a debug shell repairs it`, async () => {
       const web = `web-${name}`;
-      const script = '[ -e /data/fixed ] || { echo starting; echo broken >&2; exit 3; }; echo serving; exec sleep 600';
-      await node.expect('deploy', web, '-d', ...places[name](), '--grace', '1s', '--volume', `${web}:/data`, '--entrypoint', 'sh', '--', '-c', script);
-      await until('why names the crash', async () => /attempt \d.*status 3/.test(await node.expect('why', web)));
+      const script =
+        '[ -e /data/fixed ] || { echo starting; echo broken >&2; exit 3; }; echo serving; exec sleep 600';
+      await node.expect(
+        'deploy',
+        web,
+        '-d',
+        ...places[name](),
+        '--grace',
+        '1s',
+        '--volume',
+        `${web}:/data`,
+        '--entrypoint',
+        'sh',
+        '--',
+        '-c',
+        script,
+      );
+      await until('why names the crash', async () =>
+        /attempt \d.*exit code 3/.test(await node.expect('why', web)),
+      );
       const follower = node.start(['logs', web, '--follow'], { isLongRunning: true });
       await sh(`echo touch /data/fixed | muster exec --debug ${web}`);
       await until('the service has recovered', () => follower.stdout.includes('serving'));
       await node.expect('services', 'restart', web);
-      await until('the new replica is followed', () => follower.stdout.endsWith('serving\nserving\n'));
+      await until('the new replica is followed', () =>
+        follower.stdout.endsWith('serving\nserving\n'),
+      );
       follower.signal('SIGINT');
       assert.equal(follower.stdout, await node.expect('logs', web));
       const log = await sh(`muster logs ${web} --since 1h 2>&1`);
-      assert.match(log, /^\S+Z starting\n\S+Z broken\n\S+Z muster: attempt 1 .*status 3.*serving\n.*serving\n$/s);
+      assert.match(
+        log,
+        /^\S+Z starting\n\S+Z broken\n\S+Z muster: attempt 1 .*exit code 3.*serving\n.*serving\n$/s,
+      );
       assert.equal(await node.expect('logs', web, '-n', '2'), 'serving\nserving\n');
     });
 
   test('lines keep their times while a task runs and after it has ended', async () => {
-    const id = await node.submit(['--on', 'main'], 'sh', '-c', 'echo old; sleep 4; echo new; sleep 600');
+    const id = await node.submit(
+      ['--on', 'main'],
+      'sh',
+      '-c',
+      'echo old; sleep 4; echo new; sleep 600',
+    );
     await until('both lines exist', async () => (await node.expect('logs', id)).includes('new'));
     const client = await node.client();
     for (const phase of ['running', 'ended']) {
       const [time = ''] = (await node.expect('logs', id, '--timestamps')).split(' ');
-      const events = await Array.fromAsync(client.followLog(id, { follow: false, since: new Date(Date.parse(time) + 1) }));
-      assert.deepEqual(events.flatMap((event) => (event.type === 'log' ? String(event.bytes) : [])), ['new\n'], phase);
+      const events = await Array.fromAsync(
+        client.followLog(id, { follow: false, since: new Date(Date.parse(time) + 1) }),
+      );
+      assert.deepEqual(
+        events.flatMap((event) => (event.type === 'log' ? String(event.bytes) : [])),
+        ['new\n'],
+        phase,
+      );
       await node.muster(['stop', id]);
       await node.muster(['wait', id]);
     }
@@ -175,7 +243,10 @@ describe('debugging', { skip }, () => {
 
   test('an ambiguous name changes nothing, and stop keeps a service stopped', async () => {
     const id = await node.submit(['--name', 'dev'], 'sleep', '600');
-    assert.match((await node.muster(['stop', 'dev'])).stderr, /ambiguous.*service\/dev and task\/dev/s);
+    assert.match(
+      (await node.muster(['stop', 'dev'])).stderr,
+      /ambiguous.*service\/dev and task\/dev/s,
+    );
     await node.expect('wait', 'service/dev');
     await node.expect('stop', 'task/dev');
     await node.untilTask(id, 'is cancelled', ({ state }) => state === 'cancelled');
@@ -185,14 +256,23 @@ describe('debugging', { skip }, () => {
   });
 
   test('the verbs accept a project', async () => {
-    const service = { image: 'tool', command: ['sh', '-c', 'hostname; exec sleep 600'], stop_grace_period: '1s' };
+    const service = {
+      image: 'tool',
+      command: ['sh', '-c', 'hostname; exec sleep 600'],
+      stop_grace_period: '1s',
+    };
     await sh(`docker tag "$(docker images -q | head -n 1)" tool
       echo '${JSON.stringify({ name: 'shop', services: { app: service, db: service } })}' >compose.yaml
       muster deploy --on engine --detach --yes; muster wait shop`);
     assert.match(await node.expect('ps', 'shop'), /shop-app.*shop-db/s);
     assert.match(await node.expect('why', 'shop'), /shop-db is running/);
-    await until('the log has a line', async () => (await node.expect('logs', 'shop')).includes('db  | '));
-    assert.match((await node.muster(['exec', 'shop', 'true'])).stderr, /name one of them: shop-app, shop-db/);
+    await until('the log has a line', async () =>
+      (await node.expect('logs', 'shop')).includes('db  | '),
+    );
+    assert.match(
+      (await node.muster(['exec', 'shop', 'true'])).stderr,
+      /name one of them: shop-app, shop-db/,
+    );
     await node.expect('stop', 'shop');
     assert.equal(await stateOf('shop-db'), 'stopped');
   });

@@ -1,7 +1,7 @@
 /** Command definitions for cluster status, diagnostics, backups and configuration. */
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { logLevels } from '../../lib/log-line.ts';
-import { withLogFlags } from '../../tasks/cli/commands.ts';
+import { withLogFlags } from '../../tasks/cli/log-flags.ts';
 
 /** Defines `status`, `network`, `events`, `logs`, `doctor`, `backup`, `restore`, `store` and `config`. */
 export function define(program: MusterCommand, run: Run): void {
@@ -91,15 +91,10 @@ function defineStore(program: MusterCommand, run: Run): void {
 }
 
 function defineMembers(parent: MusterCommand, run: Run): void {
-  leaf(
-    parent,
-    'members',
-    'list gossip members, as seen by the local node',
-    [
-      ['muster network members', 'works even if the controller is unreachable'],
-      ['muster network members --format json', 'includes all tags'],
-    ],
-  ).remoteAction(run(async () => (await import('./actions.ts')).listMembers));
+  leaf(parent, 'members', 'list gossip members, as seen by the local node', [
+    ['muster network members', 'works even if the controller is unreachable'],
+    ['muster network members --format json', 'includes all tags'],
+  ]).remoteAction(run(async () => (await import('./actions.ts')).listMembers));
 }
 
 function defineLogs(program: MusterCommand, run: Run): void {
@@ -122,5 +117,5 @@ function defineLogs(program: MusterCommand, run: Run): void {
     .option('--stdout', 'show only the task’s stdout')
     .option('--stderr', 'show only the task’s stderr')
     .number('--attempt <n>', 'show the output of this attempt of the task', { min: 1, max: 1e6 })
-    .remoteAction(run(async () => (await import('../../tasks/cli/logs.ts')).showLogsOf));
+    .remoteAction(run(async () => (await import('../../services/cli/workload-actions.ts')).logs));
 }

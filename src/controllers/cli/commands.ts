@@ -47,6 +47,6 @@ export function define(program: MusterCommand, run: Run): void {
     )
     .option('--key-file <file>', 'file with the recovery key (default: a prompt, or stdin)')
     .option('--force', 'promote even if the leader is still running; it then loses its role')
-    .option('--yes', 'skip the confirmation prompt')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).promote));
 }

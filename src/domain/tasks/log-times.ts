@@ -31,7 +31,9 @@ export function decodeMarks(bytes: Buffer): LogMark[] {
   const marks: LogMark[] = [];
   for (let at = 0; at + markBytes <= bytes.length; at += markBytes) {
     const mark: LogMark = [bytes.readDoubleLE(at), bytes.readDoubleLE(at + 8)];
-    const isValid = mark.every((value) => Number.isInteger(value) && value > 0 && value <= timeMsMax);
+    const isValid = mark.every(
+      (value) => Number.isInteger(value) && value > 0 && value <= timeMsMax,
+    );
     if (isValid && mark[0] > (marks.at(-1)?.[0] ?? 0)) marks.push(mark);
   }
   return marks;

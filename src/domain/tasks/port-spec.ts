@@ -71,6 +71,7 @@ export function declaredTcpPort(
   text: string,
 ): string | undefined {
   return Object.entries(ports).find(
-    ([name, { number, protocol }]) => protocol !== 'udp' && (name === text || String(number) === text),
+    ([name, { number, protocol }]) =>
+      protocol !== 'udp' && (name === text || String(number) === text),
   )?.[0];
 }

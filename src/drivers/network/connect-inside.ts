@@ -22,7 +22,10 @@ const loopbackSocket = (port: number) => socketTo(ipv4(port, '127.0.0.1')) ?? so
  * @param member A process of the attempt.
  * @throws UNAVAILABLE if nothing is listening, or UNSATISFIABLE if the namespace cannot be entered
  */
-export async function connectInside({ pid, startTicks }: ProcessStat, port: number): Promise<Socket> {
+export async function connectInside(
+  { pid, startTicks }: ProcessStat,
+  port: number,
+): Promise<Socket> {
   using opened = new DisposableStack();
   const network = opened.adopt(openNetwork(pid), closeSync);
   // Neither a reused pid nor a sandbox that is still being set up may lead to the host's loopback.

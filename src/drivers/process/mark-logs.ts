@@ -3,7 +3,13 @@
  * runtime, including engines that write to the logs themselves, and costs short tasks nothing.
  */
 import { closeSync, constants, fstatSync, readSync, writeSync } from 'node:fs';
-import { decodeMarks, encodeMarks, markBytes, marksMax, thinMarks } from '../../domain/tasks/log-times.ts';
+import {
+  decodeMarks,
+  encodeMarks,
+  markBytes,
+  marksMax,
+  thinMarks,
+} from '../../domain/tasks/log-times.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { OutputStream } from './oldest-output.ts';
 
@@ -18,7 +24,10 @@ async function markLog(directory: string, stream: OutputStream): Promise<void> {
   if (size === 0) return;
   using opened = new DisposableStack();
   const name = `${stream}.times`;
-  const fd = opened.adopt(attempt.openDescriptor(name, 'file', constants.O_CREAT | constants.O_RDWR), closeSync);
+  const fd = opened.adopt(
+    attempt.openDescriptor(name, 'file', constants.O_CREAT | constants.O_RDWR),
+    closeSync,
+  );
   const count = Math.min(marksMax, Math.floor(fstatSync(fd).size / markBytes));
   const last = Buffer.alloc(markBytes);
   readSync(fd, last, 0, markBytes, Math.max(0, count - 1) * markBytes);

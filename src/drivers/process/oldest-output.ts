@@ -47,9 +47,7 @@ export function openLog(attempt: Directory, stream: OutputStream): number {
 
 /** Whether an entry of an attempt directory is a log or describes one. */
 export function isLogFile(name: string): boolean {
-  return logNames.some(
-    (log) => name === log || name === startOffsetFile(log),
-  );
+  return logNames.some((log) => name === log || name === startOffsetFile(log));
 }
 
 /** The offset of the first retained byte. */

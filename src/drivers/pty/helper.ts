@@ -51,11 +51,7 @@ const handlers = {
       const libc = await import('./libc.ts');
       if (command.hasPipes) {
         const [stdin, stdout, stderr] = [libc.createPipe(), libc.createPipe(), libc.createPipe()];
-        const session = await start(command, mark, [
-          stdin.readFd,
-          stdout.writeFd,
-          stderr.writeFd,
-        ]);
+        const session = await start(command, mark, [stdin.readFd, stdout.writeFd, stderr.writeFd]);
         copyInput(stdin.writeFd);
         const copies = [copyOutput('stdout', stdout.readFd), copyOutput('stderr', stderr.readFd)];
         finished = finishPipes(session, copies).finally(release);
@@ -104,10 +100,7 @@ async function relay(terminal: TerminalMaster, session: Session): Promise<PtyExi
  * Waits for the exit and for the end of both outputs, so that a status of 0 implies complete output.
  * Background processes keep running, unless the session is abandoned.
  */
-async function finishPipes(
-  session: Session,
-  copies: readonly Promise<void>[],
-): Promise<PtyExit> {
+async function finishPipes(session: Session, copies: readonly Promise<void>[]): Promise<PtyExit> {
   process.stdout.on('error', () => abandoned.resolve(null));
   const completed = Promise.all(copies).then(
     () => session.ended,

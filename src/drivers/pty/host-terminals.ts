@@ -30,7 +30,11 @@ export class HostTerminals implements Terminals {
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
     const { hasPipes = false } = request;
     const pty = await this.#deps.ptys.open(
-      { ...(await this.#commandFor(request)), hasPipes, isInAttempt: request.attempt !== undefined },
+      {
+        ...(await this.#commandFor(request)),
+        hasPipes,
+        isInAttempt: request.attempt !== undefined,
+      },
       size,
     );
     try {

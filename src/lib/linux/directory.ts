@@ -264,7 +264,7 @@ export class Directory implements Disposable {
   }
 
   /** Like `writeFile`, but atomic: a reader or a crash sees either the old or the new content. */
-  async replaceFile(path: string, content: string, mode: number): Promise<void> {
+  async replaceFile(path: string, content: string | Uint8Array, mode: number): Promise<void> {
     using handle = this.#descend([]);
     await handle.writeFile(`${path}.new`, content, mode);
     await handle.rename(`${path}.new`, path);

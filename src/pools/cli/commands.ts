@@ -72,7 +72,10 @@ export function define(program: MusterCommand, run: Run): void {
     )
     .option('--image <image>', 'required for kubernetes: an image that contains Muster')
     .option('--pod-spec <file>', 'for kubernetes: JSON with further fields of the pod’s spec')
-    .option('--on, --node <node>', 'add the pool that the owner of this other node has defined there')
+    .option(
+      '--on, --node <node>',
+      'add the pool that the owner of this other node has defined there',
+    )
     .action(run(async () => (await actions()).addPool));
 
   leaf(pools, 'list', 'list pools, in the order in which they are used', [

@@ -299,11 +299,17 @@ interface ServiceLogOptions extends LogOptions {
   readonly access?: boolean;
 }
 
-export async function serviceLogs(cli: Cli, [id]: Arguments, options: ServiceLogOptions): Promise<void> {
+export async function serviceLogs(
+  cli: Cli,
+  [id]: Arguments,
+  options: ServiceLogOptions,
+): Promise<void> {
   const { follow = false, access, lines = options.tail } = options;
   const client = await cli.client();
   if (access && options.since !== undefined)
- throw new MusterError('INVALID_ARGUMENT', '--since cannot be used with --access', { suggestion: 'use --lines' });
+    throw new MusterError('INVALID_ARGUMENT', '--since cannot be used with --access', {
+      suggestion: 'use --lines',
+    });
   if (access)
     return await accessLog(cli, client, id, { follow, ...(lines !== undefined && { lines }) });
   if (id === undefined) {
@@ -314,9 +320,9 @@ export async function serviceLogs(cli: Cli, [id]: Arguments, options: ServiceLog
   }
   const local = await replicasWithoutController(cli, ({ service }) => service === id);
   if (local.length > 0) return await showLocalLogs(cli, local, options);
-  await printReplicaLogs(cli, options, async () =>
-    [{ service: await client.request('GET /services/:id', { id }) }],
-  );
+  await printReplicaLogs(cli, options, async () => [
+    { service: await client.request('GET /services/:id', { id }) },
+  ]);
 }
 
 export const listServices = listing(

@@ -12,7 +12,7 @@ import {
 import { clusterRoles } from '../../domain/roles.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
-import { withLogFlags } from '../../tasks/cli/commands.ts';
+import { withLogFlags } from '../../tasks/cli/log-flags.ts';
 import {
   defineInputs,
   definePlacementFlags,

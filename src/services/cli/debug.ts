@@ -2,15 +2,28 @@
 import type { Cli } from '../../cli/cli.ts';
 import { findWorkload, onlyServiceOf } from '../../client/workloads.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { volumeAccessOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { takesStdin } from '../../tasks/cli/follow-task.ts';
 import { runSpec } from '../../tasks/cli/run.ts';
+import { commandOf, exec, type StreamOptions } from '../../tasks/terminals/cli/actions.ts';
 
-export async function debugService(
+export function execOrDebug(
+  cli: Cli,
+  args: readonly string[],
+  options: StreamOptions & { readonly debug?: boolean },
+): Promise<number> {
+  const [name = '', ...words] = args;
+  return options.debug
+    ? debugService(cli, name, commandOf(words), options)
+    : exec(cli, args, options);
+}
+
+async function debugService(
   cli: Cli,
   name: string,
   command: readonly string[],
-  { tty: wantsTerminal = true, stdin = true }: { readonly tty?: boolean; readonly stdin?: boolean },
+  { tty: wantsTerminal = true, stdin = true }: StreamOptions,
 ): Promise<number> {
   const client = await cli.client();
   const workload = await findWorkload(client, name, 'active');
@@ -19,9 +32,18 @@ export async function debugService(
       suggestion: `to get the files of a failed task, run: muster cp ${name}:. DIRECTORY`,
     });
   }
-  const { name: id } = onlyServiceOf(workload);
+  const { name: id, state } = onlyServiceOf(workload);
   // Only this function holds the response, so it is safe to treat as mutable.
   const spec = (await client.request('GET /services/:id/debug', { id })) as TaskSpec;
+  if (state === 'running' && volumeAccessOf(spec) === 'exclusive') {
+    throw new MusterError(
+      'CONFLICT',
+      `${id} is running, and no other task can write to its volumes`,
+      {
+        suggestion: `omit --debug, or first run: muster stop ${id}`,
+      },
+    );
+  }
   if (command.length > 0) spec.command = [...command];
   const tty = wantsTerminal && stdin && process.stdin.isTTY && cli.out.isTty;
   if (tty) spec.terminal = true;

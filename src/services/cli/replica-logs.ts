@@ -24,7 +24,10 @@ export async function printReplicaLogs(
   const printer = new LogPrinter(cli, client, options);
   const groups: LogGroup[] = [];
   for (const one of await list()) {
-    const earlier = options.attempt === undefined ? await earlierReplicas(client, one.service, printer.since) : [];
+    const earlier =
+      options.attempt === undefined
+        ? await earlierReplicas(client, one.service, printer.since)
+        : [];
     groups.push(sourcesOf(one, earlier));
   }
   await printer.print(groups, async () => (await list()).map((one) => sourcesOf(one, [])));
@@ -39,7 +42,8 @@ async function earlierReplicas(client: MusterClient, service: ServiceView, since
   }
   const { items } = await client.first('GET /tasks', { name, since: createdAt }, replicasMax);
   return items.filter(
-    (task) => task.is_replica && !task.is_summary && !(task.ended_at && new Date(task.ended_at) < since),
+    (task) =>
+      task.is_replica && !task.is_summary && !(task.ended_at && new Date(task.ended_at) < since),
   );
 }
 
@@ -50,7 +54,8 @@ function sourcesOf(
   const placed = tasks.filter(({ node }) => node !== null);
   const nodes = new Map([...placed, ...earlier].map(({ id, node }) => [id, node]));
   return [...nodes].map(([id, node]) => {
-    const detail = id === failure?.task_id ? `(failed version ${failure.version})` : replicas > 1 && node;
+    const detail =
+      id === failure?.task_id ? `(failed version ${failure.version})` : replicas > 1 && node;
     const text = [name, detail].filter(Boolean).join(' ');
     return { id, label: text === '' ? '' : `${text} | ` };
   });

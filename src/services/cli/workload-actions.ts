@@ -9,7 +9,7 @@ import type { TaskView } from '../../tasks/api/tasks.ts';
 import * as tasks from '../../tasks/cli/actions.ts';
 import { replicasWithoutController } from '../../tasks/cli/local-logs.ts';
 import type { LogOptions } from '../../tasks/cli/log-history.ts';
-import { showLocalLogs, showLogs } from '../../tasks/cli/logs.ts';
+import { showLocalLogs, showLogs, showLogsOf } from '../../tasks/cli/logs.ts';
 import { taskListView } from '../../tasks/cli/views.ts';
 import type { ServiceView } from '../api.ts';
 
@@ -40,18 +40,28 @@ export async function ps(cli: Cli, [text]: Arguments, options: tasks.ListOptions
   const { kind, name } = workload;
   const array = kind === 'task' ? await resolveArrayId(client, name) : null;
   if (array !== null) return await tasks.listTasks(cli, [], { ...options, array });
-  const filter = (['node', 'owner', 'mine', 'name', 'array', 'since'] as const).find((key) => key in options);
+  const filter = (['node', 'owner', 'mine', 'name', 'array', 'since'] as const).find(
+    (key) => key in options,
+  );
   if (filter !== undefined) {
-    throw new MusterError('INVALID_ARGUMENT', `--${filter} cannot be used with the name of a ${kind}`, {
-      suggestion: `use: muster ps --name ${name} --${filter} …`,
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `--${filter} cannot be used with the name of a ${kind}`,
+      {
+        suggestion: `use: muster ps --name ${name} --${filter} …`,
+      },
+    );
   }
   const all =
     kind === 'task'
       ? [await cli.request('GET /tasks/:id', { id: name })]
       : (await Promise.all(servicesOf(workload).map((one) => replicasOf(cli, one)))).flat();
   const rows = all.filter(({ state }) => options.state?.includes(state) ?? true);
-  await cli.showList(taskListView(), rows.slice(0, options.limit), `no tasks; see: muster why ${text}`);
+  await cli.showList(
+    taskListView(),
+    rows.slice(0, options.limit),
+    `no tasks; see: muster why ${text}`,
+  );
 }
 
 export async function show(cli: Cli, [text = '']: Arguments): Promise<void> {
@@ -61,7 +71,15 @@ export async function show(cli: Cli, [text = '']: Arguments): Promise<void> {
   else await (await projects()).showProject(cli, [name]);
 }
 
-export async function logs(cli: Cli, [text = '']: Arguments, options: LogOptions): Promise<void> {
+export function logs(
+  cli: Cli,
+  args: Arguments,
+  options: Readonly<Record<string, unknown>>,
+): Promise<void> {
+  return showLogsOf(cli, args, options, showOutput);
+}
+
+async function showOutput(cli: Cli, [text = '']: Arguments, options: LogOptions): Promise<void> {
   // Resolving a name needs a controller.
   const local = await replicasWithoutController(
     cli,
@@ -91,19 +109,29 @@ async function explain(cli: Cli, service: ServiceView) {
   const details = failure ? [`version ${failure.version} was rolled back: ${failure.reason}`] : [];
   let hasCrashed = false;
   for (const { id, state: replicaState, attempts = [] } of await replicasOf(cli, service)) {
-    const last = attempts.findLast((attempt) => attempt.ended_at !== null && attempt.state !== 'completed');
+    const last = attempts.findLast(
+      (attempt) => attempt.ended_at !== null && attempt.state !== 'completed',
+    );
     if (last) {
       const cause = last.reason ?? last.signal ?? `exit code ${last.exit_code}`;
-      details.push(`attempt ${last.attempt} of replica ${id} ended on ${last.node} at ${last.ended_at}: ${cause}`);
+      details.push(
+        `attempt ${last.attempt} of replica ${id} ended on ${last.node} at ${last.ended_at}: ${cause}`,
+      );
       hasCrashed = true;
     }
-    if (replicaState === 'queued') details.push(`a replica waits for a node; see: muster why ${id}`);
+    if (replicaState === 'queued')
+      details.push(`a replica waits for a node; see: muster why ${id}`);
   }
-  if (hasCrashed) details.push(`see muster logs ${name} --since 1h, or muster exec --debug ${name}`);
+  if (hasCrashed)
+    details.push(`see muster logs ${name} --since 1h, or muster exec --debug ${name}`);
   return { name, state, reason, details };
 }
 
-export async function stop(cli: Cli, names: Arguments, options: tasks.CancelOptions): Promise<number> {
+export async function stop(
+  cli: Cli,
+  names: Arguments,
+  options: tasks.CancelOptions,
+): Promise<number> {
   if (options.all || names.length === 0) return await tasks.cancelTasks(cli, names, options);
   const { taskNames, others } = await findAll(cli, names, 'active');
   if (others.length > 0 && options.signal !== undefined) {
@@ -119,7 +147,11 @@ export async function stop(cli: Cli, names: Arguments, options: tasks.CancelOpti
   return (taskNames.length > 0 && (await tasks.cancelTasks(cli, taskNames, options))) || status;
 }
 
-export async function wait(cli: Cli, names: Arguments, { timeout = Infinity }: tasks.WaitOptions): Promise<number> {
+export async function wait(
+  cli: Cli,
+  names: Arguments,
+  { timeout = Infinity }: tasks.WaitOptions,
+): Promise<number> {
   const deadline = performance.now() + timeout;
   const { taskNames, others } = await findAll(cli, names, 'all');
   let status = taskNames.length > 0 ? await tasks.waitTasks(cli, taskNames, { timeout }) : 0;

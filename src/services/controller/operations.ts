@@ -165,9 +165,11 @@ export class ServiceOperations {
       const { access, services, queue } = this.#deps;
       const service = this.#findAuthorised(caller, id);
       access.require(caller, 'service.readSpec', service);
-      const project = service.member?.isColocated && services.findProject(service.project?.name ?? '');
+      const project =
+        service.member?.isColocated && services.findProject(service.project?.name ?? '');
       const [replica] = queue.dispatcher.tasksInGroup(service.id);
-      const node = (project ? project.nodeId : null) ?? service.dataNode?.nodeId ?? replica?.record.nodeId;
+      const node =
+        (project ? project.nodeId : null) ?? service.dataNode?.nodeId ?? replica?.record.nodeId;
       return debugSpec(service, node ?? undefined, randomUUID().slice(0, 8));
     },
     deploy: async (request, { caller, commit }) => {

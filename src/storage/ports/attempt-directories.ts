@@ -166,16 +166,8 @@ export interface AttemptDirectories {
   /** Deletes everything that is retained of a finished attempt. */
   delete(key: AttemptKey): Promise<void>;
   /** Undefined if there is no such log. A log that is followed is created if it is missing. */
-  openLog(
-    directory: string,
-    stream: LogName,
-    isFollowed: boolean,
-  ): Promise<LogFile | undefined>;
+  openLog(directory: string, stream: LogName, isFollowed: boolean): Promise<LogFile | undefined>;
 }
 
 /** Streams a part of stdout or stderr. */
-export type ReadLog = (
-  directory: string,
-  stream: LogName,
-  range: LogRange,
-) => Promise<LogStream>;
+export type ReadLog = (directory: string, stream: LogName, range: LogRange) => Promise<LogStream>;

@@ -273,10 +273,13 @@ export async function cancelTasks(
   const ignored = options.all ? 'CONFLICT' : undefined;
   const work = async (id: string): Promise<TaskEnd> => {
     const array = options.all ? null : await resolveArrayId(client, id);
-    if (array !== null) return endOfArray(await client.request('POST /arrays/:id/cancel', { id: array }));
+    if (array !== null)
+      return endOfArray(await client.request('POST /arrays/:id/cancel', { id: array }));
     const task = await client.request('POST /tasks/:id/cancel', { id, signal: options.signal });
     if (task.is_replica)
-      await cli.note(`muster: the service will replace this replica; to prevent that, run: muster stop ${task.name}`);
+      await cli.note(
+        `muster: the service will replace this replica; to prevent that, run: muster stop ${task.name}`,
+      );
     return task;
   };
   const { done, failure } = await forEach(selection, work, { ignored, concurrency: cancelsMax });

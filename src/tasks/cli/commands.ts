@@ -1,14 +1,9 @@
 /** Command definitions for managing tasks. */
 import { Option } from 'commander';
-import {
-  group,
-  leaf,
-  type MusterCommand,
-  numberOption,
-  type Run,
-} from '../../cli/command.ts';
+import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
+import { withLogFlags } from './log-flags.ts';
 import { defineResultFlags } from './run-commands.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
@@ -41,16 +36,11 @@ export function define(program: MusterCommand, run: Run): void {
 }
 
 function definePrune(parent: MusterCommand, run: Run): void {
-  leaf(
-    parent,
-    'prune',
-    'delete the input and output files of finished tasks',
-    [
-      ['muster tasks prune', 'show the space to be freed and prompt'],
-      ['muster tasks prune --unused 7d --yes', 'only files unused for a week'],
-      ['muster tasks prune --unused 0', 'include outputs from the last 30 minutes'],
-    ],
-  )
+  leaf(parent, 'prune', 'delete the input and output files of finished tasks', [
+    ['muster tasks prune', 'show the space to be freed and prompt'],
+    ['muster tasks prune --unused 7d --yes', 'only files unused for a week'],
+    ['muster tasks prune --unused 0', 'include outputs from the last 30 minutes'],
+  ])
     .duration('--unused <duration>', 'delete only files unused for this long')
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await import('./actions.ts')).prune));
@@ -150,25 +140,18 @@ function defineReading(tasks: MusterCommand, run: Run): void {
   defineWait(tasks, run);
 }
 
-/** Adds the flags that all `logs` commands share. */
-export function withLogFlags(command: MusterCommand, linesDescription: string): MusterCommand {
-  const range = { min: 0, max: taskLimits.logLinesShownMax };
-  return command
-    .option('-f, --follow', 'stream new lines')
-    .duration('--since <duration>', 'show only lines newer than this, with their times')
-    .option('-t, --timestamps', 'start each line with its time')
-    .option('--no-timestamps', 'omit the times, also with --since')
-    .number('-n, --lines <n>', linesDescription, range)
-    .addOption(numberOption('--tail <n>', 'same as --lines, as in Docker', range).hideHelp());
-}
-
 function defineCancel(tasks: MusterCommand, run: Run): void {
   withCancelFlags(
-    leaf(tasks, 'cancel [task...]', 'cancel tasks: SIGTERM, then SIGKILL after the grace period (default: 10s)', [
-      ['muster tasks cancel train', 'cancel one task'],
-      ['muster tasks cancel --all', 'cancel all active tasks'],
-      ['muster tasks cancel 01hf3k --signal SIGINT', 'send SIGINT instead of SIGTERM'],
-    ]),
+    leaf(
+      tasks,
+      'cancel [task...]',
+      'cancel tasks: SIGTERM, then SIGKILL after the grace period (default: 10s)',
+      [
+        ['muster tasks cancel train', 'cancel one task'],
+        ['muster tasks cancel --all', 'cancel all active tasks'],
+        ['muster tasks cancel 01hf3k --signal SIGINT', 'send SIGINT instead of SIGTERM'],
+      ],
+    ),
   ).remoteAction(run(async () => (await import('./actions.ts')).cancelTasks));
 }
 

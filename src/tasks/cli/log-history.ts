@@ -82,7 +82,12 @@ function runsOf(source: LogSource, task: TaskView): Run[] {
     return { ...source, attempt, startsAt: Date.parse(end.assigned_at), endsAt, notes };
   });
   if (current > (runs.at(-1)?.attempt ?? 0))
-    runs.push({ ...source, attempt: current, startsAt: runs.at(-1)?.endsAt ?? Date.parse(createdAt), notes: [] });
+    runs.push({
+      ...source,
+      attempt: current,
+      startsAt: runs.at(-1)?.endsAt ?? Date.parse(createdAt),
+      notes: [],
+    });
   return runs.reverse();
 }
 
@@ -92,7 +97,10 @@ export class LogPrinter {
   readonly #options: LogOptions;
   readonly since: Date;
   /** How far the newest attempt of each task has been printed. Null if the task has ended. */
-  readonly #positions = new Map<string, { attempt: number; stdout: number; stderr: number } | null>();
+  readonly #positions = new Map<
+    string,
+    { attempt: number; stdout: number; stderr: number } | null
+  >();
   /** The last attempt of each task whose end has been reported. */
   readonly #reported = new Map<string, number>();
   #isIncomplete = false;
@@ -101,19 +109,25 @@ export class LogPrinter {
     this.#cli = cli;
     this.#client = client;
     this.#options = options;
-    this.since = new Date(options.since === undefined ? 0 : Math.max(0, Date.now() - options.since));
+    this.since = new Date(
+      options.since === undefined ? 0 : Math.max(0, Date.now() - options.since),
+    );
   }
 
   /**
    * Rejects with UNAVAILABLE, after printing the rest, if the output of a running attempt is unreachable.
-   * @param listAgain With `follow`, this is polled for new sources. Without it, following ends with the tasks.
+   * @param listAgain With `follow`, this is polled for new sources. Default: end with the tasks.
    */
-  async print(groups: readonly LogGroup[], listAgain?: () => Promise<readonly LogGroup[]>): Promise<void> {
+  async print(
+    groups: readonly LogGroup[],
+    listAgain?: () => Promise<readonly LogGroup[]>,
+  ): Promise<void> {
     const { follow = false, lines = this.#options.tail } = this.#options;
     const sources: TimedSource<Entry>[] = [];
     for (const group of groups) {
       const runs = await this.#findRuns(group);
-      if (lines === undefined) sources.push(...runs.toReversed().flatMap((run) => this.#sourcesOf(run)));
+      if (lines === undefined)
+        sources.push(...runs.toReversed().flatMap((run) => this.#sourcesOf(run)));
       else sources.push({ startsAt: 0, items: (await this.#lastLines(runs, lines)).values() });
     }
     for await (const entry of mergeByTime(sources)) await this.#write(entry);
@@ -135,9 +149,13 @@ export class LogPrinter {
       runs.push(...all.filter((run) => (only ?? run.attempt) === run.attempt));
     }
     const endOf = ({ endsAt = Number.MAX_VALUE }: Run) => endsAt;
-    const recent = runs.filter((run) => endOf(run) >= this.since.getTime()).sort((a, b) => endOf(b) - endOf(a));
+    const recent = runs
+      .filter((run) => endOf(run) >= this.since.getTime())
+      .sort((a, b) => endOf(b) - endOf(a));
     if (since !== undefined || recent.length <= runsMax) return recent;
-    await this.#cli.note(`muster: showing the last ${runsMax} attempts; for earlier ones, use --since`);
+    await this.#cli.note(
+      `muster: showing the last ${runsMax} attempts; for earlier ones, use --since`,
+    );
     return recent.slice(0, runsMax);
   }
 
@@ -154,9 +172,13 @@ export class LogPrinter {
       const isFull = entries.filter(({ isNote }) => !isNote).length >= count;
       if (isFull && run.endsAt !== undefined && run.endsAt <= (entries[0]?.at ?? Infinity)) break;
       const streams = streamsOf(this.#options).map((stream) =>
-        Array.fromAsync(this.#read(run, stream, (query) => readLastLines(this.#client, query, count))),
+        Array.fromAsync(
+          this.#read(run, stream, (query) => readLastLines(this.#client, query, count)),
+        ),
       );
-      entries = [...(await Promise.all(streams)).flat(), ...run.notes, ...entries].sort((a, b) => a.at - b.at);
+      entries = [...(await Promise.all(streams)).flat(), ...run.notes, ...entries].sort(
+        (a, b) => a.at - b.at,
+      );
       const dropped = entries.filter(({ isNote }) => !isNote).at(-count - 1);
       if (dropped) entries = entries.slice(entries.indexOf(dropped) + 1);
     }
@@ -177,20 +199,32 @@ export class LogPrinter {
       if (position?.attempt === attempt) position[stream] = endBytes;
     };
     try {
-      for await (const part of await read({ taskId: id, attempt, stream, since: this.since, onChunk })) {
-        if (skippedBytes) yield noteOf(label, part.at, `the start of ${stream} is no longer available`);
+      for await (const part of await read({
+        taskId: id,
+        attempt,
+        stream,
+        since: this.since,
+        onChunk,
+      })) {
+        if (skippedBytes)
+          yield noteOf(label, part.at, `the start of ${stream} is no longer available`);
         skippedBytes = 0;
         yield { ...part, label };
       }
     } catch (error) {
       if (!(error instanceof MusterError) || error.code !== 'UNAVAILABLE') throw error;
       this.#isIncomplete ||= endsAt === undefined;
-      yield noteOf(label, startsAt, `cannot read ${stream} of attempt ${attempt}: ${errorText(error)}`);
+      yield noteOf(
+        label,
+        startsAt,
+        `cannot read ${stream} of attempt ${attempt}: ${errorText(error)}`,
+      );
     }
   }
 
   async #followAll(first: LogGroup, listAgain?: () => Promise<readonly LogGroup[]>): Promise<void> {
-    if (listAgain === undefined) return void (await Promise.all(first.map((one) => this.#follow(one))));
+    if (listAgain === undefined)
+      return void (await Promise.all(first.map((one) => this.#follow(one))));
     const failed = Promise.withResolvers<never>();
     for (let sources = first; ; sources = (await listAgain()).flat()) {
       for (const source of sources) this.#follow(source).catch(failed.reject);
@@ -224,7 +258,9 @@ export class LogPrinter {
   }
 
   async #reportEnds(source: LogSource): Promise<void> {
-    const task = await this.#client.request('GET /tasks/:id', { id: source.id }).catch(() => undefined);
+    const task = await this.#client
+      .request('GET /tasks/:id', { id: source.id })
+      .catch(() => undefined);
     for (const { attempt, notes } of task ? runsOf(source, task).reverse() : []) {
       if (notes.length === 0 || attempt <= (this.#reported.get(source.id) ?? 0)) continue;
       this.#reported.set(source.id, attempt);
@@ -237,8 +273,13 @@ export class LogPrinter {
     if (isNote && this.#cli.quiet) return;
     const { timestamps = this.#options.since !== undefined } = this.#options;
     const prefix = Buffer.from(`${label}${timestamps ? `${new Date(at).toISOString()} ` : ''}`);
-    const parts = prefix.length === 0 ? [entry.bytes] : splitLines(entry).flatMap(({ bytes }) => [prefix, bytes]);
+    const parts =
+      prefix.length === 0
+        ? [entry.bytes]
+        : splitLines(entry).flatMap(({ bytes }) => [prefix, bytes]);
     if (prefix.length > 0 && entry.bytes.at(-1) !== 10) parts.push(Buffer.from('\n'));
-    await (stream === 'stderr' ? this.#cli.err : this.#cli.out).writeTaskOutput(Buffer.concat(parts));
+    await (stream === 'stderr' ? this.#cli.err : this.#cli.out).writeTaskOutput(
+      Buffer.concat(parts),
+    );
   }
 }

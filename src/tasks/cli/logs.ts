@@ -58,13 +58,22 @@ export async function showLogs(
   if (local.length > 0) return await showLocalLogs(cli, local, options);
   const array = await resolveArrayId(await cli.client(), id);
   if (array !== null) {
-    const singleTaskFlags = [lines, attempt, options.stdout, options.stderr, options.since, options.timestamps];
+    const singleTaskFlags = [
+      lines,
+      attempt,
+      options.stdout,
+      options.stderr,
+      options.since,
+      options.timestamps,
+    ];
     if (singleTaskFlags.some((one) => one !== undefined)) throw singleTaskError(array);
     return (await import('../arrays/cli/actions.ts')).arrayLogs(cli, array, follow);
   }
   if (options.since !== undefined || options.timestamps) {
     const task = await cli.request('GET /tasks/:id', { id });
-    return await new LogPrinter(cli, await cli.client(), options).print([[{ id: task.id, label: '' }]]);
+    return await new LogPrinter(cli, await cli.client(), options).print([
+      [{ id: task.id, label: '' }],
+    ]);
   }
   const attemptQuery = attempt === undefined ? {} : { attempt };
   const streams = streamsOf(options);
@@ -90,7 +99,9 @@ export async function showLocalLogs(
 ): Promise<void> {
   const { follow = false, lines = options.tail } = options;
   if (options.since !== undefined || options.timestamps) {
-    throw new MusterError('UNAVAILABLE', '--since and --timestamps need a controller', { suggestion: 'use --lines instead' });
+    throw new MusterError('UNAVAILABLE', '--since and --timestamps need a controller', {
+      suggestion: 'use --lines instead',
+    });
   }
   const show = async (query: { readonly id: string; readonly stream: OutputStreamName }) => {
     if (lines === undefined) return await copyLocalLog(cli, query, { follow });
@@ -219,20 +230,19 @@ const linesDefault = 100;
 /** Number of bytes read from the end of the log file when the daemon is down. */
 const fileBytesMax = 1 << 20;
 
-/** Handles `muster logs`: prints a workload's output, or a daemon's log if no name is given. */
+/** Validates the flags of `muster logs`. Prints a daemon's log, or calls `showOutput` if a name is given. */
 export async function showLogsOf(
   cli: Cli,
   args: readonly string[],
   options: NodeLogOptions & Readonly<Record<string, unknown>>,
+  showOutput: typeof showLogs,
 ): Promise<void> {
   if (options['request'] !== undefined) return await showRequestLogs(cli, args, options);
   const isTask = args.length > 0;
-  const others = isTask
-    ? (['node', 'level'] as const)
-    : (['stdout', 'stderr', 'attempt'] as const);
+  const others = isTask ? (['node', 'level'] as const) : (['stdout', 'stderr', 'attempt'] as const);
   const wrong = others.find((name) => options[name] !== undefined);
   if (wrong !== undefined) throw wrongFlag(wrong, isTask);
-  if (isTask) return await (await import('../../services/cli/workload-actions.ts')).logs(cli, args, options);
+  if (isTask) return await showOutput(cli, args, options);
   return await showNodeLog(cli, options);
 }
 

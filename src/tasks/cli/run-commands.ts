@@ -319,7 +319,11 @@ export function defineResources(command: MusterCommand): void {
     .number('--cpus <n>', 'CPU reservation and limit', { min: 0.01, max: 4096, fractions: true })
     .resourceSize('--memory <size>', 'memory reservation and limit, e.g. 1g')
     .resourceSize('--disk <size>', 'disk space that must be free; also limits disk usage, e.g. 10g')
-    .number('--gpus <n>', 'number of dedicated GPUs', { min: 0, max: 64, suggestion: "give a count, and select the model with --on, as in --gpus 1 --on model:3090" })
+    .number('--gpus <n>', 'number of dedicated GPUs', {
+      min: 0,
+      max: 64,
+      suggestion: 'give a count, and select the model with --on, as in --gpus 1 --on model:3090',
+    })
     .resourceSize('--gpu-memory <size>', 'GPU memory to reserve on a shared GPU')
     .number('--gpu-capability <n>', 'minimum CUDA compute capability, e.g. 8.6', {
       min: 1,

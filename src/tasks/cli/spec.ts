@@ -247,7 +247,9 @@ export function portsOf(
     if ((name ?? digits) === undefined || number > 65_535 || number === 0) {
       throw invalidFlagValue(flag, text, {
         details: 'expected a name (lowercase letters and digits), a number up to 65535, or both',
-        suggestion: text.includes(':') ? `to publish a port of a service, use muster deploy --publish ${text.slice(0, 64)}; to reach a task, use muster forward` : `use ${flag} http, ${flag} 8080 or ${flag} admin=8081`,
+        suggestion: text.includes(':')
+          ? `to publish a port of a service, use muster deploy --publish ${text.slice(0, 64)}; to reach a task, use muster forward`
+          : `use ${flag} http, ${flag} 8080 or ${flag} admin=8081`,
       });
     }
     return [name ?? `port_${digits}`, digits === undefined ? {} : { number }];

@@ -45,7 +45,8 @@ const LogQuery = Type.Object(
     since: Type.Optional(
       Type.String({
         maxLength: 40,
-        description: 'Omit output from before this ISO 8601 time, and add `time` to each `log` event',
+        description:
+          'Omit output from before this ISO 8601 time, and add `time` to each `log` event',
       }),
     ),
     tail_bytes: Type.Optional(
@@ -144,7 +145,11 @@ async function sendBytes(
     });
   }
   const options = { ...readOptionsOf(task, request.query), streams: [stream], resume: null };
-  const output = new RawLog(reply, abortSignal, (options.tailBytes ?? options.sinceAt) !== undefined);
+  const output = new RawLog(
+    reply,
+    abortSignal,
+    (options.tailBytes ?? options.sinceAt) !== undefined,
+  );
   if (options.follow) output.start();
   try {
     await logs.read(authenticatedCaller(request.caller), task, options, output.emit, abortSignal);
@@ -271,9 +276,18 @@ class LogStream {
     }
   }
 
-  async #send(stream: OutputStream, chunks: readonly EncodedLogChunk[], writtenAt?: number): Promise<void> {
+  async #send(
+    stream: OutputStream,
+    chunks: readonly EncodedLogChunk[],
+    writtenAt?: number,
+  ): Promise<void> {
     for (const encoded of chunks) {
-      const view: LogEventView = { stream, attempt: this.#attempt, ...encoded, ...(writtenAt !== undefined && { time: isoTime(writtenAt) }) };
+      const view: LogEventView = {
+        stream,
+        attempt: this.#attempt,
+        ...encoded,
+        ...(writtenAt !== undefined && { time: isoTime(writtenAt) }),
+      };
       const { stdout, stderr } = this.#chunkers;
       await this.#sse.send('log', view, `${this.#attempt}.${stdout.offset}.${stderr.offset}`);
     }

@@ -5,7 +5,12 @@ import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
-import { ConnectionOperations, type KeepAwake, TerminalOperations, Terminals } from './controller.ts';
+import {
+  ConnectionOperations,
+  type KeepAwake,
+  TerminalOperations,
+  Terminals,
+} from './controller.ts';
 
 interface TerminalsDeps {
   readonly keepAwake: KeepAwake;

@@ -164,7 +164,7 @@ export class TerminalOperations {
         }),
       );
       if (params.pipes) this.#requirePipes(nodeId);
-      using _awake = task && this.#deps.keepAwake(task);
+      using _ = task && this.#deps.keepAwake(task);
       const quotaPerNode = params.pipes ? this.#commandsPerNode : this.#terminalsPerNode;
       const connect = () => this.#deps.terminals.connect(nodeId, params, client);
       const { last, elapsedMs } = await this.#quota.withSlot(known, () =>
@@ -205,7 +205,11 @@ export class TerminalOperations {
   async #find(
     caller: AuthenticatedCaller,
     { target, command, pipes, columns, rows }: OpenTerminalOptions,
-  ): Promise<{ readonly nodeId: string; readonly params: TerminalRequestData; readonly task?: TaskRecord }> {
+  ): Promise<{
+    readonly nodeId: string;
+    readonly params: TerminalRequestData;
+    readonly task?: TaskRecord;
+  }> {
     const { principal, source } = caller;
     const common = { command: [...command], pipes, columns, rows, actor: principal.actor, source };
     if (target.kind === 'node') {
@@ -367,10 +371,14 @@ export class ConnectionOperations {
           const name = this.#portOf(known, task, port);
           const { id: taskId, attempt } = task;
           const offer = direct && directHostOf(this.#deps.nodeDirectory.find(task.nodeId));
-          return { found: task, nodeId: task.nodeId, data: { task_id: taskId, attempt, port: name, ...offer } };
+          return {
+            found: task,
+            nodeId: task.nodeId,
+            data: { task_id: taskId, attempt, port: name, ...offer },
+          };
         },
       );
-      using _awake = this.#deps.keepAwake(found);
+      using _ = this.#deps.keepAwake(found);
       const nodeConfirms = confirm && this.#reachesAnyPort(nodeId);
       await this.#quota.withSlot(caller, async () => {
         const disconnected = new AbortController();

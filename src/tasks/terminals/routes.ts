@@ -178,8 +178,8 @@ const Query = Type.Object({
     }),
   ),
   confirm: Type.Optional(
- Type.Boolean({ description: 'Send the text message `connected` before any data' }),
-),
+    Type.Boolean({ description: 'Send the text message `connected` before any data' }),
+  ),
   direct: Type.Optional(
     Type.Boolean({ description: 'Also request a direct connection to the task’s node' }),
   ),

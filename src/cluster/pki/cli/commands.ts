@@ -30,13 +30,13 @@ export function define(program: MusterCommand, run: Run): void {
       }).conflicts('compromised'),
     )
     .option('--compromised', 'the CA key was compromised; offline nodes must join again')
-    .option('--yes', 'skip the confirmation prompt')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).replaceAuthority));
 
   leaf(ca, 'retire', 'stop trusting the old CA before the overlap ends', [
     ['muster ca retire', 'once `muster ca show` lists no next steps'],
   ])
-    .option('--yes', 'skip the confirmation prompt')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).retireAuthorities));
 
   leaf(ca, 'trust', 'add the CA to this machine’s system and browser trust stores', [
@@ -46,6 +46,6 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('--remove', 'remove the CA from the trust stores')
     .option(fileFlag, fileDescription)
-    .option('--yes', 'skip the confirmation prompt')
+    .option('-y, --yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).trustAuthority));
 }

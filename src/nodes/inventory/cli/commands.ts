@@ -25,21 +25,15 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('--on, --node <node>', 'show only this node’s GPUs')
     .remoteAction(run(async () => (await actions()).listGpus));
-
 }
 
 /** Defines `muster nodes metrics`. */
 export function defineMetrics(parent: MusterCommand, run: Run): void {
-  leaf(
-    parent,
-    'metrics <node>',
-    'show a node’s metrics, by default for the last 15 minutes',
-    [
-      ['muster nodes metrics nas', 'current, minimum, mean and maximum'],
-      ['muster nodes metrics nas --follow', 'one line per second until Ctrl-C'],
-      ['muster nodes metrics nas --range 7d --format json', 'a week of hourly means and maxima'],
-    ],
-  )
+  leaf(parent, 'metrics <node>', 'show a node’s metrics, by default for the last 15 minutes', [
+    ['muster nodes metrics nas', 'current, minimum, mean and maximum'],
+    ['muster nodes metrics nas --follow', 'one line per second until Ctrl-C'],
+    ['muster nodes metrics nas --range 7d --format json', 'a week of hourly means and maxima'],
+  ])
     .option('-f, --follow', 'print new samples every second')
     .addOption(
       new Option('--range <range>', 'summarise a longer period')

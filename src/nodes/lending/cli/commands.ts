@@ -2,7 +2,6 @@
 import {
   group,
   invalidFlagValue,
- 
   leaf,
   type MusterCommand,
   parseDurationWithin,
@@ -82,21 +81,15 @@ export function define(program: MusterCommand, run: Run): void {
 function defineShares(program: MusterCommand, run: Run): void {
   const shares = group(program, 'shares', 'manage the directories that tasks may mount');
   const actions = () => import('./actions.ts');
-leaf(shares, 'create [directory]',
-      'give tasks access to a directory on this machine',
-      [
-        ['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND'],
-        ['muster shares create /srv/photos --write', 'then: --mount /srv/photos:/photos:rw'],
-        [
-          'muster shares create /mnt/nfs/apps --as apps --write',
-          'on each node that has mounted it',
-        ],
-      ],
-    )
-      .option('--read-only', 'let tasks read the files that every user can read (default)')
-      .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
-      .option('--as <name>', 'name of a file system that several nodes have mounted, such as NFS')
-      .action(run(async () => (await actions()).share));
+  leaf(shares, 'create [directory]', 'give tasks access to a directory on this machine', [
+    ['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND'],
+    ['muster shares create /srv/photos --write', 'then: --mount /srv/photos:/photos:rw'],
+    ['muster shares create /mnt/nfs/apps --as apps --write', 'on each node that has mounted it'],
+  ])
+    .option('--read-only', 'let tasks read the files that every user can read (default)')
+    .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
+    .option('--as <name>', 'name of a file system that several nodes have mounted, such as NFS')
+    .action(run(async () => (await actions()).share));
   leaf(shares, 'list', 'list the shared directories', [
     ['muster shares list', 'includes the access and the name'],
   ]).action(run(async () => (await actions()).share));

@@ -70,7 +70,10 @@ export async function showProject(cli: Cli, [id = '']: Arguments): Promise<void>
 }
 
 /** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */
-export function outcomeOf(service: ServiceView, deployedVersion: number): string | null | undefined {
+export function outcomeOf(
+  service: ServiceView,
+  deployedVersion: number,
+): string | null | undefined {
   const { state: current, reason, failure, tasks = [] } = service;
   if (failure?.version === deployedVersion)
     return `the update failed and was rolled back: ${failure.reason}`;

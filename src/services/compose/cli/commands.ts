@@ -1,7 +1,7 @@
 /** Command definitions for Compose projects. */
 import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { withLogFlags } from '../../../tasks/cli/commands.ts';
+import { withLogFlags } from '../../../tasks/cli/log-flags.ts';
 import type { GatewayFlags } from '../../cli/gateway-flags.ts';
 
 /** The flags of `muster deploy` that apply to a Compose project. */
@@ -99,13 +99,19 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   leaf(projects, 'show <project>', 'show a project and its services', [
     ['muster projects show shop', 'includes what each service is waiting for'],
   ]).remoteAction(run(async () => (await actions()).showProject));
-  const logs = leaf(projects, 'logs <project> [services...]', 'print the output of a project’s services', [
-    ['muster projects logs shop', 'all services'],
-    ['muster projects logs shop --tail 20', 'the last lines of each service; same as -n 20'],
-    ['muster projects logs shop db --follow', 'stream the output of one service'],
-  ]);
-  withLogFlags(logs, 'show only the last n lines of each service')
-    .remoteAction(run(async () => (await actions()).projectLogs));
+  const logs = leaf(
+    projects,
+    'logs <project> [services...]',
+    'print the output of a project’s services',
+    [
+      ['muster projects logs shop', 'all services'],
+      ['muster projects logs shop --tail 20', 'the last lines of each service; same as -n 20'],
+      ['muster projects logs shop db --follow', 'stream the output of one service'],
+    ],
+  );
+  withLogFlags(logs, 'show only the last n lines of each service').remoteAction(
+    run(async () => (await actions()).projectLogs),
+  );
   leaf(projects, 'run <service> [command...]', 'run a one-off container of a deployed service', [
     ['muster projects run web -- ./manage.py migrate', 'in the directory of the Compose file'],
     ['muster projects run --project shop db -- sh', 'from anywhere'],

@@ -45,7 +45,11 @@ export function oneOffSpec(
 }
 
 /** Like `oneOffSpec`, with all volumes of the service, and a shell in place of its entrypoint. */
-export function debugSpec(service: ServiceRecord, nodeId: string | undefined, suffix: string): TaskSpec {
+export function debugSpec(
+  service: ServiceRecord,
+  nodeId: string | undefined,
+  suffix: string,
+): TaskSpec {
   const spec = oneOffSpec({ ...service, imageVolumes: [] }, nodeId, suffix);
   return { ...spec, command: ['sh'], ...(spec.image !== undefined && { entrypoint: [] }) };
 }

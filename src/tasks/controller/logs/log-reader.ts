@@ -4,7 +4,14 @@
  * ran the attempt.
  */
 
-import { decodeMarks, type LogMark, type LogName, markBytes, marksMax, offsetSince } from '../../../domain/tasks/log-times.ts';
+import {
+  decodeMarks,
+  type LogMark,
+  type LogName,
+  markBytes,
+  marksMax,
+  offsetSince,
+} from '../../../domain/tasks/log-times.ts';
 import type { OutputTail } from '../../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';

@@ -23,7 +23,7 @@ const endOfInput = Uint8Array.of(4);
  */
 const endOfInputRepeat = { intervalMs: 1000, countMax: 30 };
 
-interface StreamOptions {
+export interface StreamOptions {
   readonly tty?: boolean;
   readonly stdin?: boolean;
 }
@@ -32,20 +32,15 @@ interface StreamOptions {
 export async function exec(
   cli: Cli,
   [name = '', ...words]: readonly string[],
-  options: StreamOptions & { readonly console?: boolean; readonly debug?: boolean } = {},
+  options: StreamOptions & { readonly console?: boolean } = {},
 ): Promise<number> {
   // commander passes everything after the name through, including options.
-  const late = ['--console', '--debug'].find((flag) => flag === words[0]);
-  const command = commandOf(late === undefined ? words : words.slice(1));
-  const { console: isConsole = late === '--console', debug = late === '--debug' } = options;
-  if (isConsole && (debug || command.length > 0))
+  const isLate = words[0] === '--console';
+  const command = commandOf(isLate ? words.slice(1) : words);
+  const isConsole = options.console ?? isLate;
+  if (isConsole && command.length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--console cannot be combined with a command');
-  const client = await cli.client();
-  if (debug) {
-    const { debugService } = await import('../../../services/cli/debug.ts');
-    return await debugService(cli, name, command, options);
-  }
-  const task = await findConnectableTask(client, name);
+  const task = await findConnectableTask(await cli.client(), name);
   if (isConsole) return await runTerminal(cli, { task, console: true }, []);
   return await connect(cli, { task }, command, options);
 }
@@ -76,7 +71,7 @@ async function connect(
 }
 
 /** commander passes everything after the first argument through, including `--` and misplaced options. */
-function commandOf(words: readonly string[]): readonly string[] {
+export function commandOf(words: readonly string[]): readonly string[] {
   const [first = ''] = words;
   if (first === '--') return words.slice(1);
   if (!first.startsWith('-')) return words;

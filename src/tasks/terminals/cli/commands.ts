@@ -1,4 +1,5 @@
 /** Command definitions for remote commands and terminals. */
+import { Option } from 'commander';
 import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 
 /** Defines `exec`, `cp`, `forward`, `ssh` and `shell`. */
@@ -17,14 +18,22 @@ export function define(program: MusterCommand, run: Run): void {
     ],
   );
   withStreamOptions(exec)
-    .option('--debug', 'run in a new task with the image, variables and mounts of the service')
+    .addOption(
+      new Option(
+        '--debug',
+        'run in a new task with the image, variables and mounts of the service',
+      ).conflicts('console'),
+    )
     .option('--console', 'connect to the serial console of the task’s microVM')
-    .action(run(async () => (await actions()).exec));
+    .action(run(async () => (await import('../../../services/cli/debug.ts')).execOrDebug));
 
   leaf(program, 'cp <source> <destination>', 'copy files from or to a task or service', [
     ['muster cp web:/etc/nginx ./nginx', 'a file or a directory, like docker cp'],
     ['muster cp site/. web:/srv/www', 'the content of a directory'],
-    ['muster cp train:results .', 'relative to its working directory, also after the task has ended'],
+    [
+      'muster cp train:results .',
+      'relative to its working directory, also after the task has ended',
+    ],
   ]).action(run(async () => (await import('./copy.ts')).copy));
 
   leaf(program, 'forward <name> [ports]', 'forward a local port to a task or service', [
@@ -35,7 +44,11 @@ export function define(program: MusterCommand, run: Run): void {
     .option('-p, --port <port>', 'the remote port, if the argument is only the local one')
     .action(run(async () => (await import('./forward.ts')).forward));
 
-  const ssh = group(program, 'ssh', 'reach tasks and services with ssh, scp, rsync, git and editors');
+  const ssh = group(
+    program,
+    'ssh',
+    'reach tasks and services with ssh, scp, rsync, git and editors',
+  );
   leaf(ssh, 'config', 'print the configuration for OpenSSH', [
     ['muster ssh config >> ~/.ssh/config', 'then: ssh NAME.muster'],
     ['muster ssh config --cluster lab >> ~/.ssh/config', 'then: ssh NAME.lab-muster'],

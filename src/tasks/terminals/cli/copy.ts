@@ -69,7 +69,10 @@ function nameOf(source: string): string {
   return name === '' || name === '..' ? '.' : name;
 }
 
-export async function copy(cli: Cli, [source = '', destination = '']: readonly string[]): Promise<void> {
+export async function copy(
+  cli: Cli,
+  [source = '', destination = '']: readonly string[],
+): Promise<void> {
   const [from, to] = [parseRemote(source), parseRemote(destination)];
   if ([source, destination].some((path) => path === '-' || path === '')) {
     throw new MusterError('INVALID_ARGUMENT', 'the source and the destination must be paths', {
@@ -78,9 +81,13 @@ export async function copy(cli: Cli, [source = '', destination = '']: readonly s
   }
   if (from && !to) return await download(cli, from, destination);
   if (to && !from) return await upload(cli, source, to);
-  throw new MusterError('INVALID_ARGUMENT', 'exactly one of the paths must have the form NAME:PATH', {
-    suggestion: 'start a local path that contains a colon with ./',
-  });
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    'exactly one of the paths must have the form NAME:PATH',
+    {
+      suggestion: 'start a local path that contains a colon with ./',
+    },
+  );
 }
 
 async function findTask(cli: Cli, name: string, scope: 'all' | 'active'): Promise<TaskView> {
@@ -104,7 +111,10 @@ async function upload(cli: Cli, source: string, { name, path }: RemotePath): Pro
     return await runScript(cli, id, [receiveDirectoryScript, path, nameOf(source)], { stdin });
   }
   const mode = (stats.mode & 0o777).toString(8);
-  const time = stats.mtime.toISOString().replace(/\D/g, '').replace(/(..)...$/, '.$1');
+  const time = stats.mtime
+    .toISOString()
+    .replace(/\D/g, '')
+    .replace(/(..)...$/, '.$1');
   const stdin = contentOf(source);
   await runScript(cli, id, [receiveFileScript, path, nameOf(source), mode, time], { stdin });
 }
@@ -138,7 +148,10 @@ async function* archiveOf(directory: string): AsyncGenerator<Buffer> {
     }
     await closed;
     if (tar.exitCode !== 0)
-      throw new MusterError('CONFLICT', `the copy is incomplete: tar could not read all of ${directory}`);
+      throw new MusterError(
+        'CONFLICT',
+        `the copy is incomplete: tar could not read all of ${directory}`,
+      );
     yield held;
   } finally {
     tar.kill();
@@ -178,24 +191,31 @@ async function receiveLive(
   { directory, signal }: { readonly directory: string; readonly signal: AbortSignal },
 ): Promise<string> {
   if (/^\/(proc|sys|dev(?!\/shm))(\/|$)/.test(posix.normalize(path))) {
-    throw new MusterError('INVALID_ARGUMENT', `cannot copy ${path}, which is not a regular file system`, {
-      suggestion: `use: muster exec ${id} -- cat ${path}`,
-    });
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `cannot copy ${path}, which is not a regular file system`,
+      {
+        suggestion: `use: muster exec ${id} -- cat ${path}`,
+      },
+    );
   }
   const archive = new PassThrough();
   const failed = new AbortController();
-  const stdout = (bytes: Uint8Array) => new Promise<void>((done) => archive.write(bytes, () => done()));
-  const sent = runScript(cli, id, [sendScript, path], {
+  const stdout = (bytes: Uint8Array) =>
+    new Promise<void>((done) => archive.write(bytes, () => done()));
+  // The extraction reads to the end of the stream, so it fails if the script does.
+  void runScript(cli, id, [sendScript, path], {
     stdout,
     signal: AbortSignal.any([signal, failed.signal]),
-  });
-  void sent.then(
+  }).then(
     () => archive.end(),
     (error: unknown) => archive.on('error', () => {}).destroy(toMusterError(error)),
   );
-  const { hasRoot, skipped } = await extractArchive(archive, directory).finally(() => failed.abort());
-  await sent;
-  for (const name of skipped) await cli.err.write(`muster: skipped the special file ${printable(name)}\n`);
+  const { hasRoot, skipped } = await extractArchive(archive, directory).finally(() =>
+    failed.abort(),
+  );
+  for (const name of skipped)
+    await cli.err.write(`muster: skipped the special file ${printable(name)}\n`);
   if (hasRoot) return directory;
   const file = join(directory, nameOf(path));
   if ((await lstat(file).catch(() => undefined))?.isFile()) return file;
@@ -203,7 +223,12 @@ async function receiveLive(
 }
 
 /** Like `receiveLive`, for the outputs and the retained files of a task that has ended. */
-async function receiveRetained(cli: Cli, task: TaskView, path: string, directory: string): Promise<string> {
+async function receiveRetained(
+  cli: Cli,
+  task: TaskView,
+  path: string,
+  directory: string,
+): Promise<string> {
   const relative = posix.relative('/work', posix.resolve('/work', path));
   if (/^\.\.(\/|$)/.test(relative)) {
     throw new MusterError('NOT_FOUND', 'only the working directory of a finished task is kept', {
@@ -219,8 +244,9 @@ async function receiveRetained(cli: Cli, task: TaskView, path: string, directory
   if (glob === undefined || !isDeclared || task.undeclared_files === undefined) return received;
   // The outputs may be only a part of the directory.
   const except = (file: string) => existsSync(join(directory, file));
-  await fetchRetainedFiles(cli, client, task.id, { glob, directory, except }).catch((error: unknown) =>
-    cli.err.write(`muster: copied only the declared outputs: ${toMusterError(error).message}\n`),
+  await fetchRetainedFiles(cli, client, task.id, { glob, directory, except }).catch(
+    (error: unknown) =>
+      cli.err.write(`muster: copied only the declared outputs: ${toMusterError(error).message}\n`),
   );
   return received;
 }
@@ -229,7 +255,12 @@ async function runScript(
   cli: Cli,
   task: string,
   [script = '', ...args]: readonly string[],
-  { stdout, ...options }: Pick<ExecOptions, 'stdin' | 'signal'> & { stdout?(this: void, bytes: Uint8Array): Promise<void> },
+  {
+    stdout,
+    ...options
+  }: Pick<ExecOptions, 'stdin' | 'signal'> & {
+    stdout?(this: void, bytes: Uint8Array): Promise<void>;
+  },
 ): Promise<void> {
   let errors = '';
   const { exit_code: status } = await (await cli.client()).terminals.exec({

@@ -6,7 +6,11 @@ import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { connectableTasks, findWorkload } from '../../../client/workloads.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { declaredTcpPort, firstTcpPortName, portNumberOf } from '../../../domain/tasks/port-spec.ts';
+import {
+  declaredTcpPort,
+  firstTcpPortName,
+  portNumberOf,
+} from '../../../domain/tasks/port-spec.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -26,7 +30,8 @@ interface PortMapping {
 function parseMapping(text: string, flag: string | undefined): PortMapping {
   const [first = '', remote = flag, ...rest] = text.split(':');
   const local = first === '' || first === '0' ? 0 : portNumberOf(first);
-  if (local !== undefined && rest.length === 0 && (flag ?? remote) === remote) return { local, remote };
+  if (local !== undefined && rest.length === 0 && (flag ?? remote) === remote)
+    return { local, remote };
   throw new MusterError('INVALID_ARGUMENT', `invalid port '${text.slice(0, 64)}'`, {
     suggestion: 'write PORT, LOCAL:REMOTE or :REMOTE, as in 8080:80',
   });
@@ -77,10 +82,15 @@ export async function forward(
 }
 
 /** Selects the task's port, and reports at once what would make every connection fail. */
-async function remotePort(cli: Cli, task: TaskView, { local, remote }: PortMapping): Promise<string> {
+async function remotePort(
+  cli: Cli,
+  task: TaskView,
+  { local, remote }: PortMapping,
+): Promise<string> {
   const { id, state, spec = {} } = task;
   if (isTerminal(state)) throw new MusterError('CONFLICT', `cannot connect: the task is ${state}`);
-  if (task.is_summary) throw new MusterError('PERMISSION_DENIED', `the task belongs to ${task.owner}`);
+  if (task.is_summary)
+    throw new MusterError('PERMISSION_DENIED', `the task belongs to ${task.owner}`);
   const first = firstTcpPortName(spec);
   const port = remote ?? (local === 0 ? first : String(local)) ?? '';
   if (declaredTcpPort(spec, port) !== undefined) return port;
@@ -103,8 +113,10 @@ async function remotePort(cli: Cli, task: TaskView, { local, remote }: PortMappi
 /** Opens and closes one connection. Resolves with null, or with the reason why that failed. */
 function probe(client: MusterClient, id: string, port: string): Promise<string | null> {
   const connection = new Duplex({ read() {}, write: (_bytes, _encoding, done) => done() });
-  return client.forwardConnection(id, port, connection, { onConnect: () => connection.destroy() }).then(
-    () => null,
-    (error: unknown) => toMusterError(error).details ?? errorText(error),
-  );
+  return client
+    .forwardConnection(id, port, connection, { onConnect: () => connection.destroy() })
+    .then(
+      () => null,
+      (error: unknown) => toMusterError(error).details ?? errorText(error),
+    );
 }

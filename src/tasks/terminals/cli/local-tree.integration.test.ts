@@ -19,7 +19,10 @@ async function setUp(t: TestContext) {
     for (const entry of entries) archive.entry(entry, '');
     archive.finalize();
     const directory = await mkdtemp(join(root, 'files-'));
-    return { directory, ...(await extractArchive(archive as AsyncIterable<Uint8Array>, directory)) };
+    return {
+      directory,
+      ...(await extractArchive(archive as AsyncIterable<Uint8Array>, directory)),
+    };
   };
   return { root, outside: join(root, 'outside'), extract };
 }
@@ -50,7 +53,10 @@ test('a link from an earlier copy is not followed', async (t) => {
 
 test('setuid bits are dropped, and devices are reported', async (t) => {
   const { extract } = await setUp(t);
-  const { directory, skipped } = await extract({ name: 'su', mode: 0o4755 }, { name: 'sda', type: 'block-device' });
+  const { directory, skipped } = await extract(
+    { name: 'su', mode: 0o4755 },
+    { name: 'sda', type: 'block-device' },
+  );
   assert.equal((await stat(join(directory, 'su'))).mode & 0o7777, 0o755);
   assert.deepEqual([skipped, await readdir(directory)], [['sda'], ['su']]);
 });

@@ -93,7 +93,8 @@ export async function extractArchive(
 
 /** On some systems, link(2) follows a symbolic link. */
 async function hardLink(existing: Buffer, path: Buffer): Promise<void> {
-  if ((await lstat(existing)).isSymbolicLink()) await symlink(await readlink(existing, 'buffer'), path);
+  if ((await lstat(existing)).isSymbolicLink())
+    await symlink(await readlink(existing, 'buffer'), path);
   else await link(existing, path);
 }
 
@@ -106,7 +107,9 @@ async function merge(source: string, destination: string): Promise<void> {
   const [from, to] = [bytesOf(source), bytesOf(destination)];
   const [stats, existing] = await Promise.all([lstat(from), lstat(to).catch(() => undefined)]);
   const isDirectory = stats.isDirectory();
-  const fits = isDirectory ? existing?.isDirectory() : existing?.isFile() || existing?.isSymbolicLink();
+  const fits = isDirectory
+    ? existing?.isDirectory()
+    : existing?.isFile() || existing?.isSymbolicLink();
   if (existing && !fits) {
     const kind = isDirectory ? 'directory' : 'regular file';
     throw new MusterError('CONFLICT', `cannot overwrite ${to}, which is not a ${kind}`);

@@ -69,7 +69,10 @@ function serveSession(session: Session, { client, task }: Target): void {
   const closed = new AbortController();
   let size: { columns: number; rows: number } | undefined;
   let terminal: RemoteTerminal | undefined;
-  const resize = (accept: (() => void) | undefined, { cols, rows }: { cols: number; rows: number }) => {
+  const resize = (
+    accept: (() => void) | undefined,
+    { cols, rows }: { cols: number; rows: number },
+  ) => {
     const max = taskLimits.terminalDimensionMax;
     size = { columns: Math.min(cols || 80, max), rows: Math.min(rows || 24, max) };
     terminal?.resize(size.columns, size.rows);
@@ -96,6 +99,7 @@ function serveSession(session: Session, { client, task }: Target): void {
     return await Promise.race([opened.ended, type()]).finally(() => opened.close());
   }
 
+  /** Never rejects. */
   async function serve(channel: ServerChannel, script?: string): Promise<void> {
     channel.on('error', () => {});
     try {
