@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdir, readFile, readlink } from 'node:fs/promises';
+import { text } from 'node:stream/consumers';
 import test from 'node:test';
 import { until } from '../support/until.ts';
 import { pidsWith, uniqueSeconds, untilNoneWith } from './driver-world.ts';
@@ -169,4 +170,13 @@ test('no terminal is left open in this process', async () => {
     open.map((fd) => readlink(`/proc/self/fd/${fd}`).catch(() => '')),
   );
   assert.ok(links.every((target) => !target.includes('ptmx')));
+});
+
+test('the output of a command that exits before it is read is complete', async () => {
+  const marker = uniqueSeconds();
+  const command = { argv: ['/bin/sh', '-c', `echo ${marker}`], env: {}, directory: '/' } as const;
+  const pty = await ptys.open({ ...command, hasPipes: true }, { columns: 80, rows: 24 });
+  await pty.ended;
+  await until('the helper has exited', () => pty.input.destroyed);
+  assert.ok((await text(pty.output)).includes(marker));
 });

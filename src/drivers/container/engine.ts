@@ -141,12 +141,15 @@ export class Engine {
       if (code === 0) failed.resolve();
       else failed.reject(engineError(this.program, problem));
     });
+    // When a child exits, the runtime discards the output of streams that have no reader yet.
+    const output = child.stdout.pipe(new PassThrough());
     async function* chunks() {
       try {
-        yield* child.stdout;
+        yield* output;
         await failed.promise;
       } finally {
         child.kill();
+        child.stdout.destroy();
       }
     }
     return Readable.from(chunks(), { objectMode: false });

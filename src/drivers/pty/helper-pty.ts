@@ -1,7 +1,7 @@
 /** The daemon's side of pseudo-terminals: starts and controls one helper process per terminal. */
 
 import type { ChildProcess } from 'node:child_process';
-import type { Readable, Writable } from 'node:stream';
+import { PassThrough, type Readable, type Writable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RpcChannel } from '../../lib/rpc/channel.ts';
@@ -82,7 +82,9 @@ class HelperPty implements Pty {
     if (stdin === null || stdout === null)
       throw new Error('the terminal helper has no stdio pipes');
     this.input = stdin;
-    this.output = stdout;
+    // Read at once. When a child exits, the runtime discards the output of streams that have no reader yet.
+    this.output = stdout.pipe(new PassThrough());
+    this.output.once('close', () => stdout.destroy());
     for (const stream of [stdin, stdout]) stream.on('error', () => {});
     this.#channel = channelTo(child, 'the terminal helper', 'descriptor');
     // This has no effect if the helper has reported the exit.
