@@ -125,6 +125,13 @@ describe('debugging', { skip }, () => {
     await node.expect('services', 'update', 'dev', '--no-idle');
   });
 
+  test('an aborted download closes its connection in the task', async () => {
+    await sh(`muster exec dev -- truncate -s 1G endless; muster forward dev 8123 >out &
+      until [ -s out ]; do sleep 0.1; done; curl -s http://127.0.0.1:8123/endless | head -c 1M >/dev/null
+      muster exec dev -- sh -c 'while ls -l /proc/*/fd | grep -q endless; do sleep 0.2; done; rm endless'
+      pkill -P $!`);
+  });
+
   test('a command never takes the death of ssh for the end of its input', async () => {
     await sh(`mkfifo in; exec 3<>in; echo part >&3
       $GIT_SSH_COMMAND dev.muster 'echo $$ >pid; cat >got; touch complete' <in &

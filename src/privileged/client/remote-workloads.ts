@@ -64,7 +64,11 @@ class RemoteTerminals implements Terminals {
     const channel = await this.#connection.channel();
     const writable = new PassThrough();
     const { body } = await channel.call('terminal.connect', { key, port, body: writable });
-    return Duplex.from({ readable: body, writable });
+    // `Duplex.from` does not pass on a destruction without an error.
+    return Duplex.from({ readable: body, writable }).once('close', () => {
+      body.destroy();
+      if (!writable.writableEnded) writable.destroy();
+    });
   }
 
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {
