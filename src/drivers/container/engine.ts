@@ -4,7 +4,7 @@ import type { ChildProcess } from 'node:child_process';
 import { lstat, mkdir, readFile, readlink, rm, stat, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { pipeline, Readable } from 'node:stream';
+import { PassThrough, pipeline, Readable } from 'node:stream';
 import type { CheckConfig } from '../../domain/runtimes/image-check.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { sendRequest } from '../../lib/net/http-request.ts';
