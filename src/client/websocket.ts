@@ -65,7 +65,7 @@ export async function forwardToTaskPort(
   );
   socket.on('message', (data: Buffer, isBinary: boolean) => {
     if (isBinary) {
-      if (!connection.write(data)) socket.pause();
+      if (!connection.destroyed && !connection.write(data)) socket.pause();
       return;
     }
     const text = data.toString('utf8');
