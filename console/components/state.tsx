@@ -47,6 +47,7 @@ const badges: Readonly<Record<string, readonly [level: Level, icon: LucideIcon]>
   resolved: ['off', CircleCheck],
   ok: ['ok', CircleDot],
   stale: ['warning', TriangleAlert],
+  late: ['warning', TriangleAlert],
   failing: ['danger', CircleX],
   unused: ['off', Circle],
   starting: ['warning', Clock],

@@ -13,7 +13,8 @@ import {
   useTaskPage,
 } from '../api/live-tables.ts';
 import { LoadingOrError } from '../components/feedback.tsx';
-import { NodeState, State } from '../components/state.tsx';
+import { PlainTable } from '../components/plain-table.tsx';
+import { NodeState, State, Verdict } from '../components/state.tsx';
 import { count, duration, ownerName, percent, sanitise, size } from '../model/format.ts';
 import { ArrayProgress, arrayHref } from './arrays.tsx';
 import { GpuUsers, modelOf } from './hardware-columns.tsx';
@@ -52,6 +53,7 @@ export function Overview() {
         <RunningNow rowsMax={listRowsMax} />
       </div>
       {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
+      <Survival />
       <ClusterMap {...data} />
     </main>
   );
@@ -127,6 +129,38 @@ function Attention({ totals }: Totals) {
         total={total}
         shown={listRowsMax}
         href={`/hardware?q=${encodeURIComponent(problemFilter)}`}
+      />
+    </Card>
+  );
+}
+
+const survivalLevels = { yes: 'ok', manual: 'warning', no: 'off' } as const;
+const survivalRefreshMs = 15_000;
+
+function Survival() {
+  const load = (signal: AbortSignal) => request('GET /survival', {}, { signal });
+  const applications = useLive('survival', load, survivalRefreshMs).data.value ?? [];
+  if (applications.length === 0) return null;
+  return (
+    <Card title="If a machine fails">
+      <PlainTable
+        label="Survival of applications"
+        rows={applications}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Application', isLong: true, cell: ({ name }) => name },
+          {
+            title: 'Survives',
+            cell: ({ survives }) => <Verdict level={survivalLevels[survives]}>{survives}</Verdict>,
+          },
+          { title: 'Reason', isLong: true, cell: ({ reason }) => sanitise(reason) },
+          {
+            title: 'Next step',
+            isLong: true,
+            cell: ({ command }) => (command ? <code>{sanitise(command)}</code> : '–'),
+          },
+        ]}
+        empty={null}
       />
     </Card>
   );

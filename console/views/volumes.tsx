@@ -11,6 +11,7 @@ import { PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
 import { ago, sanitise, size } from '../model/format.ts';
 import { GrantsButton } from './grants.tsx';
+import { Replications } from './volume-replication.tsx';
 
 interface DialogProps {
   readonly volume: VolumeView;
@@ -66,7 +67,12 @@ export function Volumes() {
         rows={volumes}
         keyOf={({ name }) => name}
         columns={[
-          { title: 'Name', isLong: true, cell: ({ name }) => name },
+          {
+            title: 'Name',
+            isLong: true,
+            cell: ({ name, set_aside_from: from }) =>
+              from ? `${name} (set aside from ${from})` : name,
+          },
           {
             title: 'Node',
             cell: ({ node, is_reachable: isReachable }) =>
@@ -110,6 +116,7 @@ export function Volumes() {
           </Empty>
         }
       />
+      <Replications />
     </main>
   );
 }
@@ -165,6 +172,7 @@ export function BackUp({ volume: { name: id, backup }, onClose }: DialogProps) {
   const to = useSignal(backup?.to ?? '');
   const schedule = useSignal(backup?.schedule ?? '');
   const command = useSignal('');
+  const live = useSignal(false);
   const stop = useSignal(false);
   const send = () => {
     if (choice.value === 'off') return request('DELETE /volumes/:id/backup', { id });
@@ -173,6 +181,7 @@ export function BackUp({ volume: { name: id, backup }, onClose }: DialogProps) {
     return request('POST /volumes/:id/backup', {
       id,
       to: to.value,
+      live: live.value,
       stop: stop.value,
       ...(schedule.value !== '' && { schedule: schedule.value, time_zone: timeZone }),
       ...(command.value !== '' && { pre_command: command.value }),
@@ -213,6 +222,11 @@ export function BackUp({ volume: { name: id, backup }, onClose }: DialogProps) {
             value={command}
             required={false}
             hint="Optional. It runs in the service, e.g. to dump a database into the volume."
+          />
+          <Checkbox
+            label="Read the files while they change, without a consistent copy"
+            isOn={live.value}
+            onChange={(isOn) => (live.value = isOn)}
           />
           <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
         </>

@@ -266,7 +266,11 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   },
   async 'volume.manage'() {
     const name = await newVolume();
-    return [bob.tries(`POST volumes/${name}/backup`), bob.tries(`DELETE volumes/${name}`)];
+    return [
+      bob.tries(`POST volumes/${name}/backup`),
+      bob.tries(`POST volumes/${name}/replication`, { to: 'first' }),
+      bob.tries(`DELETE volumes/${name}`),
+    ];
   },
   'cache.remove'() {
     const spec = { ...plain, caches: ['pip'] };

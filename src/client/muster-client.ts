@@ -345,8 +345,11 @@ export class MusterClient {
   }
 
   /** Downloads a volume as a tar archive. The stream fails if the archive is incomplete. */
-  async exportVolume(name: string): Promise<Readable> {
-    return await this.#transport.open({ path: apiPath('volumes', name, 'archive') });
+  async exportVolume(
+    name: string,
+    query: { readonly live?: boolean; readonly max_pause_ms?: number } = {},
+  ): Promise<Readable> {
+    return await this.#transport.open({ path: apiPath('volumes', name, 'archive'), query });
   }
 
   /** Creates or replaces a volume from a tar archive. Resolves when the files are in place. */

@@ -406,6 +406,8 @@ export interface Driver {
   removeCache(cache: string): Promise<void>;
   /** Returns the attempt that a host process belongs to, if any. */
   ownerOf(pid: number): Promise<AttemptKey | undefined>;
+  /** At least the topmost processes of the attempt with this name. Only volume jobs need it. */
+  pidsOf?(name: string): Promise<readonly number[]>;
 }
 
 /** The part of a driver that maintains project networks. */

@@ -71,6 +71,7 @@ export function servicesModule(
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => nodeDirectory.addressOf(nodeId),
     mayCreateVolumes: (owner) => isBelowOwnerQuota(volumes.all, owner, taskLimits.volumesMax),
+    replicaRule: (service, all) => volumes.replicaRule(service, all),
     publishRoutes(nodeIds) {
       (nodeIds ?? links.nodeIds).forEach(sendRoutes);
       if (nodeIds === undefined) onRoutesChanged();

@@ -48,6 +48,12 @@ export const serviceLimits = {
   volumeStreamsMax: 4,
   /** Backup settings. At the limit, the oldest settings of a removed volume are dropped. */
   volumeBackupsMax: 2000,
+  /** How long a consistent copy may pause the writers of a volume, unless `--max-pause` is set. */
+  copyPauseMsDefault: 5000,
+  /** Scheduled rounds of replication in which a node takes part at the same time. Others wait. */
+  replicationRoundsMax: 3,
+  /** Replications in the cluster. Further ones are rejected. */
+  replicationsMax: 100,
   /** Snapshots that are kept of a volume, unless `--keep` is set. */
   snapshotsDefault: 30,
 } as const;

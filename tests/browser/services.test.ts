@@ -82,6 +82,47 @@ test('exports a volume, imports it under another name and backs it up', async ()
   );
 });
 
+test('shows that a service would not survive its machine, and why it cannot be replicated', async () => {
+  await page.goto(`${muster.origin}/overview`);
+  await page
+    .getByRole('row', { name: /keeper no the cluster has no other worker muster nodes invite/ })
+    .waitFor();
+  await page.goto(`${muster.origin}/volumes`);
+  await page.getByRole('button', { name: 'Replicate…' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel('Volume, project or service').fill('keeper');
+  await dialog
+    .getByLabel('Node for the copy')
+    .fill((await muster.muster('nodes', 'list', '-q')).trim());
+  await dialog.getByRole('button', { name: 'Replicate' }).click();
+  await dialog.getByText(/name another node/).waitFor();
+  assert.deepEqual(
+    pageErrors.splice(0).filter((error) => !error.includes('400')),
+    [],
+  );
+});
+
+test('the promotion of a copy states what is lost', async () => {
+  const replication = {
+    ...{
+      name: 'shop',
+      from: 'main',
+      to: 'nas',
+      is_source_online: false,
+      failover: 'manual',
+      state: 'ok',
+    },
+    ...{ volumes: ['shop_data'], paths: [], every_ms: 300_000, age_ms: 120_000, error: null },
+  };
+  await page.route('**/volume-replications', (route) =>
+    route.fulfill({ json: { status: 'success', data: [replication] } }),
+  );
+  await page.goto(`${muster.origin}/volumes`);
+  await page.getByRole('button', { name: 'Promote…' }).click();
+  await page.getByText(/The copy on nas is 2m old. All later writes are lost/).waitFor();
+  await page.unrouteAll();
+});
+
 test('the service panel shows logs and the access log', async () => {
   await muster.muster(
     'deploy',

@@ -119,7 +119,9 @@ describe('volume transfers and backups', () => {
     await controller.expect('deploy', 'db', '--volume', 'live:/v', '--', 'sh', '-c', script);
     const [from, to] = (await show('live'))?.node === 'nas' ? [nas, controller] : [controller, nas];
     assert.match(await failure('move', 'live', to.name), /pass --stop/);
-    await volumes('move', 'live', to.name, '--stop');
+    const moved = await controller.muster(['volumes', 'move', 'live', to.name, '--stop']);
+    assert.equal(moved.exitCode, 0, moved.stderr);
+    assert.doesNotMatch(moved.stderr, /warning/);
     await untilReady();
     const log = await readFile(join(filesOf(to, 'live'), 'log'), 'utf8');
     assert.equal(log, `start ${from.name}\nstart ${to.name}\n`);
@@ -154,7 +156,7 @@ describe('volume transfers and backups', () => {
     assert.equal(existsSync(join(files, 'broken')), false);
   });
 
-  test('a node that was offline deletes its copy of a replaced volume before the name is reused', async () => {
+  test('a node that was offline sets aside its copy of a replaced volume before the name is reused', async () => {
     await volumes('import', 'left', archive, '--on', 'nas');
     await nas.expect('down');
     await volumes('import', 'left', archive, '--on', 'controller', '--replace');
@@ -164,6 +166,14 @@ describe('volume transfers and backups', () => {
     await nas.up();
     const list = ['run', '--node', 'nas', '--volume', 'left:/v', '--', 'ls', '/v'];
     assert.equal(await controller.expect(...list), '');
+    const aside = (await controller.json<VolumeView[]>('volumes', 'list')).filter(
+      (it) => it.set_aside_from,
+    );
+    assert.deepEqual(
+      aside.map((it) => [it.set_aside_from, it.node]),
+      [['left', 'nas']],
+    );
+    assert.equal(listing(filesOf(nas, aside[0]?.name ?? '')), expected);
   });
 
   test('uninstall names every volume that it would delete', async () => {

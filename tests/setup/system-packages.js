@@ -97,6 +97,7 @@ export const systemPackages = /** @type {const} */ ({
   rsync: 'rsync',
   'openssh-client': 'ssh',
   'openssh-sftp-server': '/usr/lib/openssh/sftp-server',
+  sqlite3: 'sqlite3',
   rsyslog: 'rsyslogd',
   // See `hasRsyslogTls`.
   'rsyslog-gnutls': 'lmnsd_gtls.so',

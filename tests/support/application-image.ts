@@ -51,7 +51,10 @@ http {
 `;
 
 /** Returns the path of the archive. The command is `postgres`, `redis` or `nginx`. */
-export function applicationImage(t: Parameters<typeof makeImage>[0]): Promise<string> {
+export function applicationImage(
+  t: Parameters<typeof makeImage>[0],
+  morePrograms: readonly string[] = [],
+): Promise<string> {
   const users = { root: 0, web: 33, redis: 998, postgres: 999 };
   const lines = (format: (name: string, id: number) => string) =>
     Object.entries(users)
@@ -64,7 +67,8 @@ export function applicationImage(t: Parameters<typeof makeImage>[0]): Promise<st
     },
     hostPrograms: [
       ...programs,
-      ...['plpgsql', 'dict_snowball'].map((it) => `${postgres}/../lib/${it}.so`),
+      ...morePrograms,
+      ...['plpgsql', 'dict_snowball', 'amcheck'].map((it) => `${postgres}/../lib/${it}.so`),
     ],
     hostFiles: [dirname(postgres).replace('/lib/', '/share/'), '/usr/share/zoneinfo/UTC'],
     executables: { entrypoint },

@@ -1,7 +1,7 @@
 /** Handlers for `status`, `network`, `backup`, `restore`, `store` and `config`. */
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { type Cli, commandName, listing, showing } from '../../cli/cli.ts';
+import { type Cli, commandName, listing } from '../../cli/cli.ts';
 import type { Tone } from '../../cli/output.ts';
 import { columnsOf, type View, viewOf } from '../../cli/render/column.ts';
 import { readRecoveryKey } from '../../controllers/backups/cli/actions.ts';
@@ -11,6 +11,7 @@ import type { BackupView } from '../../daemon/api.ts';
 import type { MigratedStore } from '../../daemon/model/store-migration.ts';
 import { countedNames } from '../../lib/counted-names.ts';
 import { formatDuration } from '../../lib/duration.ts';
+import { toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { StatusView } from '../../observability/status/api.ts';
@@ -321,7 +322,25 @@ const statusView: View<StatusView> = {
   ],
 };
 
-export const showStatus = showing(statusView, (cli) => cli.request('GET /status'));
+export async function showStatus(cli: Cli): Promise<void> {
+  const status = await cli.request('GET /status');
+  // An earlier controller lacks the endpoint, and a key's scopes may exclude it.
+  const applications = await cli.request('GET /survival').catch((error: unknown) => {
+    if (!['NOT_FOUND', 'PERMISSION_DENIED'].includes(toMusterError(error).code)) throw error;
+    return undefined;
+  });
+  const row = { ...status, applications };
+  await cli.showOne<StatusView>(statusView, row);
+  if (cli.quiet || cli.format !== 'table' || !applications?.length) return;
+  const width = Math.max(...applications.map(({ name }) => name.length));
+  const lines = applications.flatMap(({ name, survives, reason, command }) => [
+    `  ${name.padEnd(width)}  ${survives}: ${reason}`,
+    ...(command === null ? [] : [`  ${' '.repeat(width)}  run: ${command}`]),
+  ]);
+  await cli.out.write(
+    `\nSURVIVES THE LOSS OF ITS MACHINE\n${lines.map((it) => printable(it)).join('\n')}\n`,
+  );
+}
 
 /** A discovered machine, which may or may not be a member. */
 interface NetworkRow {

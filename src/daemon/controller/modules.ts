@@ -265,6 +265,7 @@ export function createControllerModules(
     volumes: volumes.volumes,
     logs: tasks.logs,
     secrets: secrets.secrets,
+    ...{ events, accountOf, controllerStates },
   });
   const terminals = terminalsModule(context, {
     keepAwake: ({ group }) => services.services.keepAwake(group?.id),
@@ -336,6 +337,7 @@ export function createControllerModules(
   const backup = () => backups.backups.view();
   const alerts = alertsModule(context, {
     backup,
+    replications: () => volumeTransfers.replications.list(),
     volumeBackups: () => volumeTransfers.backups.statuses,
     pools: () => pools.pools.failureStates(),
     events,
@@ -432,6 +434,7 @@ export function createControllerModules(
     sleep: sleepModule(context, { nodeDirectory, links, dispatcher, enrolment, runsProvider }),
     usage: usageModule(context, { queue, enrolment }),
     failurePlan: failurePlanModule({
+      replications: volumeTransfers.replications,
       nodeDirectory,
       dispatcher,
       services: services.services,

@@ -9,6 +9,7 @@ import type { NodeContext } from '../../platform/node/context.ts';
 import { secretsHook } from '../../services/secrets/attempt-hook.ts';
 import { checkpointHook } from '../../tasks/checkpoints/attempt-hook.ts';
 import { receiptHook } from '../../tasks/receipts/attempt-hook.ts';
+import type { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
 import type { AttemptHook } from '../../worker/node/attempt-hook.ts';
 import { healthHook } from '../../worker/node/hooks/health.ts';
 import { portsHook } from '../../worker/node/hooks/host-ports.ts';
@@ -43,6 +44,7 @@ export interface HookDeps
   readonly link: Pick<LinkClient, 'request'>;
   readonly files: ControllerFiles;
   readonly sharesPrivateImages: boolean;
+  readonly frozen?: FrozenAttempts;
   nodeName(): string;
 }
 

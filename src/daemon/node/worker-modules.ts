@@ -17,6 +17,7 @@ import { ephemeralModule } from '../../pools/node/ephemeral.ts';
 import { providersModule } from '../../pools/node/providers.ts';
 import type { Providers } from '../../pools/ports.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
+import { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
 import { tasksModule } from '../../worker/node-module.ts';
@@ -71,8 +72,10 @@ export function createWorkerModules(
     measuring,
     onChanged: () => tasks.applyLending(),
   });
+  const frozen = new FrozenAttempts();
   const hooks = attemptHooks({
     ...adapters,
+    frozen,
     clock: context.clock,
     log: context.log,
     identity: context.identity,
@@ -118,6 +121,7 @@ export function createWorkerModules(
     drivers: driversModule(context, adapters, { client }),
     volumeJobs: volumeJobsModule(context, adapters, {
       client,
+      frozen,
       shares: () => lending.lending.state.rules,
     }),
     terminals: terminalsModule(context, adapters, { client, worker }),

@@ -75,6 +75,10 @@ export const driverLimits = {
   imageCheckLengthMax: 16_384,
   /** Exports, imports and backups that run on one node at a time. Further ones are rejected. */
   volumeJobsMax: 8,
+  /** The highest `--max-pause` of a consistent copy. At its limit, the writers resume and the copy fails. */
+  copyPauseMsMax: 60_000,
+  /** Disk space that a consistent copy leaves free. Below it, the copy fails and its files are deleted. */
+  copyFreeBytesMin: 256 << 20,
   /** Run time of a pre-backup command, after which the backup fails. */
   preBackupCommandMsMax: 3_600_000,
 } as const;

@@ -713,6 +713,13 @@ export class ContainerDriver implements Driver {
     return this.#find(key)?.pid;
   }
 
+  async pidsOf(name: string): Promise<readonly number[]> {
+    const found = this.#attempts
+      .values()
+      .find(({ key }) => `${key.taskId}.${key.attempt}` === name);
+    return found?.pid ? [found.pid] : [];
+  }
+
   ownerOf(): Promise<undefined> {
     return Promise.resolve(undefined);
   }

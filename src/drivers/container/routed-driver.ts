@@ -89,6 +89,10 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     imageCheck: (key) => driverOf(key).imageCheck(key),
     removeVolume: (name) => exec.removeVolume(name),
     removeCache: (cache) => exec.removeCache(cache),
+    pidsOf: async (name) => [
+      ...((await exec.pidsOf?.(name)) ?? []),
+      ...(await container.pidsOf(name)),
+    ],
     ownerOf: (pid) => exec.ownerOf(pid),
   };
 }

@@ -4,6 +4,7 @@
  * bubblewrap follows symbolic links and resolves paths after Muster has checked them. An attempt that can
  * write to a parent directory of such a path could replace it in between, so the two cannot run together.
  */
+import { overlaps } from '../../domain/nodes/shares.ts';
 import { MusterError } from '../../lib/errors.ts';
 
 export interface PathClaim {
@@ -31,6 +32,13 @@ export class PathClaims {
   /** Records an attempt that an earlier daemon started. Its mounts are already in place. */
   adopt(attempt: string, writable: readonly string[]): void {
     if (writable.length > 0) this.#claims.set(attempt, { writable, resolved: [] });
+  }
+
+  /** The attempts that can write to any part of these paths. */
+  writersOf(paths: readonly string[]): readonly string[] {
+    return [...this.#claims].flatMap(([attempt, { writable }]) =>
+      writable.some((one) => paths.some((path) => overlaps(one, path))) ? attempt : [],
+    );
   }
 
   release(attempt: string): void {

@@ -955,6 +955,12 @@ export class ExecDriver implements Driver {
     await this.#volumes.removeCache(cache);
   }
 
+  async pidsOf(name: string): Promise<readonly number[]> {
+    const attempt = this.#attempts.get(name);
+    if (!attempt || attempt.hasEnded) return [];
+    return (await this.#runtimeOf(attempt).processes(attempt)).map(({ pid }) => pid);
+  }
+
   async ownerOf(pid: number): Promise<AttemptKey | undefined> {
     return await ownerOf(this.#attempts.values(), pid);
   }

@@ -319,6 +319,27 @@ export class VolumeDirectories {
     await volume.removeTreeSafely(replacedDirectory);
   }
 
+  /** Creates a volume by moving a directory of the same file system. Never replaces files. */
+  async createFrom(name: string, parent: Directory, path: string): Promise<void> {
+    using _ = await this.lock([name]);
+    this.assertIdle(name);
+    using volume = await Directory.create(join(this.path, name), 0o700);
+    await volume.chmod('', 0o700);
+    if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
+    await parent.rename(path, filesDirectory, volume);
+    await volume.syncFileSystem();
+  }
+
+  /** Renames an idle volume, unless that has been done. Rejects with NOT_FOUND if neither name exists. */
+  async rename(name: string, to: string): Promise<void> {
+    using _ = await this.lock([name, to]);
+    this.assertIdle(name);
+    using volumes = Directory.find(this.path);
+    if (!volumes?.stat(name) || volumes.stat(to)) return this.assertExist([to]);
+    await volumes.rename(name, to);
+    await volumes.syncEntries();
+  }
+
   /** Creates a directory for restic next to the volumes, and returns its path. */
   async openRepository(path: string): Promise<string> {
     using volumes = await Directory.create(this.path, 0o711);

@@ -1,11 +1,14 @@
-/** Runs tar, du or restic in a sandbox that contains only the files of one job. See README.md. */
+/** Runs tar, du, rsync or restic in a sandbox that contains only the files of one job. See README.md. */
 
 import { once } from 'node:events';
 import { release } from 'node:os';
+import { relative } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Ids } from '../../lib/linux/mount-api.ts';
+import { pathIfTrustedXattr } from '../../lib/linux/special-files.ts';
 import { sendSignal } from '../../lib/system/process-table.ts';
 import { findProgram, startProgram, systemPath } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
@@ -21,6 +24,8 @@ export interface SandboxedCommand {
   readonly setsOwners?: boolean;
   /** The user on a node that runs as root. Default: that of confined processes. */
   readonly user?: Ids | undefined;
+  /** Whether the input ends only after the command, because it comes from a peer that reads the output. */
+  readonly endsBeforeInput?: boolean;
   readonly hasNetwork?: boolean;
   readonly env?: Readonly<Record<string, string>>;
   /** Another exit status that counts as success, if every line of the error output matches. */
@@ -101,7 +106,7 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
     await Promise.all([closed, errorsRead]);
     const status = child.exitCode;
     const isSuccess = status === 0 || (status === job.tolerated?.status && errors === '');
-    if (isSuccess) await fed;
+    if (isSuccess && !job.endsBeforeInput) await fed;
     const [inputError] = inputErrors;
     if (inputError) throw inputError;
     if (isSuccess) return;
@@ -151,7 +156,7 @@ function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: Sandboxed
   const options = [
     ...(isRoot
       ? ['--cap-drop', 'ALL', ...capabilities]
-      : ['--unshare-user', '--cap-add', 'CAP_DAC_READ_SEARCH']),
+      : ['--unshare-user', '--cap-add', setsOwners ? 'CAP_DAC_OVERRIDE' : 'CAP_DAC_READ_SEARCH']),
     ...[
       '--unshare-pid',
       '--unshare-ipc',
@@ -181,4 +186,19 @@ function missingProgram(name: string, title = name): MusterError {
   return new MusterError('UNSATISFIABLE', `${title} is not installed on the node`, {
     details: `install it there: apt install ${name}, or sudo muster setup`,
   });
+}
+
+/** The sandbox hides `trusted.*` attributes from its programs, so they cannot report the omission. */
+export async function warnOfTrustedXattrs(
+  directory: string,
+  { warn, signal }: JobStreams,
+): Promise<void> {
+  using files = warn && process.getuid?.() === 0 ? Directory.open(directory) : null;
+  const scan = files?.changeTree('', (_stats, _depth, path) => {
+    signal.throwIfAborted();
+    const found = pathIfTrustedXattr(path);
+    if (found) warn?.(`./${relative(files.realPath(), found)}: trusted.* attributes omitted`);
+    return {};
+  });
+  await scan?.catch(() => warn?.('not all files were checked for trusted.* attributes'));
 }

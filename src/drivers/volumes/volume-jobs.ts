@@ -1,19 +1,24 @@
 /** Measures, exports, imports and backs up the volumes of this node. */
 import { randomUUID } from 'node:crypto';
 import { fstatSync } from 'node:fs';
-import { basename, join, relative } from 'node:path';
+import { basename, join } from 'node:path';
 import { PassThrough, type Readable } from 'node:stream';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { type HostNetworkRule, hostNetworkRefusal } from '../../domain/runtimes/network-mode.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { pathIfTrustedXattr } from '../../lib/linux/special-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import type { VolumeJobs, WorkerDriver } from '../ports.ts';
 import type { VolumeDirectories } from '../process/volumes.ts';
-import { type JobStreams, runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
+import { VolumeCopies } from './copies.ts';
+import {
+  type JobStreams,
+  runSandboxed,
+  type SandboxedCommand,
+  warnOfTrustedXattrs,
+} from './job-sandbox.ts';
 import {
   encodeFailure,
   encodeFrame,
@@ -26,7 +31,7 @@ import restoreScript from './restore.sh' with { type: 'text' };
 
 export interface VolumeJobsDeps {
   readonly volumes: VolumeDirectories;
-  readonly driver: Pick<WorkerDriver, 'check'>;
+  readonly driver: Pick<WorkerDriver, 'check' | 'pidsOf'>;
   readonly clock: Clock;
   /** The owner's host network setting. It applies because restic reaches S3 from the host network. */
   readonly hostNetwork: HostNetworkRule;
@@ -65,10 +70,12 @@ const tarEndBytes = 1024;
 
 export class SandboxedVolumeJobs implements VolumeJobs {
   readonly #deps: VolumeJobsDeps;
+  readonly #copies: VolumeCopies;
   #running = 0;
 
   constructor(deps: VolumeJobsDeps) {
     this.#deps = deps;
+    this.#copies = new VolumeCopies(deps);
   }
 
   async run(job: VolumeJob, input: Readable, share?: string): Promise<Readable> {
@@ -129,7 +136,12 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   async #run(job: VolumeJob, streams: JobStreams, place: string, share: string | undefined) {
     const { volumes, driver } = this.#deps;
     const reading = { ...streams, input: undefined };
+    if ('id' in job) return await this.#copies.run(job, streams, place);
     switch (job.action) {
+      case 'find':
+        return volumes.assertExist(job.names);
+      case 'rename':
+        return await volumes.rename(job.name, job.to);
       case 'measure': {
         const mounts = ['--ro-bind', volumes.path, '/volumes'];
         const paths = job.names.map((name) => `/volumes/${name}`);
@@ -141,7 +153,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         );
       }
       case 'export': {
-        const mounts = await this.#read(job.name, place, job.must_be_idle, streams);
+        const mounts = await this.#read(job, place, job.must_be_idle, streams);
         return await pack(mounts, !job.must_be_idle, reading);
       }
       case 'import':
@@ -194,7 +206,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       const stdin = ['--stdin', '--stdin-filename', snapshotPaths.archive];
       return await restic(['backup', ...own, ...stdin], { input, signal });
     }
-    const mounts = await this.#read(job.name, place, false, streams);
+    const mounts = await this.#read(job, place, false, streams);
     const tolerated = { status: 3, lines: changedFile };
     await restic(
       ['backup', ...own, snapshotPaths.directory],
@@ -227,7 +239,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         restic([], { warn, signal }, { ...options, mounts: ['--bind', path, '/restore/volume'] }),
       );
       if (!into)
-        await pack(await this.#read(name, place, false, { signal }), false, { output, signal });
+        await pack(await this.#read({ name }, place, false, { signal }), false, { output, signal });
     } finally {
       await volumes.close([name], place);
       if (!into) await volumes.remove(name);
@@ -235,23 +247,22 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   }
 
   /** Registers the job as a user of the volume, and returns the options that mount it read-only. */
-  async #read(name: string, place: string, mustBeIdle: boolean, { warn, signal }: JobStreams) {
+  async #read(
+    { name, copy }: { name: string; copy?: string },
+    place: string,
+    mustBeIdle: boolean,
+    { warn, signal }: JobStreams,
+  ) {
     const { volumes } = this.#deps;
     {
       using _ = await volumes.lock([name]);
       if (mustBeIdle) volumes.assertIdle(name);
       await volumes.openForReading(name, place);
     }
-    // The sandbox hides `trusted.*` attributes from tar and restic, so they cannot report the omission.
-    using files = warn && process.getuid?.() === 0 ? Directory.open(volumes.filesOf(name)) : null;
-    const scan = files?.changeTree('', (_stats, _depth, path) => {
-      signal.throwIfAborted();
-      const found = pathIfTrustedXattr(path);
-      if (found) warn?.(`./${relative(files.realPath(), found)}: trusted.* attributes omitted`);
-      return {};
-    });
-    await scan?.catch(() => warn?.('not all files were checked for trusted.* attributes'));
-    return ['--ro-bind', volumes.filesOf(name), snapshotPaths.directory];
+    if (copy === undefined) await warnOfTrustedXattrs(volumes.filesOf(name), { warn, signal });
+    const source =
+      copy === undefined ? volumes.filesOf(name) : this.#copies.stagedFiles(copy, name);
+    return ['--ro-bind', source, snapshotPaths.directory];
   }
 
   async #import(

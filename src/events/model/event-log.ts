@@ -32,6 +32,7 @@ export interface ClusterEvent {
     | 'ca_settled'
     | 'copy_found'
     | 'leader_changed'
+    | 'volume_promoted'
     | 'notice';
   /** The node's name; for a task, the node that it is assigned to. Null if there is none. */
   readonly node: string | null;

@@ -212,7 +212,9 @@ async function storedVolumes(home: string): Promise<readonly string[]> {
   if (!(await lstat(directory).catch(() => undefined))?.isDirectory()) return [];
   const volumes = (await readdir(directory)).filter((name) => /^[A-Za-z0-9]/.test(name));
   const repositories = await readdir(join(directory, '.backups')).catch(() => []);
+  const copies = await readdir(join(directory, '.copies')).catch(() => []);
   return [
+    ...(copies.length > 0 ? ['the copies of replicated volumes'] : []),
     ...volumes.toSorted().map((name) => `volume ${name}`),
     ...repositories.toSorted().map((name) => `the backups of volume ${name.replace(/-\w+$/, '')}`),
   ];

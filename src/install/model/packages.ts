@@ -52,6 +52,7 @@ const helpers = [
   ['iproute2', 'ip'],
   ['nftables', 'nft'],
   ['restic', 'restic'],
+  ['rsync', 'rsync'],
   ['runc', 'runc'],
   ['slirp4netns', 'slirp4netns'],
   ['tar', 'tar'],

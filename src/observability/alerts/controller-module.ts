@@ -29,6 +29,7 @@ interface AlertsModuleDeps {
   certificates(this: void): ReadingInputs['certificates'];
   backup(this: void): ReadingInputs['backup'];
   controllerStates(): ControllersView;
+  replications(this: void): NonNullable<ReadingInputs['replications']>;
   volumeBackups(this: void): NonNullable<ReadingInputs['volumeBackups']>;
   pools(this: void): NonNullable<ReadingInputs['pools']>;
 }
@@ -43,6 +44,7 @@ export function alertsModule(
     certificates,
     backup,
     volumeBackups,
+    replications,
     pools,
     controllerStates,
   }: AlertsModuleDeps,
@@ -61,6 +63,7 @@ export function alertsModule(
     backup,
     controllers: controllerStates,
     volumeBackups,
+    replications,
     pools,
     publishEvents: (all) => events.record(all),
     consoleOrigin,

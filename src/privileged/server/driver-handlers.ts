@@ -6,7 +6,7 @@ import { throwImageNotFound } from '../../drivers/images/model/image-errors.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { AttemptKey, DriverEvents, ImageSource } from '../../drivers/ports.ts';
 import { attemptName } from '../../drivers/process/attempt.ts';
-import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
+import { withResolvedPaths } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { AttemptStart } from '../protocol.ts';
@@ -113,7 +113,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.removeVolume': ({ name }) => driver.removeVolume(name),
     async 'driver.runVolumeJob'({ job, body }) {
       const rules = await readApprovedRules(home, config);
-      const resolved = await withResolvedRepository(job, (mount) =>
+      const resolved = await withResolvedPaths(job, (mount) =>
         sharedDirectories.find(mount, rules, false),
       );
       return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };

@@ -381,7 +381,7 @@ export const rules: readonly Rule[] = [
     isPermanent: false,
     passes: ({ id, volumes }, demand) => volumes?.findStaleOn(id, demand.volumes) === undefined,
     describe: ({ id, volumes }, demand) =>
-      `it is deleting the files of an earlier volume ${volumes?.findStaleOn(id, demand.volumes) ?? ''}`,
+      `it is clearing the files of an earlier volume ${volumes?.findStaleOn(id, demand.volumes) ?? ''}`,
   },
   {
     name: 'volumes in use',

@@ -8,6 +8,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { SecretView } from '../secrets/api.ts';
 import type { VolumeView } from '../volumes/api.ts';
+import { roundedDuration } from '../volumes/model/replication-text.ts';
 
 type Arguments = readonly string[];
 
@@ -61,7 +62,11 @@ export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void>
 
 const volumeFields: Fields<VolumeView> = {
   name: {},
-  is_cache: { title: 'kind', as: (isCache) => (isCache ? 'cache' : 'volume') },
+  is_cache: {
+    title: 'kind',
+    text: (it) => (it.is_cache ? 'cache' : it.set_aside_from ? 'set aside' : 'volume'),
+  },
+  set_aside_from: [],
   node: {},
   is_reachable: {
     title: 'reachable',
@@ -73,6 +78,14 @@ const volumeFields: Fields<VolumeView> = {
   backup: {
     value: (it) => it.backup?.state ?? null,
     tone: (it) => (['failed', 'stale'].includes(it.backup?.state ?? '') ? 'danger' : 'plain'),
+  },
+  replication: {
+    title: 'copy',
+    value: ({ replication: it }) =>
+      it
+        ? `${it.to ?? 'removed node'}: ${it.state}${it.age_ms === null ? '' : `, ${roundedDuration(it.age_ms)} old`}`
+        : null,
+    tone: (it) => (['failed', 'late'].includes(it.replication?.state ?? '') ? 'danger' : 'plain'),
   },
   operation: {
     value: ({ operation }) => (operation?.state === 'running' ? operation.kind : null),
@@ -93,6 +106,15 @@ const volumeDetailView = sparseViewOf<VolumeView>('name', {
     { key: 'backup_schedule', value: (it) => it.backup?.schedule ?? null },
     { key: 'last_backup', value: (it) => it.backup?.succeeded_at ?? null },
     { key: 'next_backup', value: (it) => it.backup?.next_at ?? null },
+  ],
+  set_aside_from: [{ key: 'set_aside_from', value: (it) => it.set_aside_from ?? null }],
+  replication: [
+    { key: 'replication', value: (it) => it.replication?.state ?? null },
+    { key: 'replication_error', value: (it) => it.replication?.error ?? null },
+    { key: 'replicated_to', value: (it) => it.replication?.to ?? null },
+    { key: 'last_copy', value: (it) => it.replication?.copied_at ?? null },
+    { key: 'failover', value: (it) => it.replication?.failover ?? null },
+    { key: 'last_promotion', value: (it) => it.replication?.last_promotion ?? null },
   ],
   operation: [
     { key: 'operation', value: (it) => it.operation?.kind ?? null },

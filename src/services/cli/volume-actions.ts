@@ -7,9 +7,16 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import type { Cli } from '../../cli/cli.ts';
+import { requireConfirmation } from '../../cli/prompt.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
-import type { SnapshotView, VolumeOperationView } from '../volumes/api.ts';
+import type { ReplicationView, SnapshotView, VolumeOperationView } from '../volumes/api.ts';
+import {
+  failoverWarning,
+  lossText,
+  promotionText,
+  roundedDuration,
+} from '../volumes/model/replication-text.ts';
 import { untilReady, withInterruptNote } from './deployment.ts';
 
 type Arguments = readonly string[];
@@ -25,6 +32,11 @@ interface ReplaceFlags {
   readonly on?: string;
   readonly replace?: boolean;
   readonly stop?: boolean;
+}
+
+interface CopyFlags {
+  readonly live?: boolean;
+  readonly maxPause?: number;
 }
 
 const pollMs = 250;
@@ -56,7 +68,7 @@ function repositoryFields(flags: RepositoryFlags) {
 }
 
 /** Waits for an operation, which continues on the controller if this command is interrupted. */
-async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
+async function untilEnded(cli: Cli, started: VolumeOperationView, suggestion?: string) {
   let operation = started;
   const note = `muster: stopped waiting, but the ${started.kind} continues; see muster volumes list`;
   await withInterruptNote(cli, note, async () => {
@@ -67,10 +79,17 @@ async function follow(cli: Cli, started: VolumeOperationView, stop = false): Pro
   });
   const { kind, volume, error } = operation;
   if (error !== null)
-    throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, { details: error });
+    throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, {
+      details: error,
+      suggestion,
+    });
   await printWarnings(cli, operation);
-  await cli.showOne(operationView, operation);
-  if (stop) await untilServicesReady(cli, volume);
+  return operation;
+}
+
+async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
+  await cli.showOne(operationView, await untilEnded(cli, started));
+  if (stop) await untilServicesReady(cli, started.volume);
 }
 
 async function lastOperation(cli: Cli, volume: string) {
@@ -83,9 +102,12 @@ async function printWarnings(cli: Cli, operation: VolumeOperationView | null | u
 
 /** Waits for the services that `--stop` interrupted. Their failure does not undo the operation. */
 async function untilServicesReady(cli: Cli, volume: string): Promise<void> {
+  const volumes = await cli.request('GET /volumes');
+  await untilAllReady(cli, volumes.find(({ name }) => name === volume)?.used_by ?? []);
+}
+
+async function untilAllReady(cli: Cli, users: readonly string[]): Promise<void> {
   const client = await cli.client();
-  const volumes = await client.request('GET /volumes');
-  const users = volumes.find(({ name }) => name === volume)?.used_by ?? [];
   for (const service of await client.all('GET /services')) {
     if (!users.includes(service.name) || service.state !== 'starting') continue;
     const { problem } = await untilReady(cli, client, service);
@@ -101,14 +123,21 @@ const fileError = (action: 'read' | 'write', path: string) => (error: unknown) =
   });
 };
 
-export async function exportVolume(cli: Cli, [name = '', path = '-']: Arguments): Promise<void> {
+export async function exportVolume(
+  cli: Cli,
+  [name = '', path = '-']: Arguments,
+  { live, maxPause }: CopyFlags,
+): Promise<void> {
   if (path === '-' && cli.out.isTty) {
     throw new MusterError('INVALID_ARGUMENT', 'cannot write an archive to a terminal', {
       suggestion: `name a file: muster volumes export ${name} ${name}.tar`,
     });
   }
   if (path !== '-') await access(dirname(path), constants.W_OK).catch(fileError('write', path));
-  const archive: AsyncIterable<Buffer> = await (await cli.client()).exportVolume(name);
+  const archive: AsyncIterable<Buffer> = await (await cli.client()).exportVolume(
+    name,
+    defined({ live, max_pause_ms: maxPause }),
+  );
   // An interrupted export must not replace an earlier archive.
   const partial = `${path}.partial`;
   try {
@@ -173,7 +202,7 @@ export async function moveVolume(
   );
 }
 
-interface BackupFlags extends RepositoryFlags {
+interface BackupFlags extends RepositoryFlags, CopyFlags {
   readonly to?: string;
   readonly schedule?: string;
   readonly timeZone?: string;
@@ -195,6 +224,8 @@ export async function backUpVolume(
     ...{ to, schedule, keep, service, stop, ...repositoryFields(flags) },
     time_zone: flags.timeZone ?? localZone,
     pre_command: preCommand,
+    live: flags.live,
+    max_pause_ms: flags.maxPause,
   });
   if (!off)
     return await follow(
@@ -241,4 +272,92 @@ export async function restoreVolume(
     ...repositoryFields(flags),
   });
   await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), stop);
+}
+
+const replicationView = viewOf<ReplicationView>('name', {
+  name: {},
+  from: {},
+  to: {},
+  state: { tone: ({ state }) => (state === 'late' || state === 'failed' ? 'danger' : 'plain') },
+  age_ms: { title: 'age', as: roundedDuration },
+  every_ms: { title: 'every', as: roundedDuration },
+  pause_ms: { title: 'pause', as: (ms) => `${ms}ms` },
+  failover: {},
+  volumes: {
+    title: 'data',
+    value: (it) => [...it.volumes, ...it.paths].join(', '),
+    mayShrink: true,
+  },
+  error: { mayShrink: true },
+  is_source_online: [],
+  services: [],
+  paths: [],
+  copied_at: [],
+  age_ms_max: [],
+  last_promotion: [],
+});
+
+interface ReplicateFlags extends CopyFlags {
+  readonly to?: string;
+  readonly every?: number;
+  readonly failover?: 'manual' | 'auto';
+  readonly off?: boolean;
+}
+
+export async function replicateVolume(
+  cli: Cli,
+  [id]: Arguments,
+  { to, every, failover, maxPause, off }: ReplicateFlags,
+): Promise<void> {
+  const settings = defined({ to, failover, every_ms: every, max_pause_ms: maxPause });
+  const hasSettings = Object.keys(settings).length > 0;
+  if (!id) {
+    if (hasSettings || off)
+      throw new MusterError('INVALID_ARGUMENT', 'name the volume, project or service to replicate');
+    const empty = 'no replications; start one with: muster volumes replicate NAME --to NODE';
+    return await cli.showList(
+      replicationView,
+      await cli.request('GET /volume-replications'),
+      empty,
+    );
+  }
+  if (off) {
+    if (hasSettings)
+      throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with other settings');
+    await cli.request('DELETE /volumes/:id/replication', { id });
+    return await cli.note(`muster: ${id} is no longer replicated`);
+  }
+  const started = await cli.request('POST /volumes/:id/replication', { id, ...settings });
+  if (failover === 'auto') await cli.note(`muster: warning: ${failoverWarning}`);
+  await untilEnded(
+    cli,
+    started,
+    `Muster will retry; to end that, run: muster volumes replicate ${id} --off`,
+  );
+  const replication = await cli.request('GET /volumes/:id/replication', { id });
+  await cli.showOne(replicationView, replication);
+  await cli.note(lossText(replication));
+  await untilAllReady(cli, replication.services);
+}
+
+export async function promoteVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  { yes, lastCopy }: { readonly yes?: boolean; readonly lastCopy?: boolean },
+): Promise<number> {
+  const before = await cli.request('GET /volumes/:id/replication', { id });
+  const usesLastCopy = lastCopy === true || !before.is_source_online;
+  await cli.note(promotionText(before, usesLastCopy));
+  if (!yes && !(await requireConfirmation(cli, 'a promotion needs confirmation'))) return 1;
+  const started = await cli.request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy });
+  await untilEnded(
+    cli,
+    started,
+    usesLastCopy ? undefined : 'if the current files are lost, pass --last-copy',
+  );
+  const after = await cli.request('GET /volumes/:id/replication', { id });
+  await cli.showOne(replicationView, after);
+  await cli.note(`muster: ${after.last_promotion}`);
+  await untilAllReady(cli, after.services);
+  return 0;
 }

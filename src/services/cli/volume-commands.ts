@@ -1,4 +1,5 @@
 /** Command definitions for transferring, backing up and restoring volumes. */
+import { Option } from 'commander';
 import { leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 
 const stop = [
@@ -6,6 +7,16 @@ const stop = [
   'stop the services that use the volume, and start them again afterwards',
 ] as const;
 const repository = '/DIRECTORY, NODE, NODE:/DIRECTORY or s3:URL';
+
+const maxPause = [
+  '--max-pause <duration>',
+  'longest pause of the writers for a consistent copy (default: 5s)',
+  { minMs: 100, maxMs: 60_000 },
+] as const;
+const live = [
+  '--live',
+  'read the files while they change, instead of taking a consistent copy',
+] as const;
 
 function withReplaceFlags(command: MusterCommand): MusterCommand {
   return command
@@ -38,7 +49,10 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
   leaf(volumes, 'export <name> [file]', 'write a volume to a tar archive', [
     ['muster volumes export data data.tar.gz', 'compress with gzip'],
     ['muster volumes export data | tar -t', 'write to stdout'],
-  ]).action(run(async () => (await actions()).exportVolume));
+  ])
+    .duration(...maxPause)
+    .option(...live)
+    .action(run(async () => (await actions()).exportVolume));
 
   withReplaceFlags(
     leaf(volumes, 'import <name> [file]', 'create a volume from a tar archive', [
@@ -53,12 +67,36 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
     .option(...stop)
     .remoteAction(run(async () => (await actions()).moveVolume));
 
+  leaf(volumes, 'replicate [name]', 'keep a recent copy of a volume or project on another node', [
+    ['muster volumes replicate shop_data --to nas --every 5m', 'with the rest of its project'],
+    ['muster volumes replicate shop --failover auto', 'start on nas if its node fails'],
+    ['muster volumes replicate', 'list the replications'],
+  ])
+    .option('--to <node>', 'node that receives the copies')
+    .duration('--every <duration>', 'interval between copies (default: 5m)', {
+      minMs: 10_000,
+      maxMs: 7 * 86_400_000,
+    })
+    .addOption(
+      new Option('--failover <mode>', 'auto needs three controllers (default: manual)').choices([
+        'manual',
+        'auto',
+      ]),
+    )
+    .duration(...maxPause)
+    .option('--off', 'end the replication, and delete the copy')
+    .remoteAction(run(async () => (await actions()).replicateVolume));
+
+  leaf(volumes, 'promote <name>', 'move a replicated volume or project to the node of its copy', [
+    ['muster volumes promote shop_data', 'shows the age of the copy, and asks'],
+  ])
+    .option('--last-copy', 'take no final copy, even if the current node is online')
+    .option('-y, --yes', 'skip the confirmation')
+    .remoteAction(run(async () => (await actions()).promoteVolume));
+
   withRepositoryFlags(
     leaf(volumes, 'backup <name>', 'back up a volume with restic, now and on a schedule', [
-      [
-        'muster volumes backup data --to nas --schedule @daily --stop',
-        'to another node, every night',
-      ],
+      ['muster volumes backup data --to nas --schedule @daily', 'to another node, every night'],
       [
         "muster volumes backup db --to /mnt/usb --pre-command 'pg_dumpall >$PGDATA/all.sql'",
         'dump first',
@@ -75,6 +113,8 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       .option('--pre-command <command>', 'shell command to run in the service before each backup')
       .option('--service <name>', 'service for --pre-command, if several use the volume')
       .option(...stop)
+      .duration(...maxPause)
+      .option(...live)
       .option('--off', 'delete the saved settings, and keep the snapshots'),
   ).remoteAction(run(async () => (await actions()).backUpVolume));
 

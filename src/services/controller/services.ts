@@ -5,8 +5,9 @@
 
 import { activityIntervalMs, idleMsMin } from '../../gateway/model/idle.ts';
 import { isDeepStrictEqual } from 'node:util';
+import { derivedSpec } from '../../domain/tasks/admitted-spec.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
-import { blobsOf } from '../../domain/tasks/storage-spec.ts';
+import { blobsOf, mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../domain/tasks/timing.ts';
 import type { ServiceRoutes } from '../../gateway/model/routes.ts';
 import { toHex } from '../../lib/bytes.ts';
@@ -68,6 +69,11 @@ export interface ServicesDeps {
   publishRoutes(nodeIds?: readonly string[]): void;
   /** Whether the owner is below the quota of volumes. */
   mayCreateVolumes(owner: string): boolean;
+  /** See `Volumes.replicaRule`. Call `replan` when a service is no longer held. */
+  replicaRule?(
+    service: ServiceRecord,
+    all: readonly ServiceRecord[],
+  ): 'held' | 'leased' | undefined;
 }
 
 /**
@@ -218,6 +224,28 @@ export class Services implements Reconciler {
     this.#scheduleReconcile(service);
   }
 
+  /** Returns the steps that store the services, and put their projects on another node. */
+  stepsToMove(services: readonly ServiceRecord[], nodeId: string): readonly Step[] {
+    const projects = this.projects.flatMap((project) => {
+      const own = services.filter((service) => service.project?.name === project.name);
+      if (own.length === 0) return [];
+      const before = mountedVolumesOf(...this.inProject(project.name).map(({ spec }) => spec));
+      const added = mountedVolumesOf(...own.map(({ spec }) => spec)).filter(
+        (it) => !before.includes(it),
+      );
+      return this.#projects.put(project.name, {
+        ...project,
+        nodeId: project.nodeId && nodeId,
+        volumes: [...project.volumes, ...added],
+      });
+    });
+    return [...projects, ...services.map((service) => this.#services.put(service.name, service))];
+  }
+
+  replan(): void {
+    for (const service of this.all) this.#scheduleReconcile(service);
+  }
+
   #scheduleReconcile({ id }: ServiceRecord): void {
     this.#due.set(id, 0);
     this.#deps.wake();
@@ -332,6 +360,8 @@ export class Services implements Reconciler {
     if (service !== state.service) out.steps.push(this.#services.put(name, service));
     out.stop.push(...plan.stop);
     if (start[0] === undefined) return;
+    const rule = this.#deps.replicaRule?.(service, this.all);
+    if (rule === 'held') return;
     // Replicas may fill the task queue to twice its normal limits, so that a queue full of
     // submitted tasks does not block them. A service's first replica is always admitted.
     const admitted = slots.take(owner, start[0], start.length, 2);
@@ -339,7 +369,12 @@ export class Services implements Reconciler {
     if (count < start.length) this.#planBefore(id, state.at.nowMs + queueFullRetryMs);
     const group = { kind: 'service', id, generation } as const;
     const request = requestId === undefined ? undefined : { id: requestId };
-    for (const spec of start.slice(0, count)) out.start.push({ owner, spec, group, request });
+    for (const planned of start.slice(0, count)) {
+      const spec = rule
+        ? derivedSpec(planned, { ...planned, on_disconnect: 'exclusive' })
+        : planned;
+      out.start.push({ owner, spec, group, request });
+    }
   }
 
   #stopRemoved(serviceId: string, tasks: DispatcherView, { stop }: ReconcileResult): void {

@@ -8,6 +8,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { effects } from './model/plan.ts';
+import { survivalAnswers } from './model/survival.ts';
 
 export const FailurePlan = namedObject('FailurePlan', {
   node: Type.String(),
@@ -28,7 +29,23 @@ export const FailurePlan = namedObject('FailurePlan', {
 });
 export type FailurePlanView = Wire<typeof FailurePlan>;
 
+const ApplicationSurvival = namedObject('ApplicationSurvival', {
+  name: Type.String({ description: 'a Compose project, or a service outside a project' }),
+  survives: Type.Enum([...survivalAnswers], {
+    description: '`manual`: after its copy is promoted',
+  }),
+  reason: Type.String(),
+  command: nullable(Type.String({ description: 'the next step towards `yes`' })),
+});
+export type SurvivalView = Wire<typeof ApplicationSurvival>;
+
 export const failurePlans = defineEndpoints('nodes', {
+  survival: endpoint({
+    route: 'GET /survival',
+    summary: 'Report whether each application would survive the loss of its machine',
+    role: 'viewer',
+    output: Type.Array(refTo(ApplicationSurvival)),
+  }),
   show: endpoint({
     route: 'GET /nodes/:id/failure-plan',
     summary: 'Predict which workloads would move and which would stop if a node failed',

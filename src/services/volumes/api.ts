@@ -1,5 +1,6 @@
 /** API schema and endpoints for volumes and caches. */
 
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -10,10 +11,11 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { backupStates } from './model/backup.ts';
+import { replicationStates } from './model/replication-text.ts';
 
 export const VolumeOperation = namedObject('VolumeOperation', {
   id: Type.String(),
-  kind: Type.Enum(['export', 'import', 'move', 'backup', 'restore']),
+  kind: Type.Enum(['export', 'import', 'move', 'backup', 'restore', 'replication', 'promotion']),
   volume: Type.String(),
   state: Type.Enum(['running', 'succeeded', 'failed']),
   error: nullable(Type.String()),
@@ -38,6 +40,41 @@ const Backup = Type.Object({
   next_at: nullable(Time),
 });
 
+const failover = Type.Enum(['manual', 'auto'], {
+  description:
+    '`auto` needs three controllers, and stops the services while their node has no controller',
+});
+
+export const Replication = namedObject('VolumeReplication', {
+  name: Type.String({ description: 'the volume, project or service for which it was set up' }),
+  from: nullable(
+    Type.String({ description: 'node that runs the application; null if it was removed' }),
+  ),
+  is_source_online: Type.Boolean(),
+  to: nullable(
+    Type.String({ description: 'node that receives the copies; null if it was removed' }),
+  ),
+  services: Type.Array(Type.String()),
+  volumes: Type.Array(Type.String()),
+  paths: Type.Array(Type.String(), {
+    description: 'host paths, which a promotion turns into volumes',
+  }),
+  every_ms: Type.Integer(),
+  failover,
+  state: Type.Enum([...replicationStates]),
+  error: nullable(Type.String()),
+  copied_at: nullable(Time),
+  age_ms: nullable(
+    Type.Integer({ description: 'age of the copy; a failover loses all later writes' }),
+  ),
+  age_ms_max: Type.Integer({
+    description: 'an older copy is late, and is not promoted automatically',
+  }),
+  pause_ms: nullable(Type.Integer({ description: 'how long the last copy paused the writers' })),
+  last_promotion: nullable(Type.String({ description: 'what the last promotion moved and lost' })),
+});
+export type ReplicationView = Wire<typeof Replication>;
+
 export const Volume = namedObject('Volume', {
   name: Type.String({
     description: 'for a cache, includes the account and node: `user:ann/pip@nas`',
@@ -60,6 +97,13 @@ export const Volume = namedObject('Volume', {
     Type.Integer({ description: 'disk space at the last measurement; null for a cache' }),
   ),
   backup: nullable(Backup),
+  ...optional({
+    replication: Type.Object(Replication.properties),
+    set_aside_from: Type.String({
+      description:
+        'the volume that had these files until a copy, which may be older, replaced them',
+    }),
+  }),
   operation: nullable(
     Type.Object(VolumeOperation.properties, { description: 'the running or the last operation' }),
   ),
@@ -73,6 +117,33 @@ const repository = text('`/DIRECTORY` on the volume’s node, `NODE`, `NODE:/DIR
 const stop = Type.Boolean({
   description: 'stop the services that use the volume, and start them again afterwards',
 });
+
+export const copyOptions = optional({
+  live: Type.Boolean({
+    description: 'read the files while they change, instead of pausing their writers',
+  }),
+  max_pause_ms: Type.Integer({
+    minimum: 100,
+    maximum: driverLimits.copyPauseMsMax,
+    description: 'longest pause of the writers; default 5000',
+  }),
+});
+
+const application = text('a volume, a Compose project or a service', 256);
+const ReplicateRequest = Type.Object({
+  id: application,
+  max_pause_ms: copyOptions.max_pause_ms,
+  ...optional({
+    to: text('node that receives the copies; required at first', 256),
+    every_ms: Type.Integer({
+      minimum: 10_000,
+      maximum: 7 * 86_400_000,
+      description: 'default: five minutes',
+    }),
+    failover,
+  }),
+});
+export type ReplicateRequest = Wire<typeof ReplicateRequest>;
 
 const repositoryOptions = optional({
   password_secret: { ...SecretName, description: 'default: `RESTIC_PASSWORD`' },
@@ -92,6 +163,7 @@ export const replaceOptions = optional({
 const BackupRequest = Type.Object({
   id: VolumeName,
   ...repositoryOptions,
+  ...copyOptions,
   ...optional({
     to: repository,
     schedule: text('cron expression', 256),
@@ -187,6 +259,54 @@ export const volumes = defineEndpoints('services', {
     input: RestoreRequest.properties,
     output: refTo(VolumeOperation),
     audit: ({ id, into = id }) => ({ action: 'volume.restore', subject: into }),
+  }),
+  replications: endpoint({
+    route: 'GET /volume-replications',
+    summary: 'List the replicated applications',
+    role: 'viewer',
+    output: Type.Array(refTo(Replication)),
+  }),
+  replication: endpoint({
+    route: 'GET /volumes/:id/replication',
+    summary: 'Show the replication that covers a volume, project or service',
+    role: 'viewer',
+    input: { id: application },
+    output: refTo(Replication),
+  }),
+  replicate: endpoint({
+    route: 'POST /volumes/:id/replication',
+    summary: 'Copy the data of an application to another node, now and at an interval',
+    description: `Omitted settings keep their values. ${polled}`,
+    role: 'owner',
+    input: ReplicateRequest.properties,
+    output: refTo(VolumeOperation),
+    audit: ({ id, to = '' }) => ({ action: 'volume.replicate', subject: id, details: to }),
+  }),
+  stopReplication: endpoint({
+    route: 'DELETE /volumes/:id/replication',
+    summary: 'End a replication, and delete its copy',
+    description: 'Fails if the copy may be the only one that is left.',
+    role: 'owner',
+    input: { id: application },
+    output: Type.Object({}),
+    audit: ({ id }) => ({ action: 'volume.replicate.off', subject: id }),
+  }),
+  promote: endpoint({
+    route: 'POST /volumes/:id/promote',
+    summary: 'Move a replicated application to the node that has its copy',
+    description: polled,
+    role: 'owner',
+    input: {
+      id: application,
+      last_copy: Type.Optional(
+        Type.Boolean({
+          description:
+            'take no final copy, and lose the writes since the last one; required if the source is offline',
+        }),
+      ),
+    },
+    output: refTo(VolumeOperation),
+    audit: ({ id }) => ({ action: 'volume.promote', subject: id }),
   }),
   operation: endpoint({
     route: 'GET /volume-operations/:id',

@@ -31,7 +31,9 @@ import type { GrantedAccess } from '../grants/controller.ts';
 import type { Secrets } from '../secrets/controller.ts';
 import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
 import { VolumeBackups } from './controller/backups.ts';
+import { Copier } from './controller/copier.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
+import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
 import { VolumeSizes } from './controller/sizes.ts';
 import { StaleCopies } from './controller/stale-copies.ts';
 import { VolumeTransfers } from './controller/transfers.ts';
@@ -53,7 +55,10 @@ export function volumesModule(
   return { ...module, volumes };
 }
 
-interface TransfersModuleDeps extends TaskCreators {
+interface TransfersModuleDeps
+  extends TaskCreators,
+    Pick<ReplicationDeps, 'events' | 'accountOf' | 'controllerStates'> {
+  readonly services: Services;
   readonly granted: GrantedAccess;
   readonly access: Authoriser;
   readonly volumes: Volumes;
@@ -72,26 +77,33 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const { store, clock, log, cluster } = context;
   const stopped = new AbortController();
   const jobs = new NodeJobs(given.logs, clock);
-  const staleCopies = new StaleCopies(given);
-  const deps = { ...given, store, clock, log, jobs, staleCopies, stopping: stopped.signal };
+  const staleCopies = new StaleCopies({ ...given, jobs, stopping: stopped.signal });
+  const copier = new Copier({ ...given, jobs, staleCopies, clock });
+  const deps = { ...given, store, clock, log, jobs, staleCopies, copier, stopping: stopped.signal };
   const transfers = new VolumeTransfers(deps);
   const backups = new VolumeBackups({ ...deps, transfers, clusterId: cluster.id });
+  const replications = new VolumeReplications({ ...deps, transfers });
   const sizes = new VolumeSizes(jobs, clock);
   const module: ControllerModule = {
     async start() {
       await backups.start();
       staleCopies.start(clock);
+      replications.start();
     },
     async stop() {
       await staleCopies.stop();
+      await replications.stop();
       backups.stop();
       stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
     },
     addEndpoints(endpoints) {
-      endpoints.add(volumeEndpoints, volumeOperations({ ...deps, transfers, backups, sizes }));
+      endpoints.add(
+        volumeEndpoints,
+        volumeOperations({ ...deps, transfers, backups, replications, sizes }),
+      );
     },
   };
-  return { ...module, transfers, backups, jobs, audit: given.audit };
+  return { ...module, transfers, backups, replications, jobs, audit: given.audit };
 }
 
 interface VolumeDeps extends TaskCreators {
@@ -102,6 +114,8 @@ interface VolumeDeps extends TaskCreators {
   readonly access: Authoriser;
   readonly transfers: VolumeTransfers;
   readonly backups: VolumeBackups;
+  readonly replications: VolumeReplications;
+  readonly staleCopies: StaleCopies;
   readonly sizes: VolumeSizes;
   readonly stopping: AbortSignal;
 }
@@ -109,10 +123,12 @@ interface VolumeDeps extends TaskCreators {
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
   const { volumes, nodeDirectory, queue, links, access, transfers, backups, sizes } = deps;
+  const { replications, staleCopies } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
-  const view = (volume: VolumeRecord): VolumeView => {
+  const view = (volume: VolumeRecord, replicated = replications.list()): VolumeView => {
+    const replication = replicated.find((one) => one.volumes.includes(volume.name));
     const node = nodeOf(volume);
     return {
       name: volume.name,
@@ -123,6 +139,8 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       used_by: usersOf(volume.name),
       size_bytes: sizes.of(volume),
       backup: backups.viewOf(volume),
+      ...(replication && { replication }),
+      ...(volume.setAsideFrom && { set_aside_from: volume.setAsideFrom }),
       operation: transfers.latest(volume.name),
       created_at: isoTime(volume.createdAt),
     };
@@ -132,7 +150,8 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
     async list() {
       const isReachable = (volume: VolumeRecord) => nodeOf(volume)?.state === 'online';
       await sizes.refresh(volumes.all.filter(isReachable), deps.stopping);
-      const all = [...volumes.all.map(view), ...caches.list()];
+      const replicated = replications.list();
+      const all = [...volumes.all.map((volume) => view(volume, replicated)), ...caches.list()];
       return all.toSorted((a, b) => compareNames(a.name, b.name));
     },
     move: ({ id, node, stop }, { caller }) => transfers.move(caller, id, node, stop).view,
@@ -144,15 +163,25 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
     },
     snapshots: (request, { caller }) => backups.snapshots(caller, request),
     restore: async (request, { caller }) => (await backups.restore(caller, request)).view,
+    replications: () => replications.list(),
+    replication: ({ id }) => replications.show(id),
+    replicate: async (request, call) => (await replications.replicate(request, call)).view,
+    async stopReplication({ id }, call) {
+      await replications.turnOff(id, call);
+      return {};
+    },
+    promote: ({ id, last_copy }, { caller }) => replications.promote(caller, id, last_copy).view,
     operation: ({ id }) => transfers.operation(id),
     remove: async ({ id: name }, call) => {
       const { caller, commit } = call;
       const volume = volumes.find(name);
       if (volume === undefined) return await caches.remove(name, call);
       access.require(caller, 'volume.manage', volume);
+      await staleCopies.clear(volume);
       const [user] = usersOf(name);
       if (user !== undefined) throw inUse('volume', name, user);
       transfers.assertNotBusy(name);
+      transfers.assertNotReplicated(name);
       const removed = view(volume);
       // Delete the files first, so that the next user of the name cannot read them.
       if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });

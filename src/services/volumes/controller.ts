@@ -1,5 +1,6 @@
 /** The controller's records of volumes and caches. */
 
+import { randomUUID } from 'node:crypto';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
@@ -16,6 +17,13 @@ import type { AccountOf } from '../../scheduler/active-tasks.ts';
 import { VolumeLocations } from '../../scheduler/placement/volume-locations.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
+import type { ServiceRecord } from '../model/service.ts';
+import {
+  applicationOf,
+  type MovedPath,
+  ownerKey,
+  type ReplicationRecord,
+} from './model/replication.ts';
 
 /** A stored volume. */
 export interface VolumeRecord extends Owned {
@@ -30,6 +38,10 @@ export interface VolumeRecord extends Owned {
   readonly isUnused?: boolean;
   /** The volume held the data of a Compose bind mount, which has since moved to other storage. */
   readonly isSuperseded?: boolean;
+  /** The volume that had these files until a copy on another node, which may be older, replaced them. */
+  readonly setAsideFrom?: string;
+  /** The writable host path that a promotion has replaced with this volume. */
+  readonly movedFrom?: MovedPath;
 }
 
 /** A `--cache` directory, shared by one account's tasks on one node. */
@@ -44,7 +56,15 @@ export interface CacheRecord extends VolumeRecord {
 }
 
 /** The files that a volume has left on its previous node. */
-export type StaleCopy = Pick<VolumeRecord, 'name' | 'nodeId'>;
+export interface StaleCopy extends Pick<VolumeRecord, 'name' | 'nodeId'> {
+  /**
+   * Why the files may be deleted. `moved`: another node has all of them. `copy`: `name` is the id of a
+   * consistent copy that is no longer needed. All other files are set aside.
+   */
+  readonly disposal?: 'moved' | 'copy';
+  /** The volume that the files become. Absent in a record of an earlier release. */
+  readonly keepAs?: string;
+}
 
 const staleCopyId = ({ name, nodeId }: StaleCopy) => `${name}@${nodeId}`;
 
@@ -65,9 +85,18 @@ export class Volumes {
   readonly #staleCopies = new Collection<StaleCopy>('stale-volumes', () => {
     const byNode = Map.groupBy(this.staleCopies, ({ nodeId }) => nodeId);
     this.locations.staleCopies = new Map(
-      byNode.entries().map(([nodeId, copies]) => [nodeId, copies.map(({ name }) => name)]),
+      byNode
+        .entries()
+        .map(([nodeId, copies]) => [
+          nodeId,
+          copies.flatMap(({ name, keepAs = name }) => [name, keepAs]),
+        ]),
     );
   });
+  /** By id. They are loaded here, because they must apply before the first replica is planned. */
+  readonly replications = new Collection<ReplicationRecord>('volume_replications');
+  /** The ids of the replications whose services are stopped for a promotion. */
+  readonly promoting = new Set<string>();
   /** The node of each volume, for the scheduler. */
   readonly locations = new VolumeLocations();
 
@@ -80,7 +109,7 @@ export class Volumes {
 
   async start(): Promise<void> {
     await Promise.all([this.#volumes.load(this.#store), this.#caches.load(this.#store)]);
-    await this.#staleCopies.load(this.#store);
+    await Promise.all([this.#staleCopies.load(this.#store), this.replications.load(this.#store)]);
     for (const { name, nodeId, isUnused } of this.all) {
       this.locations.put(name, nodeId);
       if (!isUnused) this.locations.markCreated(name);
@@ -228,25 +257,96 @@ export class Volumes {
     return this.#staleCopies.all().map(([, copy]) => copy);
   }
 
-  async forgetStaleCopy(copy: StaleCopy): Promise<void> {
-    await commitWith().commit(this.#store, [], [this.#staleCopies.delete(staleCopyId(copy))]);
+  /** Whether replication keeps the service's replicas from starting, or requires a lease for them. */
+  replicaRule(
+    service: ServiceRecord,
+    all: readonly ServiceRecord[],
+  ): 'held' | 'leased' | undefined {
+    const records = this.replications
+      .all()
+      .flatMap(([, record]) =>
+        record.owners.includes(ownerKey(service)) &&
+        applicationOf(record.anchor, all).services.some(({ id }) => id === service.id)
+          ? record
+          : [],
+      );
+    if (records.some((it) => it.activating !== null || this.promoting.has(it.id))) return 'held';
+    return records.some(({ failover }) => failover === 'auto') ? 'leased' : undefined;
+  }
+
+  async commit(steps: readonly Step[]): Promise<void> {
+    await commitWith().commit(this.#store, [], steps);
+  }
+
+  /** @param isMissing The node had no such files, so none were set aside. */
+  async forgetStaleCopy(copy: StaleCopy, isMissing: boolean): Promise<void> {
+    const empty = isMissing ? copy.keepAs : undefined;
+    await this.commit([
+      this.#staleCopies.delete(staleCopyId(copy)),
+      ...(empty ? [this.#volumes.delete(empty)] : []),
+    ]);
+    if (empty) this.locations.delete(empty);
+  }
+
+  stepToDispose(copy: StaleCopy): Step {
+    return this.#staleCopies.put(staleCopyId(copy), copy);
+  }
+
+  /** Returns the steps that make a new volume of the files that a node has under this volume's name. */
+  stepsToSetAside({
+    name,
+    nodeId,
+    owner,
+    ownerId,
+  }: Omit<VolumeRecord, 'createdAt'>): readonly Step[] {
+    const keepAs = `${name.slice(0, 48)}-aside-${randomUUID().slice(0, 6)}`;
+    const createdAt = this.#clock.wallNow();
+    return [
+      this.#locate({ name: keepAs, nodeId, owner, ownerId, createdAt, setAsideFrom: name }),
+      this.stepToDispose({ name, nodeId, keepAs }),
+    ];
   }
 
   /**
-   * Records that the volume's files are now on `volume.nodeId`, and that those on another node are stale.
-   * No task may be using it.
+   * Returns the steps that record the volume on `volume.nodeId`. No task may be using it.
+   * @param isComplete The new node has every write. Otherwise the files on the previous node are set aside.
    */
-  async place(volume: VolumeRecord): Promise<void> {
-    const { name, nodeId } = volume;
-    const left = { name, nodeId: this.find(name)?.nodeId ?? nodeId };
-    const stale = left.nodeId === nodeId ? [] : [this.#staleCopies.put(staleCopyId(left), left)];
-    await commitWith().commit(
-      this.#store,
-      [],
-      [this.#volumes.put(name, { ...volume, isUnused: false }), ...stale],
-    );
-    this.locations.put(name, nodeId);
-    this.locations.markCreated(name);
+  stepsToPlace(volume: VolumeRecord, isComplete: boolean): readonly Step[] {
+    const left = this.find(volume.name) ?? volume;
+    const { name, nodeId } = left;
+    if (nodeId === volume.nodeId) return [this.#locate(volume)];
+    const disposal = isComplete
+      ? [this.stepToDispose({ name, nodeId, disposal: 'moved' })]
+      : this.stepsToSetAside(left);
+    return [this.#locate(volume), ...disposal];
+  }
+
+  /** Records that the files of the volume are now on `volume.nodeId`. See `stepsToPlace`. */
+  async place(volume: VolumeRecord, isComplete = false): Promise<void> {
+    await this.commit(this.stepsToPlace({ ...volume, isUnused: false }, isComplete));
+  }
+
+  /** Returns a step that stores a volume, and keeps the scheduler's location equal to the record. */
+  #locate(volume: VolumeRecord): Step {
+    const { name } = volume;
+    const step = this.#volumes.put(name, volume);
+    const follow = () => {
+      const stored = this.find(name);
+      this.locations.delete(name);
+      if (stored) this.locations.put(name, stored.nodeId);
+      if (stored && !stored.isUnused) this.locations.markCreated(name);
+    };
+    return {
+      write: step.write,
+      apply: () => {
+        const undo = step.apply();
+        follow();
+        return () => {
+          undo();
+          follow();
+        };
+      },
+    };
   }
 
   async remove({ name }: VolumeRecord, commit: AuditedCommit): Promise<void> {

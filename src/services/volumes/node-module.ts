@@ -1,12 +1,13 @@
 /** Node module that runs the controller's jobs on this node's volumes. */
 
-import { Readable } from 'node:stream';
+import { pipeline, Readable, Transform } from 'node:stream';
 import type { Shares } from '../../domain/nodes/shares.ts';
-import type { VolumeJobs } from '../../drivers/ports.ts';
+import type { NodeImages, VolumeJobs } from '../../drivers/ports.ts';
 import {
   encodeFailure,
   hasInput,
-  withResolvedRepository,
+  JobOutputDecoder,
+  withResolvedPaths,
 } from '../../drivers/volumes/model/jobs.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { SharedDirectories } from '../../nodes/inventory/ports.ts';
@@ -14,23 +15,86 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { ControllerClient } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
+import type { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
+import { mayUsePrivateImages } from '../../worker/node/hooks/image.ts';
+import { parseSnapshotReport } from './model/snapshot-report.ts';
+
+/** How long a request waits for its image. It is below the timeout of the control link. */
+const imageWaitMs = 2000;
 
 export interface VolumeAdapters {
+  readonly images: NodeImages;
   readonly volumeJobs: VolumeJobs;
   readonly sharedDirectories: SharedDirectories;
 }
 
 export function volumeJobsModule(
-  { log }: NodeContext,
-  { volumeJobs, sharedDirectories }: VolumeAdapters,
-  { client, shares }: { readonly client: ControllerClient; readonly shares: () => Shares },
+  { log, clock, config, identity }: NodeContext,
+  { images, volumeJobs, sharedDirectories }: VolumeAdapters,
+  {
+    client,
+    shares,
+    frozen,
+  }: {
+    readonly frozen: FrozenAttempts;
+    readonly client: ControllerClient;
+    readonly shares: () => Shares;
+  },
 ): NodeModule {
   async function start({ job, stream_id: streamId }: DataOf<'volume_job'>): Promise<Readable> {
-    const resolved = await withResolvedRepository(job, (mount) =>
+    const resolved = await withResolvedPaths(job, (mount) =>
       sharedDirectories.find(mount, shares(), false),
     );
     const input = hasInput(job) ? await client.openVolumeInput(streamId) : Readable.from([]);
-    return await volumeJobs.run(resolved.job, input, resolved.share);
+    const output = await volumeJobs.run(resolved.job, input, resolved.share);
+    return job.action === 'snapshot' ? watchPause(output, job.pause_ms_max) : output;
+  }
+
+  /** Suspends the health checks of the attempts that a snapshot reports as frozen. */
+  function watchPause(output: Readable, pauseMsMax: number): Readable {
+    const decoder = new JobOutputDecoder();
+    let resume = () => {};
+    const watched = new Transform({
+      transform(chunk: Buffer, _encoding, done) {
+        try {
+          const { pausing } = parseSnapshotReport(decoder.push(chunk).join(''));
+          if (pausing) {
+            resume = frozen.add(pausing);
+            clock.after(pauseMsMax, resume);
+          }
+        } catch {
+          // The controller reports the job's error.
+        }
+        done(null, chunk);
+      },
+    });
+    return pipeline(output, watched, () => resume());
+  }
+
+  /** The downloads in progress, by request. */
+  const pulls = new Map<string, Promise<unknown>>();
+  const stopped = new AbortController();
+
+  async function prepareImage(request: DataOf<'image_prepare'>) {
+    const { name, isolation, account, role, login, archive, build, project } = request;
+    const key = JSON.stringify(request);
+    const isShared = config['worker.private_images'].text === 'everyone';
+    const source = {
+      ...{ name, account, login, isolationLevel: isolation, abort: stopped.signal },
+      isPublicOnly: !(isShared || mayUsePrivateImages(account, role, identity)),
+      ...(archive && {
+        archive: {
+          sha256: archive.sha256,
+          fetch: () => client.openBlob(archive.sha256, archive.size_bytes),
+        },
+      }),
+      ...(build && { build }),
+      ...(project !== undefined && { confirmedProject: project }),
+    };
+    const pull = pulls.get(key) ?? images.pull(source, () => {}).finally(() => pulls.delete(key));
+    pulls.set(key, pull);
+    const late = new Promise<false>((resolve) => clock.after(imageWaitMs, () => resolve(false)));
+    return { is_ready: await Promise.race([pull.then(() => true), late]) };
   }
 
   /** Never rejects: on failure, the controller sees the stream end early. */
@@ -48,5 +112,8 @@ export function volumeJobsModule(
     }
   }
 
-  return { linkHandlers: { volume_job: (request) => void run(request) } };
+  return {
+    stop: async () => stopped.abort(),
+    linkHandlers: { image_prepare: prepareImage, volume_job: (request) => void run(request) },
+  };
 }

@@ -22,7 +22,7 @@ import {
   sendChunks,
   streamingRoutes,
 } from '../../platform/http/streams.ts';
-import { replaceOptions, VolumeOperation } from './api.ts';
+import { copyOptions, replaceOptions, VolumeOperation } from './api.ts';
 import type { volumeTransfersModule } from './controller-module.ts';
 
 const params = Type.Object({ id: VolumeName });
@@ -55,10 +55,11 @@ export function addVolumeRoutes(
             'Only its owner and operators may.',
           ),
           params,
+          querystring: Type.Object(copyOptions, closed),
           response: contentResponses('a tar archive with numeric owners', tarType),
         },
       },
-      async ({ caller, params: { id }, raw }, reply) => {
+      async ({ caller, params: { id }, query, raw }, reply) => {
         const change = { action: 'volume.export', subject: id };
         const volume = await audit.change(caller, 'submitter', change, async (_commit, known) =>
           transfers.authorised(known, id),
@@ -71,7 +72,7 @@ export function addVolumeRoutes(
         return await sendChunks(
           reply,
           headers,
-          (...to) => transfers.export(volume, ...to),
+          (...to) => transfers.export(volume, query, ...to),
           stopping,
         );
       },

@@ -34,6 +34,7 @@ import {
 } from '../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
+import { copiesFeature } from '../../drivers/volumes/model/jobs.ts';
 import { features, portableFeatures } from '../../scheduler/placement/demand.ts';
 import { allowUnisolatedCommand } from '../../scheduler/placement/isolation-gap.ts';
 import { blobPeersFeature } from '../../storage/model/link-messages.ts';
@@ -110,6 +111,7 @@ export function registration(
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
+      ...(isPortable ? [] : [copiesFeature]),
       blobPeersFeature,
       gatewayAuthFeature,
       pingFeature,

@@ -24,6 +24,7 @@ export const helperPackages = [
   'iproute2',
   'nftables',
   'restic',
+  'rsync',
   'runc',
   'slirp4netns',
   'tini',

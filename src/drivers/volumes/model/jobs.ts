@@ -1,4 +1,5 @@
 /** The jobs that a node runs on the files of its volumes, and the format of their output. */
+import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
 import { optional, type Static, Type } from '../../../lib/schema.ts';
 
@@ -25,13 +26,51 @@ const jobOf = <Action extends string, Fields extends Parameters<typeof Type.Obje
   fields: Fields,
 ) => Type.Object({ action: Type.Literal(name), ...fields }, closed);
 
-export const VolumeJob = Type.Union([
-  /** Outputs the lines of `du -k`. */
-  jobOf('measure', {
-    names: Type.Unsafe<readonly string[]>(Type.Array(Name, { maxItems: 1000 })),
+const Names = Type.Unsafe<readonly string[]>(Type.Array(Name, { maxItems: 1000 }));
+
+/** A host path that is copied as the volume `name`. It is in a writable share, or confirmed for `project`. */
+const CopiedPath = Type.Object({ name: Name, source: Text, project: Type.Optional(Name) }, closed);
+export type CopiedPath = Static<typeof CopiedPath>;
+const Paths = Type.Unsafe<readonly CopiedPath[]>(Type.Array(CopiedPath, { maxItems: 1000 }));
+
+/** A line of JSON in the output of `snapshot`. */
+export const SnapshotReport = Type.Object(
+  optional({
+    /** The attempts that are about to be frozen. */
+    pausing: Names,
+    /** `files` are the paths that are no directories. `at` is the end of the pause on the node's clock. */
+    taken: Type.Object({
+      files: Names,
+      at: Type.Number({ minimum: 0 }),
+      pause_ms: Type.Integer({ minimum: 0, maximum: 2 ** 31 }),
+    }),
   }),
-  /** Outputs a tar archive. */
-  jobOf('export', { name: Name, must_be_idle: Type.Boolean() }),
+);
+export type SnapshotReport = Static<typeof SnapshotReport>;
+
+export const VolumeJob = Type.Union([
+  /** Updates the stage of the copy `id` to the state of volumes and paths at one instant. */
+  jobOf('snapshot', {
+    id: Name,
+    names: Names,
+    paths: Paths,
+    pause_ms_max: Type.Integer({ minimum: 1, maximum: driverLimits.copyPauseMsMax }),
+  }),
+  /** Sends the stage to `receive`: first all files by size and time, then the changed ones by content. */
+  jobOf('send', { id: Name, changed_since: Type.Optional(Type.Number({ minimum: 0 })) }),
+  /** The last of the two transfers completes a generation. */
+  jobOf('receive', { id: Name, is_last: Type.Boolean() }),
+  /** Turns the newest generation into volumes, or only checks that it has them. It can be repeated. */
+  jobOf('activate', { id: Name, names: Names, is_check: Type.Boolean() }),
+  jobOf('discard', { id: Name }),
+  /** Fails if a volume or path is missing. */
+  jobOf('find', { names: Names, paths: Paths }),
+  /** Renames an idle volume. Fails with NOT_FOUND if neither name exists. */
+  jobOf('rename', { name: Name, to: Name }),
+  /** Outputs the lines of `du -k`. */
+  jobOf('measure', { names: Names }),
+  /** Outputs a tar archive of the volume, or of its files in the stage of `copy`. */
+  jobOf('export', { name: Name, must_be_idle: Type.Boolean(), copy: Type.Optional(Name) }),
   /** Replaces the volume's files with the tar archive in the input, which may come from `dump`. */
   jobOf('import', { name: Name, is_snapshot: Type.Boolean() }),
   /** Saves a snapshot of the local volume, or of the archive in the input. */
@@ -39,6 +78,7 @@ export const VolumeJob = Type.Union([
     name: Name,
     repository: Repository,
     has_input: Type.Boolean(),
+    copy: Type.Optional(Name),
     /** The host name of the snapshots, which identifies the cluster. */
     host: Name,
   }),
@@ -62,20 +102,35 @@ export const VolumeJob = Type.Union([
   jobOf('exec', { task_id: Name, attempt: Type.Integer({ minimum: 1 }), command: Text }),
 ]);
 export type VolumeJob = Static<typeof VolumeJob>;
+export type CopyJob = Extract<VolumeJob, { id: string }>;
+
+/** The feature of a node that runs `find`, `rename` and each `CopyJob`. */
+export const copiesFeature = 'volume_copies';
 
 export function hasInput(job: VolumeJob): boolean {
-  return job.action === 'import' || (job.action === 'backup' && job.has_input);
+  return (
+    ['import', 'send', 'receive'].includes(job.action) || (job.action === 'backup' && job.has_input)
+  );
 }
 
-/** Resolves the job's repository within the node's writable shares, if it is a directory. */
-export async function withResolvedRepository(
+/** Resolves the job's host paths. Rejects unless the node's owner has shared them. */
+export async function withResolvedPaths(
   job: VolumeJob,
   find: (mount: {
     source: string;
-    writable: true;
+    writable: boolean;
+    project?: string;
     create: boolean;
   }) => Promise<{ path: string; share?: string }>,
 ): Promise<{ readonly job: VolumeJob; readonly share?: string | undefined }> {
+  if ('paths' in job) {
+    // A job reads the files of all owners, which a read-only share does not allow.
+    const paths = job.paths.map(async ({ name, ...mount }) => {
+      const { path } = await find({ ...mount, writable: !mount.project, create: false });
+      return { ...mount, name, source: path };
+    });
+    return { job: { ...job, paths: await Promise.all(paths) } };
+  }
   if (!('repository' in job) || job.repository.kind !== 'directory') return { job };
   const { repository, action } = job;
   const mount = {

@@ -77,6 +77,7 @@ interface AlertsDeps {
   certificates(): ReadingInputs['certificates'];
   backup(): ReadingInputs['backup'];
   controllers(): ReadingInputs['controllers'];
+  replications?(): NonNullable<ReadingInputs['replications']>;
   volumeBackups?(): NonNullable<ReadingInputs['volumeBackups']>;
   pools?(): NonNullable<ReadingInputs['pools']>;
   /** Called when alerts fire or resolve. */
@@ -287,6 +288,7 @@ export class Alerts {
         services: this.#deps.services(),
         certificates: this.#deps.certificates(),
         backup: this.#deps.backup(),
+        replications: this.#deps.replications?.() ?? [],
         volumeBackups: this.#deps.volumeBackups?.() ?? [],
         pools: this.#deps.pools?.() ?? [],
         failures: this.#failures.count(moment.nowMs),

@@ -51,6 +51,12 @@ export interface ReadingInputs {
     readonly state: string;
     readonly summary: string;
   }[];
+  readonly replications?: readonly {
+    readonly name: string;
+    readonly state: string;
+    readonly copied_at: string | null;
+    readonly error: string | null;
+  }[];
   readonly pools?: readonly { readonly name: string; readonly hasFailed: boolean }[];
   /** The description of each node's last result that was outvoted recently, by node id. */
   readonly wrongResults?: ReadonlyMap<string, string>;
@@ -83,6 +89,12 @@ export function readingsOf(
         value,
         text: summary,
       };
+    }),
+    ...(inputs.replications ?? []).map(({ name, state, copied_at: at, error }): Reading => {
+      const age = at === null ? `${name} has no copy` : `the copy of ${name} is from ${at}`;
+      const value = state === 'pending' ? null : Number(state !== 'ok');
+      const text = error === null ? age : `${age}: ${error}`;
+      return { rule: 'volume_replication', subject: name, node: null, nodeId: null, value, text };
     }),
     ...(inputs.pools ?? []).map(poolReading),
     ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),

@@ -18,6 +18,7 @@ export const alertRuleNames = [
   'leader_changed',
   'failover_at_risk',
   'volume_backup',
+  'volume_replication',
   'wrong_result',
   'pool_paused',
   'node_fault',
@@ -181,6 +182,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
   },
   volume_backup: {
     about: 'the backup of a volume has failed or is stale',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
+    recoveryMs: 0,
+  },
+  volume_replication: {
+    about: 'the copy of a replicated volume is late or has failed',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

@@ -57,6 +57,8 @@ import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
 import { labelledDomainsOf } from '../model/translate/traefik.ts';
 import { translateProject } from '../model/translate/translate.ts';
+import { movedMount } from '../../volumes/model/replication.ts';
+import { nodePathOf } from '../model/host-paths.ts';
 import { checkProjectDirectory, checkSecretProject, volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
 
@@ -273,6 +275,12 @@ export class Deployment {
     const current = services.inProject(project.name).flatMap(({ spec }) => volumesOf(spec));
     const known = services.findProject(project.name);
     const { origin, node_directory: nodeDirectory, copy: copies } = this.#request;
+    const moved = volumes.all.flatMap((volume) => {
+      const isOwn = isSameProject(this.#project, volume.project);
+      return isOwn && this.#deps.access.may(this.#caller, 'volume.manage', volume)
+        ? (volume.movedFrom ?? [])
+        : [];
+    });
     return placeProject(this.#scope, {
       version: this.#version,
       nodes: nodes.filter(({ online }) => online),
@@ -314,6 +322,12 @@ export class Deployment {
         ignoresEdits: this.#request.ignore_edits,
         mountedVolume: (name, target) =>
           volumesOf(services.find(name)?.spec).find((mount) => mount.target === target)?.name,
+        movedMount: (bind) => {
+          if (bind.access === 'copied') return undefined;
+          const path = nodePathOf(bind, this.#scope.source.directory, nodeDirectory);
+          const source = origin?.real_paths[path] ?? path;
+          return movedMount({ source, target: bind.target, writable: !bind.isReadOnly }, moved);
+        },
         existingSeed(name) {
           if (volumes.findUsed(name) === undefined) return undefined;
           return current.find((mount) => mount.name === name)?.seed ?? [];

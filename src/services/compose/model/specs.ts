@@ -30,6 +30,8 @@ export interface Surroundings {
   readonly ignoresEdits?: boolean | undefined;
   /** The volume that a stored service mounts at a path. */
   mountedVolume?(service: string, target: string): string | undefined;
+  /** The volume that has replaced the host path of a bind mount since a promotion. */
+  movedMount?(bind: Bind): VolumeMount | undefined;
   /** The name to use for a named volume. */
   volumeName(name: string): string;
   /** The uploaded build context of a service. */
@@ -92,7 +94,8 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   const shown = (path: string) => shownPath(source.directory, path);
   const isCopiedDirectory = (bind: Bind) => {
     const local = source.describe(bind.source);
-    const isCopied = bind.access !== 'shared' && around.hostPath(bind) === undefined;
+    const isCopied =
+      bind.access !== 'shared' && around.hostPath(bind) === undefined && !around.movedMount?.(bind);
     return isCopied && local?.type !== 'file' && !local?.is_too_large;
   };
   const allBinds = () => [...scope.drafts.values()].flatMap(({ binds }) => binds);
@@ -199,7 +202,15 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   for (const bind of draft.binds) {
     const { access, source: path, mayCreate, at } = bind;
     const host = around.hostPath(bind);
-    if (access === 'shared' || host !== undefined) mountFromNode(bind, host);
+    const moved = around.movedMount?.(bind);
+    if (moved) {
+      volumes.push(moved);
+      reports.push(() =>
+        at.note(
+          `${shown(path)} is not used, because a promotion moved its files to the volume ${moved.name}`,
+        ),
+      );
+    } else if (access === 'shared' || host !== undefined) mountFromNode(bind, host);
     else if (source.describe(path)?.type === 'file' && !source.describe(path)?.is_too_large)
       mountFile(bind);
     else if (isCopiedDirectory(bind)) {

@@ -207,6 +207,9 @@ export class VolumeBackups {
       throw new MusterError('INVALID_ARGUMENT', '--service requires --pre-command');
     return {
       ...{ name, owner, ownerId, createdAt, configuredAt, keep, stops },
+      ...(!request.live && {
+        pauseMsMax: request.max_pause_ms ?? serviceLimits.copyPauseMsDefault,
+      }),
       repository: this.#repositoryOf(caller, to, request, volume),
       ...(cron !== undefined && { schedule: { cron, zone } }),
       ...(command !== undefined && {
@@ -368,24 +371,24 @@ export class VolumeBackups {
       host: `muster-${clusterId.slice(0, 8)}`,
     };
     const isRemote = nodeId !== volume.nodeId;
-    const backup = { nodeId, job: { action: 'backup', ...common, has_input: isRemote } } as const;
-    const source = {
-      nodeId: volume.nodeId,
-      job: { action: 'export', name, must_be_idle: false },
-    } as const;
-    const save = () =>
-      isRemote ? jobs.pipe(source, backup, stopping) : jobs.run(backup, stopping);
+    const backup = { action: 'backup', ...common, has_input: isRemote } as const;
+    const save = (source: { readonly copy?: string } = {}) => {
+      if (!isRemote) return jobs.run({ nodeId, job: { ...backup, ...source } }, stopping);
+      const job = { action: 'export', name, must_be_idle: false, ...source } as const;
+      return jobs.pipe({ nodeId: volume.nodeId, job }, { nodeId, job: backup }, stopping);
+    };
     // Do not stop the services again while the repository is still unavailable.
     if (stops && record.error !== undefined)
       await this.#listSnapshots(name, record.repository, nodeId).catch((error: unknown) => {
         if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
       });
     const skipped = await this.#runPreCommand(record);
-    const writers =
-      stops || record.preCommand
-        ? []
-        : transfers.writerWarnings(name, 'pass --stop or --pre-command');
-    const warnings = await (stops ? transfers.exclusively(name, save) : save());
+    const options = { live: record.pauseMsMax === undefined, max_pause_ms: record.pauseMsMax };
+    const saveRunning = () =>
+      record.preCommand && options.live
+        ? save()
+        : transfers.readConsistently(volume, options, stopping, save);
+    const warnings = await (stops ? transfers.exclusively(name, save) : saveRunning());
     await jobs
       .run({ nodeId, job: { action: 'forget', ...common, keep } }, stopping)
       .catch((error: unknown) => {
@@ -397,7 +400,7 @@ export class VolumeBackups {
           },
         );
       });
-    return [...skipped, ...writers, ...warnings];
+    return [...skipped, ...warnings];
   }
 
   async #runPreCommand({ name, preCommand }: BackupRecord): Promise<Warnings> {

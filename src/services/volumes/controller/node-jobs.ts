@@ -1,6 +1,7 @@
 /** Runs volume jobs on nodes, and connects the output of one job to the input of another. */
 import { PassThrough, type Readable } from 'node:stream';
 import {
+  hasInput,
   JobOutputDecoder,
   keepAliveMs,
   type VolumeJob,
@@ -69,8 +70,8 @@ export class NodeJobs {
     return decoder.warnings;
   }
 
-  /** Returns the output of a job as text. */
-  async read(job: PlacedJob, signal: AbortSignal): Promise<string> {
+  /** Returns the output of a job as text, and appends to `warnings`. */
+  async read(job: PlacedJob, signal: AbortSignal, warnings: string[] = []): Promise<string> {
     const chunks: Buffer[] = [];
     let bytes = 0;
     const output = async (chunk: Buffer) => {
@@ -79,36 +80,34 @@ export class NodeJobs {
         throw new MusterError('PAYLOAD_TOO_LARGE', 'the node’s response is too long');
       chunks.push(chunk);
     };
-    await this.run(job, signal, { output });
+    warnings.push(...(await this.run(job, signal, { output })));
     return String(Buffer.concat(chunks));
   }
 
-  /** Passes the output of one job to another. The input of `to` ends only if `from` has succeeded. */
+  /**
+   * Passes the output of one job to another, and the reverse too if `from` has an input. An input ends only
+   * if the other job has succeeded.
+   */
   async pipe(from: PlacedJob, to: PlacedJob, signal: AbortSignal): Promise<readonly string[]> {
-    const input = new PassThrough();
     const failed = new AbortController();
     const either = AbortSignal.any([signal, failed.signal]);
-    let resume = () => {};
-    input.on('error', () => {}).on('drain', () => resume());
-    either.addEventListener('abort', () => {
-      input.destroy(new Error('the transfer failed'));
-      resume();
-    });
-    const output = async (chunk: Buffer) => {
-      if (!either.aborted && !input.write(chunk))
-        await new Promise<void>((resolve) => (resume = resolve));
+    const [forward, back] = [channel(either), hasInput(from.job) ? channel(either) : undefined];
+    const run = async (job: PlacedJob, reads: typeof back, writes: typeof back) => {
+      const streams = {
+        ...(reads && { input: reads.input }),
+        ...(writes && { output: writes.output }),
+      };
+      const warnings = await this.run(job, either, streams);
+      writes?.input.end();
+      return warnings;
     };
-    const jobs = [
-      this.run(from, either, { output }).then((warnings) => {
-        input.end();
-        return warnings;
-      }),
-      this.run(to, either, { input }),
-    ];
+    const jobs = [run(from, back, forward), run(to, forward, back)];
     const results = await Promise.all(
       jobs.map((job) => job.catch((error: unknown) => failed.abort(error))),
     );
     failed.signal.throwIfAborted();
+    // Release the listeners of the channels, which `signal` would otherwise keep alive.
+    failed.abort();
     return results.flatMap((warnings) => warnings ?? []);
   }
 
@@ -119,4 +118,20 @@ export class NodeJobs {
     this.#inputs.delete(streamId);
     return pending.input;
   }
+}
+
+/** Connects an output to an input, with backpressure. */
+function channel(signal: AbortSignal) {
+  const input = new PassThrough();
+  let resume = () => {};
+  input.on('error', () => {}).on('drain', () => resume());
+  signal.addEventListener('abort', () => {
+    input.destroy(new Error('the transfer failed'));
+    resume();
+  });
+  const output = async (chunk: Buffer) => {
+    if (!signal.aborted && !input.write(chunk))
+      await new Promise<void>((resolve) => (resume = resolve));
+  };
+  return { input, output };
 }

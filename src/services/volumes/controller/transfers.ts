@@ -10,7 +10,7 @@ import { randomUUID } from 'node:crypto';
 import type { Readable } from 'node:stream';
 import type { Authoriser } from '../../../access/controller.ts';
 import { mountedVolumesOf, writtenVolumesOf } from '../../../domain/tasks/storage-spec.ts';
-import { errorText, MusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -27,6 +27,8 @@ import { specUsers, type TaskCreators } from '../../controller/spec-references.t
 import { serviceLimits } from '../../limits.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { VolumeRecord, Volumes } from '../controller.ts';
+import { applicationOf } from '../model/replication.ts';
+import type { Copier } from './copier.ts';
 import type { JobStreams, NodeJobs } from './node-jobs.ts';
 import type { StaleCopies } from './stale-copies.ts';
 
@@ -34,6 +36,7 @@ export interface TransferDeps extends TaskCreators {
   readonly access: Authoriser;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
+  readonly copier: Copier;
   readonly staleCopies: StaleCopies;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
@@ -52,6 +55,12 @@ export interface ReplaceOptions {
   readonly stop?: boolean | undefined;
   readonly project?: string;
   readonly project_directory?: string;
+}
+
+export interface CopyOptions {
+  /** Read the files while they change, instead of taking a consistent copy. */
+  readonly live?: boolean | undefined;
+  readonly max_pause_ms?: number | undefined;
 }
 
 export type Warnings = readonly string[];
@@ -73,6 +82,9 @@ export class VolumeTransfers {
   readonly #running = new Map<string, VolumeOperationView>();
   /** The volumes of the running exports and imports, whose speed a client controls. */
   readonly #streamed: VolumeRecord[] = [];
+
+  /** By volume, the end of the round of replication that is reading it. It never rejects. */
+  readonly rounds = new Map<string, Promise<unknown>>();
 
   constructor(deps: TransferDeps) {
     this.#deps = deps;
@@ -170,27 +182,41 @@ export class VolumeTransfers {
 
   /** Runs `work` while no task uses the volume. Replicas that it stops start again afterwards. */
   async exclusively(name: string, work: () => Promise<Warnings>): Promise<Warnings> {
-    const { volumes, queue, clock, stopping } = this.#deps;
+    const { volumes, queue, stopping } = this.#deps;
     const { locations } = volumes;
     const purpose = `the ${this.#running.get(name)?.kind} operation`;
+    if (locations.locks.has(name))
+      throw new MusterError('CONFLICT', `${locations.locks.get(name)} is using volume ${name}`);
     locations.locks.set(name, purpose);
     try {
       this.#assertStoppable(name, true);
-      for (const taskId of locations.usersOf(name))
-        await queue
-          .cancel(taskId, `stopped for ${purpose} on volume ${name}`)
-          .catch(() => undefined);
-      const deadlineMs = clock.now() + stopMsMax;
-      while (locations.usersOf(name).length > 0) {
-        stopping.throwIfAborted();
-        if (clock.now() > deadlineMs)
-          throw new MusterError('TIMEOUT', `the workloads that use volume ${name} did not stop`);
-        await new Promise<void>((resolve) => clock.after(stopPollMs, resolve));
-      }
+      await this.rounds.get(name);
+      await this.stopAll(
+        () => locations.usersOf(name),
+        `stopped for ${purpose} on volume ${name}`,
+        stopping,
+      );
       return await work();
     } finally {
       locations.locks.delete(name);
       if (!stopping.aborted) queue.volumesChanged();
+    }
+  }
+
+  /** Cancels tasks, and waits until none is left. */
+  async stopAll(
+    remaining: () => readonly string[],
+    reason: string,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { queue, clock } = this.#deps;
+    await Promise.allSettled(remaining().map((taskId) => queue.cancel(taskId, reason)));
+    const deadlineMs = clock.now() + stopMsMax;
+    while (remaining().length > 0) {
+      signal.throwIfAborted();
+      if (clock.now() > deadlineMs)
+        throw new MusterError('TIMEOUT', `task ${remaining()[0]} did not stop`);
+      await new Promise<void>((resolve) => clock.after(stopPollMs, resolve));
     }
   }
 
@@ -227,12 +253,51 @@ export class VolumeTransfers {
     if (state !== 'online') throw new MusterError('UNAVAILABLE', `the node ${name} is ${state}`);
   }
 
-  /** Returns a warning if a workload can write to the volume while it is copied. */
-  writerWarnings(name: string, advice: string): Warnings {
+  #hasWriter(name: string): boolean {
     const { volumes, queue } = this.#deps;
     const users = volumes.locations.usersOf(name).map((id) => queue.dispatcher.task(id));
-    if (!users.some((task) => task && writtenVolumesOf(task.spec).includes(name))) return [];
-    return [`a workload was using the volume; for a consistent copy of a database, ${advice}`];
+    return users.some((task) => task && writtenVolumesOf(task.spec).includes(name));
+  }
+
+  /** Runs a job that reads the volume. If a workload writes to it, the job reads a consistent copy. */
+  async readConsistently(
+    { name, nodeId }: VolumeRecord,
+    { live, max_pause_ms: pauseMsMax }: CopyOptions,
+    signal: AbortSignal,
+    read: (source: { readonly copy?: string }) => Promise<Warnings>,
+  ): Promise<Warnings> {
+    const { copier } = this.#deps;
+    const hadWriter = this.#hasWriter(name);
+    if (live || !hadWriter) {
+      const warnings = await read({});
+      if (!hadWriter && !this.#hasWriter(name)) return warnings;
+      return [
+        'a workload was using the volume, so the copy of a database may be inconsistent',
+        ...warnings,
+      ];
+    }
+    const refuse = (error: unknown): never => {
+      throw new MusterError(toMusterError(error).code, `cannot take a consistent copy of ${name}`, {
+        details: `${errorText(error)}; stop the volume's services, raise --max-pause, or pass --live to read the files while they change`,
+      });
+    };
+    using copy = await copier.temporary(nodeId).catch(refuse);
+    const { omissions } = await copier
+      .snapshot({ id: copy.id, fromId: nodeId, names: [name], pauseMsMax }, signal)
+      .catch(refuse);
+    return [...new Set([...omissions, ...(await read({ copy: copy.id }))])];
+  }
+
+  /** Throws CONFLICT if the volume is part of a replicated application. */
+  assertNotReplicated(name: string): void {
+    const { volumes, services } = this.#deps;
+    const covers = volumes.replications
+      .all()
+      .some(([, { anchor }]) => applicationOf(anchor, services.all).volumes.includes(name));
+    if (!covers) return;
+    throw new MusterError('CONFLICT', `the volume ${name} is replicated`, {
+      suggestion: `move it with muster volumes promote ${name}, or first run: muster volumes replicate ${name} --off`,
+    });
   }
 
   /** Counts an export or import until the result is disposed. Throws RESOURCE_EXHAUSTED. */
@@ -254,15 +319,16 @@ export class VolumeTransfers {
 
   async export(
     volume: VolumeRecord,
+    options: CopyOptions,
     output: NonNullable<JobStreams['output']>,
     signal: AbortSignal,
   ) {
     const { name, nodeId } = volume;
     const job = { action: 'export', name, must_be_idle: false } as const;
-    const work = async () => [
-      ...this.writerWarnings(name, 'stop it first'),
-      ...(await this.#deps.jobs.run({ nodeId, job }, signal, { output })),
-    ];
+    const work = () =>
+      this.readConsistently(volume, options, signal, (source) =>
+        this.#deps.jobs.run({ nodeId, job: { ...job, ...source } }, signal, { output }),
+      );
     using _ = this.#claimStream(volume);
     await this.start('export', name, work).ended;
   }
@@ -311,6 +377,7 @@ export class VolumeTransfers {
     const homeId = known?.nodeId ?? defaultNodeId;
     const home = nodeDirectory.list().find(({ id, state }) => id === homeId && state !== 'removed');
     const nodeId = this.#destination(options.node ?? home?.id, known);
+    if (known && nodeId !== known.nodeId) this.assertNotReplicated(name);
     // A service that names the volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
     const { owner, ownerId } = user ?? ownedBy(caller.principal);
@@ -346,20 +413,42 @@ export class VolumeTransfers {
     volume: VolumeRecord,
     work: () => Promise<Warnings>,
   ): Operation {
+    return this.start(kind, volume.name, () => this.#replace(volume, false, work));
+  }
+
+  /** @param isMove Whether `work` copies all files from the previous node, which can then delete them. */
+  #replace(
+    volume: VolumeRecord,
+    isMove: boolean,
+    work: () => Promise<Warnings>,
+  ): Promise<Warnings> {
     const { volumes, staleCopies } = this.#deps;
     const { name, nodeId } = volume;
     const previousId = volumes.find(name)?.nodeId ?? nodeId;
-    return this.start(kind, name, () =>
-      this.exclusively(name, async () => {
-        await staleCopies.delete(volume);
-        const warnings: string[] = [];
-        const write = async () => void warnings.push(...(await work()));
-        await (volumes.find(name) ? write() : volumes.reserve(volume, write));
-        await volumes.place({ ...volume, ...volumes.find(name), nodeId });
-        // The deletion is retried if it outlasts the request, or if the node is offline.
-        await staleCopies.delete({ name, nodeId: previousId }).catch(() => staleCopies.wake());
-        return warnings;
-      }),
+    return this.exclusively(name, async () => {
+      const earlier = this.setAsideWarnings([name]);
+      const warnings: string[] = [];
+      const isNew = volumes.find(name) === undefined;
+      const write = async () => {
+        if (isNew || previousId !== nodeId) await staleCopies.makeRoom(volume);
+        else await staleCopies.clear(volume);
+        warnings.push(...(await work()));
+      };
+      await (isNew ? volumes.reserve(volume, write) : write());
+      await volumes.place({ ...volume, ...volumes.find(name), nodeId }, isMove);
+      // The request is retried if it times out, or if the node is offline.
+      await staleCopies.clear({ name, nodeId: previousId }).catch(() => staleCopies.wake());
+      return [...warnings, ...this.setAsideWarnings([name]).filter((it) => !earlier.includes(it))];
+    });
+  }
+
+  /** Names the volumes that were set aside from these ones. */
+  setAsideWarnings(names: readonly string[]): Warnings {
+    const { volumes, nodeDirectory } = this.#deps;
+    return volumes.all.flatMap(({ name, nodeId, setAsideFrom: from = '' }) =>
+      names.includes(from)
+        ? `the files of ${from} on ${nodeDirectory.live(nodeId)?.name ?? 'a removed node'} may be newer, so they are kept as the volume ${name}`
+        : [],
     );
   }
 
@@ -369,22 +458,47 @@ export class VolumeTransfers {
     node: string,
     stop: boolean | undefined,
   ): Operation {
-    const { jobs, stopping } = this.#deps;
     const source = this.authorised(caller, name);
     const volume = this.planReplacement(caller, name, { node, stop, replace: true });
     if (volume.nodeId === source.nodeId)
       throw new MusterError('CONFLICT', `the volume ${name} is already on ${node}`);
     this.#assertOnline(source.nodeId);
     this.#assertUsersCanFollow(volume, source.project?.name);
-    const from = {
-      nodeId: source.nodeId,
-      job: { action: 'export', name, must_be_idle: true },
-    } as const;
-    const to = {
-      nodeId: volume.nodeId,
-      job: { action: 'import', name, is_snapshot: false },
-    } as const;
-    return this.replace('move', volume, () => jobs.pipe(from, to, stopping));
+    return this.start('move', name, () => this.#move(volume, source.nodeId));
+  }
+
+  /** Copies a volume in use twice, so that its services are stopped only for the changes in between. */
+  async #move(volume: VolumeRecord, fromId: string): Promise<Warnings> {
+    const { volumes, copier, jobs, stopping } = this.#deps;
+    const { name, nodeId } = volume;
+    const warnings: string[] = [];
+    const warn = (error: unknown) =>
+      void warnings.push(`the services were stopped for the whole transfer: ${errorText(error)}`);
+    if (volumes.locations.usersOf(name).length > 0) {
+      using copy = await copier.temporary(fromId, nodeId).catch(warn);
+      const source = copy && { id: copy.id, fromId, names: [name] };
+      const first = source && (await copier.round(source, nodeId, null, stopping).catch(warn));
+      if (first) {
+        return await this.#replace(volume, true, async () => {
+          await copier.round({ ...source, isFinal: true }, nodeId, first, stopping);
+          const job = {
+            action: 'activate',
+            id: source.id,
+            names: [name],
+            is_check: false,
+          } as const;
+          await jobs.run({ nodeId, job }, stopping);
+          return first.omissions;
+        });
+      }
+    }
+    for (const id of [fromId, nodeId]) this.#assertOnline(id);
+    const from = { nodeId: fromId, job: { action: 'export', name, must_be_idle: true } } as const;
+    const to = { nodeId, job: { action: 'import', name, is_snapshot: false } } as const;
+    return [
+      ...warnings,
+      ...(await this.#replace(volume, true, () => jobs.pipe(from, to, stopping))),
+    ];
   }
 
   /** Throws CONFLICT if a running replica could not start on the volume's new node. */

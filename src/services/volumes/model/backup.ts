@@ -48,6 +48,8 @@ export interface BackupRecord extends Owned {
   readonly repository: RepositoryRef;
   readonly keep: number;
   readonly stops: boolean;
+  /** The limit for a consistent copy. Absent with `--live`, and in the settings of an earlier release. */
+  readonly pauseMsMax?: number;
   readonly preCommand?: {
     readonly serviceId: string;
     readonly command: string;

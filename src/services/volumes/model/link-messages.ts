@@ -1,8 +1,11 @@
 /** Control link messages for volumes and caches. */
 
-import { VolumeName } from '../../../domain/tasks/spec.ts';
+import { apiRoles } from '../../../domain/roles.ts';
+import { BuildOptions } from '../../../domain/runtimes/build-options.ts';
+import { isolationNames } from '../../../domain/runtimes/isolation.ts';
+import { Sha256, VolumeName } from '../../../domain/tasks/spec.ts';
 import { VolumeJob } from '../../../drivers/volumes/model/jobs.ts';
-import { Type } from '../../../lib/schema.ts';
+import { optional, Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
 
 /** The messages by type. */
@@ -19,6 +22,23 @@ export const volumeMessages = defineMessages({
    */
   volume_job: {
     data: { job: VolumeJob, stream_id: Id },
+  },
+
+  /** Starts to fetch an image that a failover would need. The request is repeated until it is ready. */
+  image_prepare: {
+    data: {
+      name: text(4096),
+      isolation: Type.Enum([...isolationNames]),
+      account: text(512),
+      role: Type.Enum([...apiRoles]),
+      ...optional({
+        login: text(64 << 10),
+        archive: Type.Object({ sha256: Sha256, size_bytes: Type.Integer({ minimum: 0 }) }),
+        build: BuildOptions,
+        project: text(256),
+      }),
+    },
+    response: Type.Object({ is_ready: Type.Boolean() }),
   },
 
   /** Requests deletion of an account's cache. Confirmed by an `ack`. */

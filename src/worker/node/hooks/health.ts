@@ -18,12 +18,14 @@ import { firstTcpPortName, reportsReadiness } from '../../../domain/tasks/port-s
 import type { Driver } from '../../../drivers/ports.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LocalPorts } from '../../../lib/ports/network.ts';
+import type { FrozenAttempts } from '../../model/frozen-attempts.ts';
 import type { AttemptHook, StartedAttempt } from '../attempt-hook.ts';
 
 interface Deps {
   readonly clock: Clock;
   readonly ports: LocalPorts;
   readonly driver: Pick<Driver, 'check' | 'imageCheck'>;
+  readonly frozen?: FrozenAttempts;
 }
 
 export function healthHook(deps: Deps): AttemptHook {
@@ -37,6 +39,7 @@ export function healthHook(deps: Deps): AttemptHook {
 
 /** Delay before the health check of the image is requested again from a driver that failed. */
 const imageCheckRetryMs = 1000;
+const frozenRetryMs = 250;
 
 /** Probes an attempt's health by TCP, HTTP or command, for as long as it runs. */
 class HealthWatch {
@@ -124,6 +127,13 @@ class HealthWatch {
     const port = ports[name] ?? 0;
     const { ports: ownPorts, driver, clock } = this.#deps;
     const { command, http, timeout_ms: timeoutMs } = settings;
+    using watch = this.#deps.frozen?.watch(`${taskId}.${attempt}`);
+    const postponeIfFrozen = () => {
+      if (watch?.wasFrozen)
+        this.#cancelProbe = clock.after(frozenRetryMs, () => void this.#probe());
+      return watch?.wasFrozen;
+    };
+    if (postponeIfFrozen()) return;
     const check = () =>
       command
         ? driver.check({ taskId, attempt }, command, timeoutMs)
@@ -136,6 +146,7 @@ class HealthWatch {
     const programPort = spec.ports?.[name]?.number ?? port;
     const problem = found?.replace(`port ${port}`, `port ${programPort}`) ?? null;
     if (this.#attempt.finished.aborted) return;
+    if (problem !== null && postponeIfFrozen()) return;
     const before = this.#health;
     const verdict = applyProbe(before, problem, clock.now() - this.#startedMs, settings);
     this.#health = verdict;

@@ -1,7 +1,7 @@
 /** Makes a task's image available to the driver, from an input file, a registry or another node. */
 
 import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
-import { hasRole } from '../../../domain/roles.ts';
+import { type ApiRole, hasRole } from '../../../domain/roles.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { omittedPrefix } from '../../../drivers/images/model/image-paths.ts';
 import type { ImageRequest, NodeImages } from '../../../drivers/ports.ts';
@@ -37,8 +37,7 @@ export function imageHook({
       const { account = '', role = 'submitter', spec } = assignment;
       if (spec.image === undefined || prepared.image !== undefined) return undefined;
       const origin = originOf(files, assignment);
-      const isLocalUser = account === `node:${identity.nodeId}`;
-      const isPublicOnly = !(sharesPrivateImages || isLocalUser || hasRole(role, 'operator'));
+      const isPublicOnly = !(sharesPrivateImages || mayUsePrivateImages(account, role, identity));
       const source = {
         name: spec.image,
         isolationLevel,
@@ -58,6 +57,15 @@ export function imageHook({
       return { image: await timer.measure('image', pull) };
     },
   };
+}
+
+/** Whether an account may use the images and registry logins of the machine. */
+export function mayUsePrivateImages(
+  account: string,
+  role: ApiRole,
+  { nodeId }: Deps['identity'],
+): boolean {
+  return account === `node:${nodeId}` || hasRole(role, 'operator');
 }
 
 async function loginOf(
