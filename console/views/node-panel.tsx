@@ -119,6 +119,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ],
     ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
     ['Addresses', node.addresses.join(', ')],
+    ['Virtual IP', node.virtual_ip],
     ['Reach', node.outbound_only ? 'outbound-only: accepts no connections' : 'direct'],
     ['Local user', node.local_user],
     ['Roles', node.roles.join(', ')],

@@ -291,9 +291,6 @@ export class Controllers {
   }
 }
 
-/** The TTL of the stable name. It is short, so that clients soon find a new leader. */
-const nameTtlSeconds = 5;
-
 interface NamePublisherDeps {
   readonly nameResponder: CreateNameResponder;
   stableName(): string | null;
@@ -321,7 +318,6 @@ export class NamePublisher {
     const responder = deps.nameResponder({
       isPublished: (other) => other === name && deps.holdsLease() && deps.ownerOf(name) === null,
       isPeer: deps.isMemberAddress,
-      ttlSeconds: nameTtlSeconds,
     });
     this.#responder = responder;
     await responder.start();

@@ -35,5 +35,4 @@ export type CreateNameResponder = (options: {
   isPublished(name: string): boolean;
   /** Whether the address belongs to a member of this cluster. */
   isPeer(address: string): boolean;
-  readonly ttlSeconds: number;
 }) => NameResponder;

@@ -9,7 +9,9 @@ import type { Readable } from 'node:stream';
 import type { HostAccounts } from '../accounts/ports.ts';
 import { RegistryClient } from '../drivers/images/cache/registry-client.ts';
 import { registryProcesses } from '../drivers/images/registry-process.ts';
+import type { OfferVirtualIp } from '../gateway/ports.ts';
 import { remoteUpgradeObstacle, runUpgradeStep } from '../install/remote-upgrade.ts';
+import { MusterError } from '../lib/errors.ts';
 import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -49,6 +51,7 @@ export interface Host {
   readonly approvedLendingRules: ApprovedLendingRules;
   /** See `SleepAdapters`. */
   suspend(this: void): Promise<void>;
+  readonly offerVirtualIp: OfferVirtualIp;
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
@@ -95,6 +98,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     readSecretSetting: (name) => connection.call('node.readSecretSetting', { name }),
     approvedLendingRules: () => connection.call('node.approvedLendingRules', {}),
     suspend: async () => await (await connection.channel()).call('node.suspend', {}),
+    offerVirtualIp: () => connection.call('node.offerVirtualIp', {}),
     servers: {
       socketUid: serviceUids.daemon,
       start: async (kind) => await (await connection.channel()).call('server.start', { kind }),
@@ -158,6 +162,8 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
     readSecretSetting: (name) => readSecretSetting(config, name),
     approvedLendingRules: async () => null,
     suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
+    offerVirtualIp: () =>
+      Promise.reject(new MusterError('UNSATISFIABLE', 'the node must be started as root')),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     registries: new RegistryClient(

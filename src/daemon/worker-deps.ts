@@ -105,6 +105,7 @@ export async function createWorkerDeps(
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
     archives: workerArchives(home, context.membership().cluster.id, context.config),
     watcher: createWatcherAdapters(home, clock),
+    offerVirtualIp: host.offerVirtualIp,
     acceptRelay: (leader, relayId, gateway) => acceptRelay(leader, credentials(), relayId, gateway),
     dial: createTlsDialer(credentials),
     controllerServer: (target) =>

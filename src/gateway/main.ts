@@ -182,6 +182,9 @@ class RunningGateway {
       case 'relay':
         this.#relay = message.relay;
         break;
+      case 'ping':
+        this.#send({ kind: 'pong' });
+        break;
       case 'report':
         if (this.#gateway) this.#send({ kind: 'report', report: this.#gateway.report() });
         break;
@@ -308,7 +311,7 @@ async function listenHttps(
 ): Promise<void> {
   const { host, port, ownPorts, consolePort = 0 } = place;
   const hasHttp = !routes.is_tunnel_only && (await mayListenHttp(place, takesOver !== null));
-  const otherPorts = { ownPorts, published, consolePort, hasHttp };
+  const otherPorts = { ownPorts, published, consolePort, hasHttp, virtualIp: place.virtualIp };
   if (takesOver !== null) return await gateway.listen(host, takesOver, otherPorts);
   for (const candidate of port === null ? defaultPorts : [port]) {
     // Test the port first, because listening with SO_REUSEPORT would succeed despite a conflict.

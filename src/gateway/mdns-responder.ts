@@ -48,8 +48,6 @@ export interface MdnsResponderOptions {
    * response is a conflict. Default: true.
    */
   isPeer?(address: string): boolean;
-  /** Shortens the TTL of the responses. */
-  readonly ttlSeconds?: number;
 }
 
 /**
@@ -169,12 +167,7 @@ export class MdnsResponder {
         // Rate-limit unicast responses, or one packet with a forged source and many questions would be
         // amplified.
         if (!isWithinRate()) return;
-        const response = mdnsResponse(
-          name,
-          iface.host,
-          { id: message.id, type },
-          this.#options.ttlSeconds,
-        );
+        const response = mdnsResponse(name, iface.host, { id: message.id, type });
         iface.socket.send(response, from.port, from.address, () => {});
       } else this.#respondLater(iface, name, isUnicast ? from.address : mdns.address);
     }
@@ -192,12 +185,7 @@ export class MdnsResponder {
       const count = this.#waiting.get(name) ?? 0;
       this.#waiting.delete(name);
       if (this.#isStopped || count >= responsesMax || !this.#isFree(name)) return;
-      socket.send(
-        mdnsResponse(name, host, undefined, this.#options.ttlSeconds),
-        mdns.port,
-        to,
-        () => {},
-      );
+      socket.send(mdnsResponse(name, host), mdns.port, to, () => {});
     });
   }
 

@@ -14,8 +14,15 @@ import type { NodeModule } from '../platform/node/module.ts';
 import { servingPort } from '../worker/node/hooks/host-ports.ts';
 import type { Worker } from '../worker/node/worker.ts';
 import { CertificatePrefetch } from './node/certificate-prefetch.ts';
+import { watchVirtualIp } from './node/virtual-ip.ts';
 import { NodeGateway, serviceCertificate } from './node.ts';
-import type { ConsoleRedirect, GatewayProcesses, GatewayStore, ServiceKeys } from './ports.ts';
+import type {
+  ConsoleRedirect,
+  GatewayProcesses,
+  GatewayStore,
+  OfferVirtualIp,
+  ServiceKeys,
+} from './ports.ts';
 
 export interface GatewayNodeAdapters {
   readonly gateways: GatewayProcesses;
@@ -23,6 +30,7 @@ export interface GatewayNodeAdapters {
   readonly gatewayStore: GatewayStore;
   /** Absent if the redirect is turned off. */
   readonly consoleRedirect?: ConsoleRedirect | undefined;
+  readonly offerVirtualIp: OfferVirtualIp;
   readonly driver: WorkerDriver;
   /** Connects the leader's relay to the local gateway. */
   acceptRelay(leader: ControllerTarget, relayId: string, gateway: Endpoint): Promise<void>;
@@ -47,6 +55,7 @@ export function gatewayModule(
     consoleRedirect,
     driver,
     acceptRelay,
+    offerVirtualIp,
     isPortable,
   }: GatewayNodeAdapters,
   { link, worker, apiTarget, isOutbound }: GatewayModuleDeps,
@@ -79,6 +88,7 @@ export function gatewayModule(
     nodeId: identity.nodeId,
     listenAddress: {
       host: textOf(config, 'bind'),
+      virtualIp: config['gateway.virtual_ip'].text ?? undefined,
       ownPorts: reservedPorts(config),
       consolePort: Number(textOf(config, 'ports.https')),
       port: port === null ? null : Number(port),
@@ -99,9 +109,17 @@ export function gatewayModule(
     if (leader && !isPortable) gateway.setRelay({ leader, isOutbound: isOutbound() });
   }
 
+  let virtualIp: ReturnType<typeof watchVirtualIp>;
   const module: NodeModule = {
-    start: () => (isPortable ? undefined : gateway.start()),
-    stop: () => gateway.stop(),
+    async start() {
+      if (isPortable) return;
+      await gateway.start();
+      virtualIp = watchVirtualIp(context, gateway, offerVirtualIp, () => link.renew());
+    },
+    async stop() {
+      await virtualIp?.stop();
+      gateway.stop();
+    },
     linkHandlers: {
       service_routes(routes) {
         if (isPortable) return;

@@ -85,6 +85,7 @@ export class NodeGateway {
   #port = 0;
   #isStopped = false;
   #cancelRetry: () => void = () => {};
+  #onPong: () => void = () => {};
   #reports: ((report: GatewayReport) => void)[] = [];
   /** Serialises operations on the gateway process. */
   #work: Promise<void> = Promise.resolve();
@@ -97,8 +98,16 @@ export class NodeGateway {
   /** Serialises writes to the store. They are separate from `#work`, so that a slow disk delays no route. */
   #saving: Promise<void> = Promise.resolve();
 
+  /** The virtual IP and its state on this node, for display. */
+  virtualIp: string | undefined;
+
   constructor(deps: NodeGatewayDeps) {
     this.#deps = deps;
+  }
+
+  /** Whether the node has the gateway role, and so serves every service. */
+  get hasRole(): boolean {
+    return !this.#routes?.is_tunnel_only && !this.#routes?.gateway_only;
   }
 
   /** The gateway's HTTPS port, or 0 if there is no gateway. */
@@ -265,9 +274,18 @@ export class NodeGateway {
     return report;
   }
 
+  /** Whether the gateway responds in time. One call may be in progress. */
+  async ping(): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    this.#onPong = () => resolve(true);
+    this.#current?.send({ kind: 'ping' });
+    return await promise.finally(this.#deps.clock.after(reportTimeoutMs, () => resolve(false)));
+  }
+
   #isUpToDate({ version, place }: Hello): boolean {
     const { version: ownVersion, listenAddress: own } = this.#deps;
-    const isSamePlace = place?.host === own.host && place.port === own.port;
+    const isSamePlace =
+      place?.host === own.host && place.port === own.port && place.virtualIp === own.virtualIp;
     return version === ownVersion && isSamePlace && place.consolePort === own.consolePort;
   }
 
@@ -376,6 +394,7 @@ export class NodeGateway {
     gateway.listen(
       (message) => {
         if (message.kind === 'here') resolve(message);
+        else if (message.kind === 'pong') this.#onPong();
         else if (message.kind === 'uncaught_error') {
           this.#deps.log.error('uncaught exception in the gateway process', {
             error: message.error,

@@ -33,7 +33,14 @@ export interface GatewayListenAddress {
   readonly ownPorts: readonly number[];
   /** The port to which requests for the node's own name are redirected. Absent or 0 disables that. */
   readonly consolePort?: number;
+  readonly virtualIp?: string | undefined;
 }
+
+/**
+ * Makes the node a candidate for its virtual IP for a few seconds. Resolves with whether it holds the
+ * address, and rejects with the reason if it cannot.
+ */
+export type OfferVirtualIp = () => Promise<boolean>;
 
 /** The daemon's listener on port 443, which is open only while there is no gateway. */
 export interface ConsoleRedirect {
@@ -103,6 +110,8 @@ export type ToGateway =
   | { readonly kind: 'relay'; readonly relay: RelayRoute }
   /** Requests a `report` message. */
   | { readonly kind: 'report' }
+  /** Requests a `pong` message. */
+  | { readonly kind: 'ping' }
   /**
    * Makes the gateway stop accepting connections and exit after the last one closes. `isReplaced`
    * is true if a new gateway now listens on the same ports.
@@ -112,6 +121,7 @@ export type ToGateway =
 
 /** A message from the gateway process to the daemon. */
 export type FromGateway =
+  | { readonly kind: 'pong' }
   | UncaughtErrorReport
   /** The hello message, sent whenever a daemon connects. */
   | {

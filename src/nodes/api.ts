@@ -56,6 +56,11 @@ export const Node = namedObject('Node', {
   lending: nullable(lending),
   roles: Texts,
   address: nullable(Type.String()),
+  virtual_ip: Type.Optional(
+    Type.String({
+      description: '`ADDRESS: held`, `ADDRESS: standby`, or why the node cannot hold it',
+    }),
+  ),
   gateway_port: nullable(Type.Integer({ description: 'port of the gateway on this node' })),
   version: nullable(Type.String()),
   platform: nullable(Type.String()),

@@ -161,6 +161,8 @@ export const privilegedOperations = {
   'node.approvedLendingRules': operation(Nothing).returns<LendingRules>(),
   /** Runs `worker.suspend_command`, if root has allowed the machine to sleep. */
   'node.suspend': operation(Nothing).returns<void>(),
+  /** `OfferVirtualIp`. The address comes from root's configuration. */
+  'node.offerVirtualIp': operation(Nothing).returns<boolean>(),
   /** See `StartRegistryProcess`. */
   'node.startRegistryProcess': operation(
     fields({ name: Text, login: Type.Optional(nullable(Text)), socket }),

@@ -58,6 +58,7 @@ export interface NodeStatus {
   readonly address: string | null;
   /** The port of the node's gateway, or null if it runs none. */
   readonly gatewayPort: number | null;
+  readonly virtualIp?: string;
   /** The node's Muster version, or null if it has never connected. */
   readonly version: string | null;
   /** What the node reported at registration, or null if it has never connected. */

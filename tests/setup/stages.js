@@ -170,6 +170,7 @@ export const stages = [
       'openssh-client',
       'openssh-sftp-server',
       'sqlite3',
+      'keepalived',
       'tinyproxy-bin',
       'busybox',
       'caddy',
@@ -399,6 +400,7 @@ export const stages = [
       'runc',
       'slirp4netns',
       'sqlite3',
+      'keepalived',
     ],
     // A single test may use half of this, and the longest takes 30 minutes by design.
     minutesMax: 130,

@@ -72,6 +72,7 @@ export const systemPackages = /** @type {const} */ ({
   munge: 'munged',
   nftables: 'nft',
   'nghttp2-client': 'h2load',
+  keepalived: 'keepalived',
   nginx: 'nginx',
   openssl: 'openssl',
   parallel: 'parallel',

@@ -27,6 +27,9 @@ const victims = [
   'both nodes',
 ] as const;
 
+const virtualIp = '10.77.0.250';
+const env = { MUSTER_GATEWAY_VIRTUAL_IP: virtualIp };
+
 describe('automatic failover', () => {
   let bed: TestBed;
   let source: MusterNode;
@@ -38,7 +41,7 @@ describe('automatic failover', () => {
 
   useTestBed(async (testBed) => {
     bed = testBed;
-    [source, standby, third] = await bed.cluster(['one', 'two', 'three'], { hasDisk: true });
+    [source, standby, third] = await bed.cluster(['one', 'two', 'three'], { hasDisk: true, env });
     archive = await applicationImage({ after: (clean) => cleaners.push(clean) }, [
       '/usr/bin/sqlite3',
     ]);
@@ -53,7 +56,7 @@ describe('automatic failover', () => {
   async function restart(node: MusterNode) {
     await bed.powerOn(node);
     await serveImage(node.machine, archive);
-    await node.up();
+    await node.up({ env });
   }
 
   /** Completes a copy, and returns the number of rows that it must have. */
@@ -110,7 +113,7 @@ describe('automatic failover', () => {
           await bed.cutPower(source);
         } else await bed.cutPower(source);
         if (!victim.startsWith('the source')) await restart(standby);
-        const { found } = await untilShop(standby);
+        const { found } = await untilShop(standby, virtualIp);
         const elapsedMs = performance.now() - cutMs;
         await restart(source);
         [source, standby] = [standby, source];

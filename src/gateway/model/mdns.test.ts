@@ -20,9 +20,9 @@ test('a response has an A record, the gateway marker and an NSEC record', () => 
   const response = mdnsResponse('web.local', '10.0.0.7');
   const expected = [
     '000084000000000100000002',
-    `${name}000100010000003c00040a000007`,
-    `${name}001000010000003c0007066d7573746572`,
-    `${name}002f00010000003c000e${name}000140`,
+    `${name}000100010000000500040a000007`,
+    `${name}00100001000000050007066d7573746572`,
+    `${name}002f000100000005000e${name}000140`,
   ];
   assert.equal(hex(response), expected.join(''));
   assert.deepEqual(readMdns(response)?.answers, [{ name: 'web.local', isGateway: true }]);

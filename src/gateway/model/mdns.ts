@@ -15,12 +15,10 @@ const pointerChainMax = 16;
 /** Gateways add this TXT record to their responses, to distinguish them from a host that owns the name. */
 const gatewayMarker = 'muster';
 /**
- * The TTL of the records. It is short, so that clients soon stop using the address of a node that
- * has failed.
+ * The TTL of the records in seconds. It is short, so that clients soon stop using the address of a node
+ * that has failed.
  */
-const ttlSeconds = 60;
-/** The TTL in responses to legacy unicast queries (RFC 6762 §6.7). */
-const legacyTtlSeconds = 10;
+const ttl = 5;
 const classInternet = 1;
 /** In the class of a question, this bit requests a unicast response (RFC 6762 §5.4). */
 const unicastBit = 0x8000;
@@ -142,15 +140,12 @@ export function mdnsQuery(name: string): Uint8Array {
  * Encodes a response that gives one IPv4 address of the name and states that it has no IPv6 address.
  *
  * @param question the query, if it was a legacy unicast query, which the response must repeat
- * @param ttlSecondsMax shortens the TTL
  */
 export function mdnsResponse(
   name: string,
   address: string,
   question?: { readonly id: number; readonly type: number },
-  ttlSecondsMax = ttlSeconds,
 ): Uint8Array {
-  const ttl = Math.min(question ? legacyTtlSeconds : ttlSeconds, ttlSecondsMax);
   const additionals: Answer[] = [
     { name, ttl, type: 'TXT', data: gatewayMarker },
     // Without this record, clients would wait for an AAAA response (RFC 6762 §6.1).

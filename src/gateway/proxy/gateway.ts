@@ -87,6 +87,7 @@ interface OtherPorts {
   readonly published: readonly number[];
   /** See `GatewayListenAddress`. */
   readonly consolePort: number;
+  readonly virtualIp: string | undefined;
   /** Whether the gateway should also listen on port 80, if it is permitted to. */
   readonly hasHttp: boolean;
 }
@@ -204,9 +205,16 @@ export class Gateway {
   async listen(
     host: string,
     port: number,
-    { ownPorts = [], published = [], consolePort = 0, hasHttp = false }: Partial<OtherPorts> = {},
+    {
+      ownPorts = [],
+      published = [],
+      consolePort = 0,
+      hasHttp = false,
+      virtualIp,
+    }: Partial<OtherPorts> = {},
   ): Promise<void> {
     this.#consolePort = consolePort;
+    this.#udp.virtualIp = virtualIp;
     const server = this.#createHttpsServer().listen({ host, port, reusePort: true });
     await listening(server);
     const address = server.address();

@@ -19,6 +19,7 @@ import type { LoadBalancer } from './load-balancer.ts';
 import type { Tunnels } from './tunnels.ts';
 
 const tunnelKind = 'udp';
+const bindRetryMs = 1000;
 const sweepMs = 10_000;
 /** Sockets that are being opened, and bytes that wait for each. Datagrams beyond these limits are dropped. */
 const openingMax = 256;
@@ -53,6 +54,7 @@ export class UdpProxy {
   #lastNumber = 0;
   #openingCount = 0;
   #cancelSweep: (() => void) | null = null;
+  virtualIp: string | undefined;
 
   constructor(deps: UdpProxyDeps) {
     this.#deps = deps;
@@ -60,6 +62,25 @@ export class UdpProxy {
 
   /** Starts to bind a socket for the route with this key. The caller closes it. */
   listen(address: string, port: number, routeKey: string): UdpSocket {
+    const socket = this.#bind(address, port, routeKey);
+    const { virtualIp } = this;
+    if (virtualIp === undefined || !['0.0.0.0', '::'].includes(address)) return socket;
+    // A wildcard socket replies from the node's own address, which a client of the virtual IP would ignore.
+    // The second socket can be bound only once the node holds that address.
+    let close = () => {};
+    const bindSecond = () => {
+      const second = this.#bind(virtualIp, port, routeKey);
+      const retry = () => {
+        close();
+        close = this.#deps.clock.after(bindRetryMs, bindSecond);
+      };
+      second.once('error', retry).once('listening', () => second.off('error', retry));
+      close = () => void second.off('error', retry).close();
+    };
+    return socket.once('listening', bindSecond).once('close', () => close());
+  }
+
+  #bind(address: string, port: number, routeKey: string): UdpSocket {
     const socket = createSocket({ type: address.includes(':') ? 'udp6' : 'udp4', reusePort: true });
     const prefix = this.#nextNumber();
     const choose = () => this.#deps.replicas.choose(routeKey, []);

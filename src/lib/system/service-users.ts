@@ -24,6 +24,8 @@ export const serviceUids = {
   egress: firstUid + 5,
   /** The output copier, which writes the logs of attempts. */
   output: firstUid + 6,
+  /** keepalived, which moves the virtual IP. */
+  vrrp: firstUid + 7,
 } as const;
 
 /** Whether this is a data directory that root shares with the daemon, which can create entries in it. */

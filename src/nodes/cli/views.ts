@@ -124,6 +124,7 @@ const nodeFields: Fields<NodeView> = {
         .join(','),
   },
   price: {},
+  virtual_ip: { value: (node) => node.virtual_ip ?? null },
   last_seen_at: { as: timeAndAge },
   joined_at: { as: timeAndAge },
   // Hide these fields, because `machineView` shows them in more detail from the node's own report.

@@ -307,6 +307,7 @@ export function nodeView(node: NodeStatus): NodeView {
     lending: node.lending && lendingView(node.lending),
     roles: node.roles,
     address: node.address,
+    ...(node.virtualIp && { virtual_ip: node.virtualIp }),
     gateway_port: node.gatewayPort,
     version: node.version,
     platform: node.profile?.platform ?? null,

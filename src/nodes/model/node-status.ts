@@ -30,6 +30,7 @@ export function nodeStatus(
     isOutbound: record.outbound !== undefined,
     roles: effectiveRoles(record),
     address,
+    ...(live?.online && registration?.virtual_ip && { virtualIp: registration.virtual_ip }),
     gatewayPort: record.isUntrusted ? null : (registration?.gateway_port ?? null),
     version: registration?.device_info.version ?? null,
     profile: registration && {

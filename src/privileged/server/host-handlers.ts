@@ -3,6 +3,7 @@ import { PamAccounts } from '../../accounts/pam/pam-accounts.ts';
 import { readMachineIds } from '../../cluster/identity/read-machine-ids.ts';
 import { registryProcesses } from '../../drivers/images/registry-process.ts';
 import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
+import { keepalivedFor } from '../../gateway/keepalived.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { readConfigFile } from '../../platform/config/config-file.ts';
@@ -16,6 +17,9 @@ import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import { runSuspendCommand } from '../../sleep/suspend.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
+
+/** Shared by all sessions, so that a daemon that reconnects does not start a second keepalived. */
+let offerVirtualIp: (() => Promise<boolean>) | undefined;
 
 export function hostHandlers(
   { home, config, attemptsDirectory, clock, log, workloads, sockets }: SessionContext,
@@ -44,6 +48,10 @@ export function hostHandlers(
     'node.readConfigFile': () => readConfigFile(home, configFile?.path ?? null),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
     'node.approvedLendingRules': () => readApprovedRules(home, config),
+    'node.offerVirtualIp': (offerVirtualIp ??= keepalivedFor(
+      config['gateway.virtual_ip'].text,
+      clock,
+    )),
     'node.suspend': async () => {
       if (!(await readApprovedRules(home, config)).sleep_after_ms)
         throw new MusterError('PERMISSION_DENIED', 'root has not allowed this machine to sleep');

@@ -14,7 +14,7 @@ import { exposureOf, policyOf, registration } from './node.ts';
 interface StatusDeps {
   readonly worker: Worker;
   readonly measuring: MetricsSampler;
-  readonly gateway: { readonly port: number };
+  readonly gateway: { readonly port: number; readonly virtualIp?: string | undefined };
   /** Free disk space at startup. Null before that. */
   diskBytes(): number | null;
   lendingState(): LendingState;
@@ -42,6 +42,7 @@ export function statusModule(
       isolationLevels: allowedLevels(capabilities, isolationMin),
       policy: policyOf(context.config, capabilities, context.membership().node.roles),
       attempts: worker.attempts(),
+      virtualIp: gateway.virtualIp,
       gatewayPort: gateway.port,
     });
   }

@@ -61,6 +61,7 @@ interface WorkerState {
   readonly attempts: DataOf<'register'>['attempts'];
   /** 0 if the node runs no gateway. */
   readonly gatewayPort: number;
+  readonly virtualIp?: string | undefined;
 }
 
 /** Builds the message that a node sends when its control link opens. */
@@ -132,6 +133,7 @@ export function registration(
       ]),
     ],
     https_port: ports.https,
+    ...(runs.virtualIp && { virtual_ip: runs.virtualIp }),
     ...(runs.gatewayPort > 0 && { gateway_port: runs.gatewayPort }),
   };
 }

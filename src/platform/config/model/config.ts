@@ -186,6 +186,10 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return ipToBytes(text.replace(/%.+$/, '')) === undefined
         ? 'it must be an IP address of this machine, such as 192.168.1.5'
         : null;
+    case 'ipv4':
+      return ipToBytes(text) && !text.includes(':')
+        ? null
+        : 'it must be an IPv4 address, such as 192.168.1.250';
     case 'hosts':
       return hostsProblem(text);
     case 'port':

@@ -7,6 +7,7 @@
 export type SettingKind =
   /** IP address to listen on. */
   | 'address'
+  | 'ipv4'
   /** 0 to 65535; 0 selects any free port. */
   | 'port'
   /** Items of the form `HOST` or `HOST:PORT`; comma-separated in an environment variable or flag. */
@@ -472,6 +473,12 @@ const table = [
     kind: 'public-domain',
     description:
       'base domain of services, whose URLs become `https://NAME.DOMAIN`; default: `local`',
+  },
+  {
+    key: 'gateway.virtual_ip',
+    kind: 'ipv4',
+    description:
+      'unused address in the local subnet, which one healthy gateway with this setting holds; needs root and keepalived',
   },
   {
     key: 'acme.enabled',

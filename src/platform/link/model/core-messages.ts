@@ -58,6 +58,8 @@ export const coreMessages = defineMessages({
       drivers: Type.Array(text(32), { maxItems: 16 }),
       /** Why an installed runtime fails its test. */
       fault: Type.Optional(text(500)),
+      /** The node's virtual IP and its state, for display. */
+      virtual_ip: Type.Optional(text(500)),
       /** The optional task spec features that this node supports. See `featuresOf`. */
       features: Type.Optional(Type.Array(text(32), { maxItems: 64 })),
       isolation_levels: Type.Array(Type.Integer({ minimum: 0, maximum: 4 }), { maxItems: 5 }),
