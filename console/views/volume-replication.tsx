@@ -32,7 +32,7 @@ export function Replications() {
   ] as const;
   return (
     <>
-      <div class="title">
+      <div class="title second">
         <h2>Replication</h2>
         <DialogButton label="Replicate…" onClosed={refresh}>
           {(onClose) => <Replicate onClose={onClose} />}

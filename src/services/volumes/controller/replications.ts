@@ -81,6 +81,7 @@ export class VolumeReplications {
     string,
     { round: number; promotion: number; images: number; versions: string }
   >();
+  #startedMs = 0;
   #loop: Repeater | undefined;
 
   constructor(deps: ReplicationDeps) {
@@ -88,6 +89,7 @@ export class VolumeReplications {
   }
 
   start(): void {
+    this.#startedMs = this.#deps.clock.now();
     const step = async () => {
       // The oldest copy is the first to get a turn.
       for (const { id } of this.#all.toSorted((a, b) => (a.copy?.at ?? 0) - (b.copy?.at ?? 0))) {
@@ -337,6 +339,8 @@ export class VolumeReplications {
     this.#authorise(caller, record);
     if (toId === fromId)
       throw new MusterError('INVALID_ARGUMENT', `${name} is on ${to}; name another node`);
+    if (this.#node(toId)?.isEphemeral)
+      throw new MusterError('INVALID_ARGUMENT', `${to} is ephemeral; name a permanent node`);
     if (toId !== record.toId) {
       throw new MusterError('CONFLICT', `${name} is already replicated to another node`, {
         suggestion: `first run: muster volumes replicate ${name} --off`,
@@ -449,15 +453,16 @@ export class VolumeReplications {
       await this.#update(id, { isFenced: false });
       return true;
     }
+    const from = this.#node(fromId);
     // Do not interrupt the services before a copy has shown that replication works.
-    if (!this.#node(fromId)?.online || (copy === null && !isFenced)) return isFenced;
+    if (!from?.online || (copy === null && !isFenced)) return isFenced;
     const services = this.#applicationOf(record).services.filter((it) =>
       record.owners.includes(ownerKey(it)),
     );
     const unleased = this.#replicasOf({ services }).filter(
       (it) => it.record.spec.on_disconnect !== 'exclusive',
     );
-    await this.#update(id, { isFenced: unleased.length === 0 });
+    await this.#update(id, { isFenced: unleased.length === 0, leaseMs: from.leaseMs });
     for (const task of unleased.filter((it) => it.record.cancelReason === null))
       await this.#deps.queue
         .cancel(task.id, 'replaced by a replica with a lease, for automatic failover')
@@ -500,8 +505,8 @@ export class VolumeReplications {
     const isOpen = mayPromote && !to.draining && to.closedReason === null;
     if (!from?.online) {
       // The scheduler forgets a removed node only after the leases of its attempts have expired.
-      const hasExpired =
-        !from || clock.now() >= from.leaseUntilMs + defaultTiming.exclusiveMarginMs;
+      const untilMs = Math.max(from?.leaseUntilMs ?? 0, this.#startedMs + (record.leaseMs ?? 0));
+      const hasExpired = clock.now() >= untilMs + defaultTiming.exclusiveMarginMs;
       if (record.failover === 'manual' || !hasExpired || !isOpen) return undefined;
       const refusal = failoverRefusal(record, clock.wallNow());
       if (refusal === null) return this.#startPromotion(record, 'automatic').ended;

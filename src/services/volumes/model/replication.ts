@@ -56,6 +56,8 @@ export interface ReplicationRecord extends Owned {
   readonly error: string | null;
   /** When the source was last online, each replica had a lease. */
   readonly isFenced: boolean;
+  /** The length of those leases, which a new leader cannot learn from a node that is offline. */
+  readonly leaseMs?: number;
   /** After a promotion, the volumes that `fromId` has yet to create from its copy. */
   readonly activating: readonly string[] | null;
   /** Describes the last promotion and what it lost. */
