@@ -33,7 +33,11 @@ export function keepalivedFor(address: string | null, clock: Clock): () => Promi
       }
     }`;
     const args = ['--mount', 'sh', '-c', script, 'sh', ip, name, String(serviceUids.vrrp), config];
-    const child = startProgram('unshare', args, { cwd: '/', env: { PATH: systemPath }, detached: true });
+    const child = startProgram('unshare', args, {
+      cwd: '/',
+      env: { PATH: systemPath },
+      detached: true,
+    });
     let output = '';
     child.stdout.resume();
     child.stderr.on('data', (chunk) => (output = `${output}${chunk}`.slice(-300)));

@@ -58,6 +58,8 @@ describe('a virtual IP', () => {
       new Set(pidsOf(one, /^keepalived/).map(processUid)),
       new Set([serviceUids.vrrp]),
     );
+    const { addresses } = await one.json<{ addresses: string[] }>('nodes', 'show', 'one');
+    assert.ok(!addresses.includes(address), 'the node advertises the virtual IP as its own');
     await one.expect('nodes', 'gateway', 'two', 'on');
     await untilState(two, 'standby');
   });

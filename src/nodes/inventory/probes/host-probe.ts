@@ -122,8 +122,11 @@ const vpnInterfaceNames = /^(tun|tap|utun|wg|tailscale|zt)/;
 export function localAddressesOf(config: Config): LocalAddresses {
   const bind = textOf(config, 'bind');
   const isWildcard = bind === '0.0.0.0' || bind === '::';
+  // The virtual IP moves between nodes, so it identifies none of them.
+  const own = () =>
+    externalAddresses().filter(({ address }) => address !== config['gateway.virtual_ip'].text);
   const interfaces = () =>
-    externalAddresses().filter(({ address }) => bind !== '0.0.0.0' || !address.includes(':'));
+    own().filter(({ address }) => bind !== '0.0.0.0' || !address.includes(':'));
   const reachable = () => (isWildcard ? bestFirst(interfaces()) : [bind]);
   return {
     reachable,
@@ -137,11 +140,11 @@ export function localAddressesOf(config: Config): LocalAddresses {
     certifiable() {
       // Put reachable addresses first in case the list is truncated. Include IPv6, which browsers
       // also use.
-      const all = isWildcard ? externalAddresses().map(({ address }) => address) : [];
+      const all = isWildcard ? own().map(({ address }) => address) : [];
       const addresses = new Set([...reachable(), ...all]);
       return [...addresses].filter(isPermittedAddress).slice(0, clusterLimits.nodeAddressesMax);
     },
-    interfaces: externalAddresses,
+    interfaces: own,
     domain: () => config.domain.text ?? networkDomain(),
     hostName: hostname(),
     self: isWildcard ? (bind === '::' ? '::1' : '127.0.0.1') : bind,
