@@ -149,7 +149,6 @@ export const matrix = {
     title: 'cgroup v2',
     description: 'An emulated x86-64 VM with Linux 6.1, 1 GB and no AVX',
     host: 'vm',
-    unobserved: ['compose'],
     outcomes: {},
   },
   'vm-arm64': {
