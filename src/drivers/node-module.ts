@@ -1,11 +1,15 @@
 /** Node module for the controller's requests about the driver's images and volumes. */
 
 import { toMusterError } from '../lib/errors.ts';
+import { type Repeater, repeat } from '../lib/repeat.ts';
 import type { DataOf } from '../platform/link/model/messages.ts';
 import type { ControllerClient } from '../platform/link/ports.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { NodeImages, WorkerDriver } from './ports.ts';
+
+const pruneRetryMs = 5000;
+const pruneIntervalMs = 3_600_000;
 
 export interface DriversAdapters {
   readonly driver: WorkerDriver;
@@ -13,7 +17,7 @@ export interface DriversAdapters {
 }
 
 export function driversModule(
-  { log }: NodeContext,
+  { log, clock }: NodeContext,
   { driver, images }: DriversAdapters,
   { client }: { readonly client: ControllerClient },
 ): NodeModule {
@@ -26,8 +30,24 @@ export function driversModule(
     }
   }
 
+  let kept: readonly string[] = [];
+  let pruning: Repeater | undefined;
+  const prune = async () =>
+    (await driver.pruneContainers?.(kept)) === false ? pruneRetryMs : pruneIntervalMs;
+
   return {
+    stop: async () => await pruning?.stop(),
     linkHandlers: {
+      kept_containers({ ids }) {
+        kept = ids;
+        pruning ??= repeat(clock, prune, (error) => {
+          log.warn('failed to delete the files of old containers', {
+            problem: toMusterError(error).message,
+          });
+          return pruneIntervalMs;
+        });
+        pruning.wake();
+      },
       async image_info_request({ name }) {
         const found = await images.find(name);
         return { digest: found?.digest ?? null, size_bytes: found?.sizeBytes ?? 0 };

@@ -1,6 +1,7 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
 
 import type { Duplex, Readable, Writable } from 'node:stream';
+import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
 import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
@@ -134,6 +135,7 @@ export interface MountOptions {
   readonly noCopy?: boolean;
   /** The subdirectory of `uploadsDirectory` with which an empty volume is filled. */
   readonly seed?: string;
+  readonly seedAttributes?: SeedAttributes;
   /** For a host path, which is read-only by default. Requires `share`. */
   readonly writable?: boolean;
   /** Create a missing host directory. Requires `share`. */
@@ -202,6 +204,11 @@ export interface Launch {
   readonly existingVolumes?: readonly string[];
   /** Refuse to start unless every `VOLUME` of the image has a mount. See `checkDeclaredVolumes`. */
   readonly keepsImageVolumes?: boolean;
+  /**
+   * Under runc or an engine, continue with the files that the last container with this id and image wrote
+   * outside its mounts. Such a container has no mount at /work.
+   */
+  readonly containerId?: string;
   /** The command may expect its checkpoint below the directory in which it starts. */
   readonly hasRelativeCheckpoint?: boolean;
   /** Host directories and files, as mount path → host path without links. Requires a sandbox. */
@@ -402,6 +409,8 @@ export interface Driver {
   imageCheck(key: AttemptKey): Promise<ImageCheck | null>;
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
   removeVolume(name: string): Promise<void>;
+  /** Deletes the files of every other `Launch.containerId`. Resolves with false if some are still in use. */
+  pruneContainers?(kept: readonly string[]): Promise<boolean>;
   /** Like `removeVolume`, for a cache id from `Launch.caches`. */
   removeCache(cache: string): Promise<void>;
   /** Returns the attempt that a host process belongs to, if any. */

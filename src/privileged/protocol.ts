@@ -65,6 +65,10 @@ const stream = Type.Enum([...logNames]);
 const socket = Count;
 
 const image = matching('^[A-Za-z0-9][A-Za-z0-9:._-]*$');
+const upTo = (maximum: number) => Type.Integer({ minimum: 0, maximum });
+const SeedAttributes = Type.Array(
+  fields({ path: Text, ...optional({ uid: upTo(65_535), gid: upTo(65_535), mode: upTo(0o3777) }) }),
+);
 
 const launch = fields({
   key,
@@ -93,12 +97,14 @@ const launch = fields({
     volumes: Type.Record(AbsolutePath, Name),
     existingVolumes: Type.Array(Name),
     keepsImageVolumes: Flag,
+    containerId: Name,
     hasRelativeCheckpoint: Flag,
     mounts: Type.Record(AbsolutePath, AbsolutePath),
     mountOptions: Type.Record(
       AbsolutePath,
       fields({
         ...optional({ readOnly: Flag, subpath: Text, noCopy: Flag, seed: Name }),
+        ...optional({ seedAttributes: SeedAttributes }),
         ...optional({ writable: Flag, create: Flag, share: AbsolutePath, project: Name }),
       }),
     ),
@@ -217,6 +223,7 @@ export const privilegedOperations = {
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
   /** `VolumeJobs.run`. The privileged process finds the repository's share itself. */
   'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
+  'driver.pruneContainers': operation(fields({ kept: Type.Array(Name) })).returns<boolean>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),
   /** `pull` identifies this call in the `image.*` callbacks. */
   'driver.pullImage': operation(

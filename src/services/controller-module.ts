@@ -13,7 +13,7 @@ import { replicaAccessOn } from '../gateway/model/tunnel-access.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
-import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
+import { gatewayAuthFeature, keptContainersFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import { isBelowOwnerQuota } from '../platform/store/controller/collection.ts';
 import type { FileOperations } from '../tasks/controller/files.ts';
@@ -72,6 +72,10 @@ export function servicesModule(
     addressOf: (nodeId) => nodeDirectory.addressOf(nodeId),
     mayCreateVolumes: (owner) => isBelowOwnerQuota(volumes.all, owner, taskLimits.volumesMax),
     replicaRule: (service, all) => volumes.replicaRule(service, all),
+    publishContainers() {
+      for (const nodeId of links.nodeIds)
+        for (const message of containersFor(nodeId)) links.get(nodeId)?.send(message);
+    },
     publishRoutes(nodeIds) {
       (nodeIds ?? links.nodeIds).forEach(sendRoutes);
       if (nodeIds === undefined) onRoutesChanged();
@@ -119,6 +123,15 @@ export function servicesModule(
     return [{ message_type: 'service_routes', data }];
   }
 
+  function containersFor(
+    nodeId: string,
+    registration = nodeDirectory.live(nodeId)?.registration,
+  ): OutgoingMessage[] {
+    const ids =
+      registration?.features?.includes(keptContainersFeature) && services.keptContainersOn(nodeId);
+    return ids ? [{ message_type: 'kept_containers', data: { ids } }] : [];
+  }
+
   function sendRoutes(nodeId: string): void {
     for (const message of routesFor(nodeId)) links.get(nodeId)?.send(message);
   }
@@ -141,7 +154,7 @@ export function servicesModule(
       endpoints.add(projectEndpoints, projects.endpoints);
     },
     linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
-    onRegister: routesFor,
+    onRegister: (...node) => [...routesFor(...node), ...containersFor(...node)],
     onNodeChanged(node) {
       const hasRole = node.state === 'active' && isGateway(node);
       if (cachedGateways === null || cachedGateways.includes(node.id) === hasRole)

@@ -5,18 +5,20 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { findProgram } from '../../src/lib/system/programs.ts';
 import { systemPath } from '../setup/system-packages.js';
-import { needsBusybox } from '../support/images.ts';
+import { makeImage, needsBusybox } from '../support/images.ts';
 import { until } from '../support/until.ts';
 import {
   apply,
   compare,
   createProject,
+  createSubject,
   execute,
   image,
   type Subject,
 } from './support/compose-suite.ts';
-import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
-import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
+import { serveImage } from './support/image-registry.ts';
+import { runtimeSkipReason } from './support/runtimes.ts';
+import { type TestBed, useTestBed } from './support/test-bed.ts';
 
 const skip =
   runtimeSkipReason('dockerd') ||
@@ -25,16 +27,9 @@ const skip =
 describe('Compose projects and Docker', { skip }, () => {
   let bed: TestBed;
   let docker: Subject;
-  async function subjectOf(kind: Subject['kind']): Promise<Subject> {
-    const node = await bed.node(kind);
-    const { DOCKER_HOST = '', ...settings } = (await runtimes['dockerd']?.(node.machine)) ?? {};
-    await node.up({ env: kind === 'dockerd' ? { DOCKER_HOST, ...settings } : {} });
-    await untilOnline(node, 1);
-    return { kind, node, env: { DOCKER_HOST } };
-  }
   useTestBed(async (created) => {
     bed = created;
-    docker = await subjectOf('compose');
+    docker = await createSubject(bed, 'compose');
   });
 
   test('the tables describe the real Docker Compose', async (t) => {
@@ -44,6 +39,7 @@ describe('Compose projects and Docker', { skip }, () => {
   test('a project moves from Docker with its data, and survives a reboot', async (t) => {
     const { node } = docker;
     t.after(() => node.powerOff());
+    await serveImage(node.machine, await makeImage(t));
     const muster = { ...docker, kind: 'runc' } as const;
     const cwd = await createProject(docker, 'moved');
     const script = `cd /data; [ -e log ] || { touch log; ln log twin; chown 70:71 . log; chmod 700 .; }
@@ -79,6 +75,6 @@ describe('Compose projects and Docker', { skip }, () => {
   });
 
   test('a node with Docker differs only as listed', async (t) => {
-    if (needsBusybox(t)) await compare(t, await subjectOf('dockerd'));
+    if (needsBusybox(t)) await compare(t, await createSubject(bed, 'dockerd'));
   });
 });

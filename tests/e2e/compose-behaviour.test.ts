@@ -1,18 +1,17 @@
 /** Compares projects on a node with runc with their behaviour under Docker. See support/compose-rows.ts. */
 import { describe, test } from 'node:test';
 import { needsBusybox } from '../support/images.ts';
-import { compare } from './support/compose-suite.ts';
-import type { MusterNode } from './support/muster-node.ts';
+import { compare, createSubject, type Subject } from './support/compose-suite.ts';
 import { runtimeSkipReason } from './support/runtimes.ts';
 import { useTestBed } from './support/test-bed.ts';
 
 describe('Compose projects with runc', { skip: runtimeSkipReason('runc') }, () => {
-  let node: MusterNode;
+  let subject: Subject;
   useTestBed(async (bed) => {
-    [node] = await bed.cluster(['server']);
+    subject = await createSubject(bed, 'runc');
   });
 
   test('differ from Docker only as listed', async (t) => {
-    if (needsBusybox(t)) await compare(t, { kind: 'runc', node, env: {} });
+    if (needsBusybox(t)) await compare(t, subject);
   });
 });

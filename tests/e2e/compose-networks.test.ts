@@ -28,6 +28,12 @@ const wiki = {
   services: { app: { ...base, user: 'web', networks: ['default', 'edge'] }, db: base },
   networks: { edge: { external: true } },
 };
+const holder = { name: 'holder', services: { web: { ...base, volumes: ['./seed:/seed'] } } };
+const joiner = {
+  name: 'joiner',
+  services: { app: base },
+  networks: { default: { name: 'holder_default', external: true } },
+};
 
 describe('projects with an external network', () => {
   let bed: TestBed;
@@ -78,6 +84,38 @@ describe('projects with an external network', () => {
         node.machine.expect('curl', '-sfm10', `${address}/cgi-bin/peer`),
       );
       assert.equal(client.trim(), address);
+      if (runtime === 'runc') {
+        await node.machine.expect(
+          'sh',
+          '-ec',
+          'cd $0; mkdir -p seed/db; touch seed/db/row; chown -R 70:71 seed; chmod 2750 seed; chmod 700 seed/db',
+          directory,
+        );
+        for (const project of [holder, joiner]) {
+          await writeFile(join(directory, 'compose.yaml'), JSON.stringify(project));
+          await change('deploy', '--copy');
+          if (project === holder)
+            await inside('holder-web', 'echo kept >/www/note; chown 5:6 /www/note; rm /bin/yes');
+        }
+        assert.deepEqual(
+          await until('the default network is shared', () =>
+            inside('joiner-app', 'wget -qO- web/note'),
+          ),
+          ['kept'],
+        );
+        assert.deepEqual(
+          await inside(
+            'holder-web',
+            'test ! -e /bin/yes; stat -c %u:%g:%a /www/note /seed /seed/db /seed/db/row',
+          ),
+          ['5:6:644', '70:71:2750', '70:71:700', '70:71:644'],
+        );
+        const { id } = await (await node.client()).submitTask({
+          command: ['true'],
+          container_id: 'stolen',
+        });
+        assert.doesNotMatch(JSON.stringify(await node.task(id)), /stolen/);
+      }
       for (const { name } of [wiki, proxy]) await change('projects', 'remove', name);
       await node.powerOff();
     });

@@ -7,8 +7,8 @@
 interface Difference {
   readonly description: string;
   readonly reason: string;
-  /** Maps the name of each affected observation to its value under Muster. */
-  readonly observed: Readonly<Record<string, string>>;
+  /** Maps the name of each affected observation to its value under Muster. Absent if it has no row. */
+  readonly observed?: Readonly<Record<string, string>>;
   /** Default: both runtimes. */
   readonly only?: 'runc' | 'dockerd';
 }
@@ -16,13 +16,32 @@ interface Difference {
 export const composeDifferences: readonly Difference[] = [
   {
     description:
-      'Files that a container writes outside its mounts and the volumes of its image are lost when it restarts. Docker loses them only at an update or removal.',
-    reason: 'Every start creates a new container.',
-    observed: {
-      'container files after a restart': 'lost',
-      'container files after a stop': 'lost',
-      'container files after a crash': 'lost',
-    },
+      'A deployment that replaces or drops a mount with data needs `--allow-storage-change`.',
+    reason: 'Docker would start the application on empty data without a warning.',
+    observed: { 'another volume at a mount point': 'refused' },
+  },
+  {
+    description:
+      'Under runc, a container with `network_mode: service:` has no raw sockets, which the `ping` of BusyBox needs. On older kernels, neither has one with a `net.core` sysctl.',
+    reason: 'Its user namespace does not own the network.',
+    observed: { 'ping in the network of another service': 'no' },
+    only: 'runc',
+  },
+  {
+    description:
+      'A container is also re-created when it moves to another node, and by a `restart` command if its service has several replicas or `start-first`.',
+    reason:
+      'Its files are on one node, and the old container still uses them during a rolling restart.',
+  },
+  {
+    description: 'A client that connects over IPv6 or through another node appears as `192.0.0.8`.',
+    reason:
+      'The network has only IPv4. Docker shows its gateway address in such a network, which applications tend to trust.',
+  },
+  {
+    description:
+      'Through the Docker socket, services have neither their labels nor their names. A reverse proxy that needs them is rejected.',
+    reason: 'Muster manages the containers, and may run them without Docker.',
   },
   {
     description:

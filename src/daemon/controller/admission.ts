@@ -11,6 +11,7 @@ import {
   checkPrivilegedNetwork,
   checkPrivileges,
   checkProjectNetwork,
+  withoutContainerId,
 } from '../../services/compose/admission.ts';
 import type { TaskCreators } from '../../services/controller/spec-references.ts';
 import { checkRevokedGrants, checkShares } from '../../services/grants/admission.ts';
@@ -47,7 +48,7 @@ interface AdmissionDeps extends TaskCreators {
 export function createAdmission({ queue, notifications, ...others }: AdmissionDeps): Admission {
   const deps = { ...others, tasks: queue.dispatcher };
   return new Admission({
-    defaults: [withImpliedNetwork, capRole(deps), protectGrantedVolumes(deps)],
+    defaults: [withImpliedNetwork, withoutContainerId, capRole(deps), protectGrantedVolumes(deps)],
     validation: [
       checkFields,
       (spec) => notifications.checkChannels(spec),

@@ -91,6 +91,27 @@ export type TreeEntry = Static<typeof TreeEntry>;
 
 const mountPoint = Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' });
 
+const OwnerId = Type.Integer({ minimum: 0, maximum: 65_535 });
+
+export const SeedAttributes = Type.Array(
+  Type.Object(
+    {
+      path: relativePath('an entry, or `.` for the top directory'),
+      ...optional({
+        uid: OwnerId,
+        gid: OwnerId,
+        mode: Type.Integer({ minimum: 0, maximum: 0o3777, description: 'only for a directory' }),
+      }),
+    },
+    closed,
+  ),
+  {
+    maxItems: taskLimits.filesPerTaskMax + 1,
+    description: 'the owners and directory modes of uploaded files',
+  },
+);
+export type SeedAttributes = Readonly<Static<typeof SeedAttributes>>;
+
 export const VolumeMount = Type.Object(
   {
     name: VolumeName,
@@ -105,6 +126,7 @@ export const VolumeMount = Type.Object(
         maxItems: taskLimits.filesPerTaskMax,
         description: 'uploaded files with which an empty volume is filled',
       }),
+      seed_attributes: SeedAttributes,
     }),
   },
   closed,
@@ -326,6 +348,10 @@ export const TaskSpec = Type.Object(
         },
       ),
       project_network: ProjectNetwork,
+      container_id: name(
+        64,
+        'set by the controller on the replicas of a project: those with the same id keep the files of their container',
+      ),
       stop_before: Type.Array(Type.String({ minLength: 1, maxLength: 64 }), {
         maxItems: 1024,
         description:

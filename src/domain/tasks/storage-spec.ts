@@ -22,7 +22,11 @@ const isList = (value: object): value is readonly unknown[] => Array.isArray(val
 export function volumesOf({ volumes }: StorageSpec = {}): VolumeMount[] {
   if (volumes === undefined) return [];
   if (!isList(volumes)) return Object.entries(volumes).map(([name, target]) => ({ name, target }));
-  return volumes.map(({ seed, ...mount }) => ({ ...mount, ...(seed && { seed: [...seed] }) }));
+  return volumes.map(({ seed, seed_attributes: attributes, ...mount }) => ({
+    ...mount,
+    ...(seed && { seed: [...seed] }),
+    ...(attributes && { seed_attributes: [...attributes] }),
+  }));
 }
 
 export function hostMountsOf({ mounts }: StorageSpec): readonly HostMount[] {

@@ -1,6 +1,6 @@
 /** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
 
-import { createHash } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import { basename, dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import { imageCheckOf } from '../../domain/runtimes/image-check.ts';
@@ -62,6 +62,7 @@ import {
 } from './create-arguments.ts';
 import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
+import { continueContainer, freeContainer, killContainers } from './kept-container.ts';
 import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 import { engineTraits } from './model/traits.ts';
@@ -80,6 +81,8 @@ const firstStartPollMs = 200;
 const execPollMs = 50;
 const execPollsMax = 200;
 const firstLeaseMs = 30_000;
+/** In the name of a container that outlives its attempt, before a random suffix. */
+const keptInfix = '-kept-';
 const stdinDisconnected = 'standard input was disconnected by a restart';
 
 interface ContainerDriverOptions extends EngineHostDeps {
@@ -120,6 +123,7 @@ interface ContainerRecord
     LaunchRecord,
     | 'stdin'
     | 'terminal'
+    | 'layer'
     | 'outputBytes'
     | 'losesOldest'
     | 'memoryBytes'
@@ -236,7 +240,7 @@ export class ContainerDriver implements Driver {
     await attemptDirectory.chmod('', 0o700);
     if (process.getuid?.() === 0) await giveWorkTo(attemptDirectory, 0);
     await attemptDirectory.chmod('work', 0o777);
-    const created = await this.#create(engine, { ...launch, image });
+    const created = await this.#create(engine, { ...launch, image, env: { ...env, ...added } });
     const { name } = created;
     const place = { directory, name, bootId: this.#bootId };
     const attach = ['start', '--attach', ...(stdin ? ['--interactive'] : [])];
@@ -276,6 +280,7 @@ export class ContainerDriver implements Driver {
     Pick<
       ContainerRecord,
       | 'name'
+      | 'layer'
       | 'secretsFolder'
       | 'volumes'
       | 'writable'
@@ -285,7 +290,7 @@ export class ContainerDriver implements Driver {
       | 'workdir'
     >
   > {
-    const { directory, image, secrets, volumes = {} } = launch;
+    const { directory, image, secrets, containerId, volumes = {} } = launch;
     const inspected = (await engine.inspect('image', image)) ?? throwImageNotFound(image);
     const { Architecture: architecture, Config: config } = inspected;
     checkDeclaredVolumes(launch, Object.keys(config.Volumes ?? {}), true);
@@ -296,7 +301,7 @@ export class ContainerDriver implements Driver {
         ...config,
       },
     );
-    const name = nameOf(directory);
+    const name = nameOf(directory) + (containerId ? keptInfix + randomUUID().slice(0, 8) : '');
     const { volumes: directories } = this.#options;
     const user = basename(directory);
     const caches = directories.claimCaches(launch.caches, user);
@@ -310,7 +315,10 @@ export class ContainerDriver implements Driver {
     }
     const secretsFolder = secrets && (await writeSecrets(launch, 'image', undefined));
     let writable: readonly string[];
+    let kept: { readonly layer: string; readonly image: string } | undefined;
     try {
+      const layer = containerId && (await directories.layers.claim(containerId, user));
+      if (layer) kept = { layer, image: await continueContainer(engine, layer, name, image) };
       const mounter = { kind: 'engine', seesStage: this.#seesStage } as const;
       const toFill = await seedVolumes(directories, launch, mounter);
       for (const [path, staging] of Object.entries(toFill))
@@ -336,6 +344,7 @@ export class ContainerDriver implements Driver {
               ? await this.#host.isolatedNetwork(engine)
               : undefined,
           mounts,
+          kept,
           deviceGroups: groupsOf(launch.devices),
           ...(secretsFolder !== undefined && { secretsFolder }),
         };
@@ -363,6 +372,7 @@ export class ContainerDriver implements Driver {
     }
     return {
       name,
+      ...(kept && { layer: kept.layer }),
       volumes: volumeNames,
       writable,
       stopSignal: stopSignalOf(launch.container?.stop_signal ?? config.StopSignal),
@@ -384,7 +394,10 @@ export class ContainerDriver implements Driver {
     using files = Directory.find(directory);
     const text = String((await files?.read('container.json', recordBytesMax))?.bytes ?? '');
     if (text === '') {
-      await this.#host.engine?.remove(nameOf(directory)).catch(() => undefined);
+      const { engine } = this.#host;
+      await engine?.remove(nameOf(directory)).catch(() => undefined);
+      if (engine)
+        await killContainers(engine, nameOf(directory) + keptInfix).catch(() => undefined);
       await this.#options.volumes.close([], directory);
       return 'unknown';
     }
@@ -394,6 +407,7 @@ export class ContainerDriver implements Driver {
     const fresh = { pid: 0, usage: {}, leaseRenewal: Promise.resolve() };
     const attempt: Attempt = { key, directory, record, stdin: null, launched, ...fresh };
     this.#options.volumes.adopt(record.volumes ?? [], basename(directory), record.writable);
+    this.#options.volumes.layers.adopt(record.layer, basename(directory));
     if (record.stdin) attempt.interruptReason = stdinDisconnected;
     this.#attempts.set(basename(directory), attempt);
     const ageMs = Math.max(0, this.#options.clock.wallNow() - record.startedAt);
@@ -530,7 +544,7 @@ export class ContainerDriver implements Driver {
           attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
         },
       );
-    const removed = this.#removeWithRetry(record.name);
+    const removed = this.#removeWithRetry(record);
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);
     await this.#options.volumes.close(record.volumes ?? [], directory);
@@ -582,12 +596,13 @@ export class ContainerDriver implements Driver {
 
   /**
    * Removes the container, retrying while the engine is unavailable. If the driver stops first, the
-   * next start removes it.
+   * next start removes it. A container with a layer is only killed.
    */
-  async #removeWithRetry(name: string): Promise<void> {
+  async #removeWithRetry({ name, layer }: ContainerRecord): Promise<void> {
     while (!this.#isStopped) {
       try {
-        await (this.#host.engine ?? noEngine()).remove(name);
+        const engine = this.#host.engine ?? noEngine();
+        await (layer ? killContainers(engine, name) : engine.remove(name));
         return;
       } catch {
         await pause(this.#options.clock, pollMs);
@@ -645,6 +660,12 @@ export class ContainerDriver implements Driver {
 
   async removeVolume(name: string): Promise<void> {
     await this.#options.volumes.remove(name);
+  }
+
+  pruneContainers(kept: readonly string[]): Promise<boolean> {
+    return this.#options.volumes.layers.prune(kept, (layer) =>
+      freeContainer(this.#host.engine, layer),
+    );
   }
 
   async removeCache(cache: string): Promise<void> {

@@ -15,7 +15,7 @@ import type { ImageConfig } from './engine.ts';
 import { isPrivileged } from './launch-options.ts';
 import { optionArguments } from './option-arguments.ts';
 
-/** Label that identifies Muster's containers. Its value is the attempt directory. */
+/** Label that identifies Muster's containers. Its value is the directory of the attempt or layer. */
 export const directoryLabel = 'muster.attempt';
 
 interface ContainerSetup {
@@ -26,6 +26,8 @@ interface ContainerSetup {
   readonly mounts: Pick<PreparedMounts, 'binds' | 'exposesPrivateFiles'>;
   /** Group ids that own the devices passed to the container. */
   readonly deviceGroups: readonly number[];
+  /** See `continueContainer`. Its image may lack the settings of the original, or have outdated ones. */
+  readonly kept?: { readonly layer: string; readonly image: string } | undefined;
   /** See `writeSecrets`. */
   readonly secretsFolder?: string;
 }
@@ -49,7 +51,7 @@ const variablesFile = '/run/muster-variables';
  */
 export function createArguments(
   launch: Launch & { readonly image: string },
-  { name, engine, networkName, mounts, deviceGroups, secretsFolder }: ContainerSetup,
+  { name, engine, networkName, mounts, deviceGroups, secretsFolder, kept }: ContainerSetup,
   config: ImageConfig,
 ): string[] {
   if (engine === 'podman') rejectInheritedVariables(config);
@@ -58,7 +60,9 @@ export function createArguments(
   );
   const { entrypoint, command } = launch;
   const fullCommand = commandOf({ config }, command, entrypoint);
-  const keepsEntrypoint = entrypoint === undefined && !hasSecretVariables && !launch.terminal;
+  const isContinued = kept !== undefined && kept.image !== launch.image;
+  const keepsEntrypoint =
+    !isContinued && entrypoint === undefined && !hasSecretVariables && !launch.terminal;
   const initCommand = launch.terminal
     ? ['/bin/sh', ...terminalPlaceholder(fullCommand).slice(1)]
     : fullCommand;
@@ -72,11 +76,14 @@ export function createArguments(
   const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
   const { gpuBinds = [], devices = [], container = {} } = launch;
   return [
-    ...['create', '--name', name, '--label', `${directoryLabel}=${directory}`],
+    ...['create', '--name', name, '--label', `${directoryLabel}=${kept?.layer ?? directory}`],
+    ...(isContinued ? settingsOf(config, launch) : []),
     ...['--log-driver', 'none', '--env-file', `${directory}/environment`],
     // The node's proxy variables can contain a password.
     ...(engine === 'podman' ? ['--http-proxy=false'] : []),
-    ...['--mount', bindOf(`${directory}/work`, '/work')],
+    ...(kept && !mounts.exposesPrivateFiles
+      ? []
+      : ['--mount', bindOf(`${directory}/work`, '/work')]),
     ...mounts.binds.flatMap(({ source, target, isReadOnly }) => [
       '--mount',
       bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
@@ -123,7 +130,21 @@ export function createArguments(
     ...deviceGroups.flatMap((gid) => ['--group-add', String(gid)]),
     ...gpuBinds.flatMap(({ source, target }) => ['--mount', `${bindOf(source, target)},readonly`]),
     ...(launch.stdin ? ['--interactive'] : []),
-    ...[launch.image, ...(keepsEntrypoint ? command : args)],
+    ...[kept?.image ?? launch.image, ...(keepsEntrypoint ? command : args)],
+  ];
+}
+
+/** The image's own settings as options. Later options replace them. */
+function settingsOf({ Env, User, WorkingDir, StopSignal }: ImageConfig, { env }: Launch): string[] {
+  // For a name without a value, the engine would copy the node's variable.
+  const variables = (Env ?? []).filter(
+    (it) => /^[^=]+=/.test(it) && !Object.hasOwn(env, it.replace(/=.*/s, '')),
+  );
+  return [
+    ...variables.flatMap((entry) => ['--env', entry]),
+    ...(User ? ['--user', User] : []),
+    ...(WorkingDir ? ['--workdir', WorkingDir] : []),
+    ...(StopSignal ? ['--stop-signal', StopSignal] : []),
   ];
 }
 

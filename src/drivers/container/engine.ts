@@ -49,6 +49,7 @@ interface InspectResults {
   readonly image: {
     readonly Id: string;
     readonly Size: number;
+    readonly RootFS: { readonly Layers: readonly string[] };
     readonly Architecture: string;
     readonly Config: ImageConfig;
     /** Only Podman reports the health check here. */

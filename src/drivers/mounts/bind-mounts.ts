@@ -99,21 +99,41 @@ export async function seedVolumes(
   for (const index of launch.files?.keys() ?? []) await isolateFile(attempt, `file-${index}`);
   const toFill: Record<string, string> = {};
   for (const [target, name] of Object.entries(launch.volumes ?? {})) {
-    const { seed, noCopy, subpath } = options[target] ?? {};
+    const { seed, seedAttributes, noCopy, subpath } = options[target] ?? {};
     const takesImage = launch.image !== undefined && !noCopy && subpath === undefined;
-    if (isCache(name) || (seed === undefined && !takesImage)) continue;
+    const isSeeded = (seed ?? seedAttributes) !== undefined;
+    if (isCache(name) || (!isSeeded && !takesImage)) continue;
     const staging = await volumes.beginFill(name);
     if (staging === undefined) continue;
-    if (seed === undefined) {
+    if (!isSeeded) {
       toFill[target] = staging;
       continue;
     }
-    await moveTree(attempt, join(uploads, seed), staging, attempt.stat(uploads)?.uid);
+    if (seed) await moveTree(attempt, join(uploads, seed), staging, attempt.stat(uploads)?.uid);
+    await applyAttributes(staging, seedAttributes ?? [], mounter.kind !== 'sandbox');
     await volumes.finishFill(name);
   }
   return Object.fromEntries(
     Object.entries(toFill).filter(([target]) => volumes.isFilling(launch.volumes?.[target] ?? '')),
   );
+}
+
+/** A sandbox has only one user, who keeps the files and full access to the directories. */
+async function applyAttributes(
+  staging: string,
+  attributes: NonNullable<MountOptions['seedAttributes']>,
+  hasUsers: boolean,
+): Promise<void> {
+  if (attributes.length === 0) return;
+  using volume = Directory.open(dirname(staging));
+  using files = volume.openDirectory(basename(staging));
+  for (const { path, uid = uploadOwner, gid = uploadOwner, mode } of attributes) {
+    const entry = path === '.' ? '' : path;
+    const stats = files.stat(entry);
+    if (stats && hasUsers) await files.chown(entry, uid, gid);
+    if (stats?.isDirectory() && mode !== undefined)
+      await files.chmod(entry, hasUsers ? mode : (mode & 0o1777) | 0o700);
+  }
 }
 
 /**

@@ -14,6 +14,7 @@ import type { VolumeDirectories } from '../process/volumes.ts';
 import { fillVolume } from './fill-volumes.ts';
 import { bundleDirectory, type PlannedBind, plainRootDirectory } from './model/mount-plan.ts';
 import type { ContainerBind } from './runtime-config.ts';
+import { makeOverlayDirectories } from './support.ts';
 
 export interface MountRequest {
   readonly volumes: VolumeDirectories;
@@ -34,6 +35,8 @@ export class ContainerMounts {
   readonly binds: ContainerBind[] = [];
   /** See `PreparedMounts`. */
   writable: readonly string[] = [];
+  /** See `ContainerLayers`. */
+  layer: string | undefined;
 
   /** Adds a mount whose source runc can reach with its own permissions. */
   direct(source: string, target: string, isReadOnly: boolean): void {
@@ -66,6 +69,12 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
   );
   for (const name of Object.values(launch.volumes ?? {}))
     await adoptVolume(volumes, name, async () => user);
+  // A read-only container must not find links of an earlier one in `plainRootDirectory`.
+  if (launch.containerId && !options.read_only) {
+    mounts.layer = await volumes.layers.claim(launch.containerId, basename(directory));
+    const path = await prepareLayer(mounts.layer, launch.image ?? '');
+    mounts.planned.push({ base: mounts.layer, path, name: 'layer', ...writable });
+  }
   const mounter = { kind: 'oci', rootId } as const;
   for (const [target, staging] of Object.entries(await seedVolumes(volumes, launch, mounter)))
     await fillVolume(programs, { uid, rootId }, image.root, target, staging);
@@ -96,7 +105,7 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
   ];
   // An overlay cannot be ID-mapped, so its files already have the container's host ids.
   const work = { base: directory, path: 'work', ...writable, isMapped: !launch.trees };
-  if (!taken().includes('/work')) mounts.attached(work, '/work');
+  if (!taken().includes('/work') && !launch.containerId) mounts.attached(work, '/work');
   // As in Docker, the image's volumes stay writable in a read-only container.
   using root = Directory.open(image.root);
   for (const path of options.read_only ? Object.keys(image.config.config?.Volumes ?? {}) : []) {
@@ -105,6 +114,17 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
       mounts.direct(join(plainRootDirectory, target), target, false);
   }
   return mounts;
+}
+
+/** Returns the directory of the layer's overlay. The changes to another image are discarded. */
+async function prepareLayer(path: string, image: string): Promise<string> {
+  using layer = Directory.open(path);
+  const overlay = join('overlay', image);
+  if (layer.stat(overlay)) return overlay;
+  await layer.removeTreeSafely('overlay');
+  await makeOverlayDirectories(layer, 'overlay/new', 0);
+  await layer.rename('overlay/new', overlay);
+  return overlay;
 }
 
 /**

@@ -29,13 +29,24 @@ import {
   plainRootDirectory,
 } from './model/mount-plan.ts';
 
-/** From linux/mount.h and linux/sched.h. */
-const linux = { MS_RDONLY: 1, MS_NOSUID: 2, MS_NODEV: 4, MS_NOEXEC: 8, CLONE_FS: 0x200 } as const;
+/** From linux/mount.h, sched.h, prctl.h and securebits.h. */
+const linux = {
+  MS_RDONLY: 1,
+  MS_NOSUID: 2,
+  MS_NODEV: 4,
+  MS_NOEXEC: 8,
+  CLONE_FS: 0x200,
+  PR_SET_SECUREBITS: 28,
+  SECBIT_NO_SETUID_FIXUP: 4,
+} as const;
 
 const libc = openCLibrary({
   mount: { args: ['ptr', 'ptr', 'ptr', 'u64', 'ptr'], returns: 'int' },
   unshare: { args: ['int'], returns: 'int' },
   setns: { args: ['int', 'int'], returns: 'int' },
+  prctl: { args: ['int', 'u64', 'u64', 'u64', 'u64'], returns: 'int' },
+  setfsuid: { args: ['int'], returns: 'int' },
+  setfsgid: { args: ['int'], returns: 'int' },
   __errno_location: { args: [], returns: 'ptr' },
 });
 // oxlint-disable-next-line eslint/no-underscore-dangle -- the C library's name
@@ -50,6 +61,16 @@ function mount(type: string, target: string, flags: number, options = ''): void 
   throw new Error(
     `cannot mount ${type}: ${code > 0 ? getSystemErrorName(-code) : 'unknown error'}`,
   );
+}
+
+/** Runs `action` with another uid and gid for file access, and with all capabilities. */
+function withFileIds(id: number, action: () => void): void {
+  if (libc.prctl(linux.PR_SET_SECUREBITS, linux.SECBIT_NO_SETUID_FIXUP, 0, 0, 0) !== 0)
+    throw new Error('cannot set the secure bits, which needs CAP_SETPCAP');
+  const become = (it: number) => void [libc.setfsuid(it), libc.setfsgid(it)];
+  become(id);
+  using _ = { [Symbol.dispose]: () => become(0) };
+  action();
 }
 
 function attach(bind: PlannedBind, userNamespace: Descriptor | undefined): void {
@@ -102,10 +123,13 @@ function carryOut(plan: MountPlan): void {
     ]);
   }
   if (!hasRoot) return;
-  const layers = `lowerdir=${at('image')},upperdir=${at('attempt/upper')},workdir=${at('attempt/work')}`;
-  // Without `volatile`, unmounting would flush the node's whole file system.
+  const top = binds.some(({ name }) => name === 'layer') ? 'layer' : 'attempt';
   // With `metacopy`, a file that is taken from the upper layer could lack its content.
-  mount('overlay', at('rootfs'), MS_NODEV, `${layers},index=off,metacopy=off,volatile`);
+  const options = `lowerdir=${at('image')},upperdir=${at(top)}/upper,workdir=${at(top)}/work,index=off,metacopy=off`;
+  // An overlay writes with the ids of its mounter, which must exist in an ID-mapped layer.
+  if (top === 'layer') withFileIds(rootId, () => mount('overlay', at('rootfs'), MS_NODEV, options));
+  // Without `volatile`, unmounting would flush the node's whole file system.
+  else mount('overlay', at('rootfs'), MS_NODEV, `${options},volatile`);
   using root = descriptor(fs.openSync(at('rootfs'), 'r'));
   using plainRoot = cloneMount(root.fd);
   fs.mkdirSync(plainRootDirectory);

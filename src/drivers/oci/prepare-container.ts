@@ -73,6 +73,7 @@ export interface PreparedContainer {
   readonly imageCheck: ImageCheck | null;
   /** See `PreparedMounts`. */
   readonly writable: readonly string[];
+  readonly layer: string | undefined;
   /** The host id of root in the container. */
   readonly rootId: number;
   /** See `workdirToKeep`. */
@@ -201,6 +202,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     stopSignal: stopSignalOf(options.stop_signal ?? StopSignal),
     imageCheck: imageCheckOf(image.config.config ?? {}),
     writable: mounts.writable,
+    layer: mounts.layer,
     rootId,
     ...(workdir && { workdir }),
   };

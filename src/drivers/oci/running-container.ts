@@ -1,5 +1,6 @@
 /** Finds, signals and enters the processes of a running OCI container. */
 
+import { randomUUID } from 'node:crypto';
 import { readlinkSync } from 'node:fs';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -20,7 +21,7 @@ import type { ExecHost, OciPrograms } from '../process/host-types.ts';
 import { readTerminalCommand } from '../process/launch-script.ts';
 import { attemptOomScore, shellQuote } from '../process/runner.ts';
 import { signalBelowWrapper } from '../process/signal-attempt.ts';
-import type { TerminalCommand } from '../pty/ports.ts';
+import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { enterNamespaces } from './namespaces.ts';
 
@@ -38,9 +39,17 @@ const startPollsMax = 1500;
 const ancestorsMax = 8;
 const defaultShell = ['/bin/sh', '-c', '[ -x /bin/bash ] && exec /bin/bash -i; exec sh -i'];
 
-export function runcCommand({ runc }: OciPrograms, isPrivileged: boolean): string[] {
+/** runc exits with 255 if it cannot start a command. Prints a shell's status for the error in the log $0. */
+const execStatusScript = `case $(grep 'level=error' "$0"; rm "$0") in
+*'not found'* | *'no such file'*) echo 127 ;; ?*) echo 126 ;; esac`;
+
+export function runcCommand(
+  { runc }: OciPrograms,
+  isPrivileged: boolean,
+  log = '/dev/null',
+): string[] {
   // Warnings would appear in the task's output. runc still writes a fatal error to stderr.
-  return [runc, '--log', '/dev/null', '--root', stateDirectory, `--rootless=${!isPrivileged}`];
+  return [runc, '--log', log, '--root', stateDirectory, `--rootless=${!isPrivileged}`];
 }
 
 /** Renders the shell commands that join a cgroup. */
@@ -140,7 +149,7 @@ export async function enterContainer(
   clock: Clock,
   attempt: Attempt,
   command: readonly string[],
-  hasTerminal: boolean,
+  mode: EntryMode,
 ): Promise<TerminalCommand> {
   const { record, group, key } = attempt.facts;
   const first = await startedProcess(host, attempt, clock);
@@ -151,9 +160,15 @@ export async function enterContainer(
     });
   }
   const isMainCommand = command.length === 0 && record.terminal === true;
+  const hasTerminal = mode === 'terminal';
   const shell = hasTerminal ? defaultShell : ['/bin/sh'];
   const requested = command.length > 0 ? command : shell;
   const isPrivileged = record.container?.launcher !== undefined;
+  const enter = enterNamespaces(programs, first.parentPid, !isPrivileged);
+  const log =
+    mode !== 'check' && command.length > 0 ? `${bundleDirectory}/exec-${randomUUID()}` : undefined;
+  const translate =
+    log && [...enter, programs.sh, '-c', execStatusScript, log].map(shellQuote).join(' ');
   const script = [
     joinGroupScript(group?.joinFiles ?? []),
     'ulimit -c 0',
@@ -163,7 +178,11 @@ export async function enterContainer(
     `echo ${attemptOomScore} >/proc/self/oom_score_adj`,
     // Keep runc out of this shell's process group. A health check timeout sends the group SIGKILL,
     // which runc could not forward. With `--pdeathsig` below, runc gets SIGTERM instead.
-    hasTerminal ? 'exec "$@"' : `${shellQuote(programs.setsid)} "$@"; exit`,
+    `${hasTerminal ? (log ? '' : 'exec') : shellQuote(programs.setsid)} "$@"; status=$?`,
+    ...(translate
+      ? [`own=$(${translate} 2>/dev/null); [ $status != 255 ] || exit "\${own:-255}"`]
+      : []),
+    'exit $status',
   ].join('\n');
   return {
     argv: [
@@ -171,9 +190,9 @@ export async function enterContainer(
       ...['-c', script, 'sh'],
       // runc joins only the namespaces that it created, which leaves out the runner's network.
       ...[programs.nsenter, '--target', String(first.parentPid), '--net', '--'],
-      ...enterNamespaces(programs, first.parentPid, !isPrivileged),
+      ...enter,
       ...[programs.setpriv, '--pdeathsig', 'TERM', '--'],
-      ...[...runcCommand(programs, isPrivileged), 'exec'],
+      ...[...runcCommand(programs, isPrivileged, log), 'exec'],
       ...(hasTerminal ? ['--tty', '--env', 'TERM=xterm-256color'] : []),
       ...[containerName, ...(isMainCommand ? await readTerminalCommand(first.pid) : requested)],
     ],

@@ -45,14 +45,24 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       const { image } = launch;
       if (image === undefined)
         throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
-      const { command, stopSignal, imageCheck, writable, rootId, workdir, launcher, holder } =
-        await prepareContainer({ ...place, host, launch: { ...launch, image } });
+      const {
+        command,
+        stopSignal,
+        imageCheck,
+        writable,
+        layer,
+        rootId,
+        workdir,
+        launcher,
+        holder,
+      } = await prepareContainer({ ...place, host, launch: { ...launch, image } });
       return {
         command,
         env: helperEnvironment,
         wrapper: [],
         record: {
           ...(writable.length > 0 && { writable }),
+          ...(layer && { layer }),
           stopSignal,
           imageCheck,
           container: { ...(launcher ? { launcher } : { rootId }), ...(workdir && { workdir }) },
@@ -66,8 +76,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       const isSent = await signalContainer(host, clock, attempt, signal, () => processes(attempt));
       if (!isSent && signal === 'SIGKILL') await signalAttempt(host, clock, attempt, signal);
     },
-    enter: (attempt, command, mode) =>
-      enterContainer(host, clock, attempt, command, mode === 'terminal'),
+    enter: (attempt, command, mode) => enterContainer(host, clock, attempt, command, mode),
     async settle(files, { container }) {
       const { workdir } = container ?? {};
       if (workdir)

@@ -710,6 +710,7 @@ export class ExecDriver implements Driver {
     if (uid !== undefined) this.#parts.pool.reserve(uid);
     if (record.cpuIds) this.#parts.host.cpuPins.keep(attemptName(key), record.cpuIds);
     this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
+    this.#volumes.layers.adopt(record.layer, attemptName(key));
     // The cgroup of a shared sandbox belongs to its latest item.
     const hasGroup = record.grouped && !(record.sharedSandbox && entry?.hasSuccessor);
     const group = hasGroup ? this.#parts.host.cgroups?.open(groupName, uid) : undefined;
@@ -949,6 +950,10 @@ export class ExecDriver implements Driver {
 
   async removeVolume(name: string): Promise<void> {
     await this.#volumes.remove(name);
+  }
+
+  pruneContainers(kept: readonly string[]): Promise<boolean> {
+    return this.#volumes.layers.prune(kept);
   }
 
   async removeCache(cache: string): Promise<void> {

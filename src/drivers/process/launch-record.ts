@@ -54,6 +54,8 @@ export interface LaunchRecord {
   readonly secretsFolder?: string;
   /** Mount path → volume name. */
   readonly volumes?: Readonly<Record<string, string>>;
+  /** See `ContainerLayers`. */
+  readonly layer?: string;
   /** See `PreparedMounts`. */
   readonly writable?: readonly string[];
   /** The processors that the attempt is pinned to. Absent: not pinned. */

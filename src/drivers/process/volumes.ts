@@ -7,6 +7,7 @@ import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
+import { ContainerLayers } from './container-layers.ts';
 
 /**
  * The directory of all volumes. It is inside the attempts directory, so that runners can access it.
@@ -52,6 +53,7 @@ export function volumeFiles(name: string): string {
  */
 export class VolumeDirectories {
   readonly claims = new PathClaims();
+  readonly layers: ContainerLayers;
   readonly #attemptsDirectory: string;
   /** Volume name → the attempts that are using it → whether its files were given to that attempt. */
   readonly #users = new Map<string, Map<string, boolean>>();
@@ -60,6 +62,7 @@ export class VolumeDirectories {
 
   constructor(attemptsDirectory: string) {
     this.#attemptsDirectory = attemptsDirectory;
+    this.layers = new ContainerLayers(attemptsDirectory);
   }
 
   /**
@@ -261,6 +264,7 @@ export class VolumeDirectories {
   async close(names: readonly string[], attemptDirectory: string): Promise<void> {
     const attempt = basename(attemptDirectory);
     this.claims.release(attempt);
+    this.layers.release(attempt);
     if (process.getuid?.() === 0) MountStage.remove(attemptDirectory);
     for (const name of names) {
       const users = this.#users.get(name);

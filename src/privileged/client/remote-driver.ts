@@ -248,6 +248,10 @@ export class RemoteDriver implements WorkerDriver {
     return this.#connection.call('driver.removeVolume', { name });
   }
 
+  pruneContainers(kept: readonly string[]): Promise<boolean> {
+    return this.#connection.call('driver.pruneContainers', { kept: [...kept] });
+  }
+
   removeCache(name: string): Promise<void> {
     return this.#connection.call('driver.removeCache', { name });
   }

@@ -16,6 +16,12 @@ interface NetworkStepDeps extends SpecUsersDeps {
   readonly access: Authoriser;
 }
 
+/** Only the planner may set the id, which gives access to the files of a service's container. */
+export function withoutContainerId(spec: TaskSpec): TaskSpec {
+  const { container_id: id, ...rest } = spec;
+  return id === undefined ? spec : rest;
+}
+
 export function checkProjectNetwork(deps: NetworkStepDeps): CheckStep {
   const { access, services } = deps;
   return (spec, { caller, work }) => {

@@ -2,7 +2,7 @@
 
 import { PathAccess } from '../../domain/nodes/lending-rules.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { FileRef, TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
+import { FileRef, SeedAttributes, TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
 import { GatewaySettings } from '../../gateway/model/settings.ts';
 import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -118,7 +118,7 @@ export const ProjectPlan = namedObject('ProjectPlan', {
       'what the project newly uses outside its directory, such as the host network or another owner’s secret; each entry must be in `confirmed_access`',
   }),
   new_volumes: Type.Array(Type.Object({ name: Type.String(), node: Type.String() }), {
-    description: 'the named volumes that start empty, unless they are imported first',
+    description: 'the named and anonymous volumes that start empty, unless they are imported first',
   }),
   uploads: Type.Array(Type.String(), {
     description: 'the entries of `paths` that need their `files` for a deployment',
@@ -164,6 +164,7 @@ const source = {
       Type.Object(
         {
           type: Type.Enum(['file', 'directory']),
+          attributes: Type.Optional(SeedAttributes),
           is_too_large: Type.Optional(
             Type.Boolean({
               description: 'the node must share the path, because it cannot be copied',
@@ -211,6 +212,18 @@ const source = {
       maxItems: entriesMax,
       description: 'the entries of the plan’s `outside_access` that the caller allows',
     }),
+    force_recreate: Type.Boolean({
+      description: 're-create unchanged containers too, which discards their files',
+    }),
+    image_volumes: Type.Record(
+      Type.String(),
+      Type.Array(absolutePath('a mount point'), { maxItems: 64 }),
+      {
+        maxProperties: serviceLimits.projectServicesMax,
+        description:
+          'for each new service, the `VOLUME` paths of its image whose data the client will import; see `new_volumes`',
+      },
+    ),
     allow_untrusted: Type.Boolean({ description: 'allow untrusted nodes' }),
     origin: Type.Object(
       {

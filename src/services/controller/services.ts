@@ -42,12 +42,13 @@ import {
 } from '../model/plan.ts';
 import {
   areReplicasReported,
+  homeNodeOf,
   type ObservedProject,
   observeService,
   serviceNodes,
 } from '../model/replicas.ts';
 import { buildRoutes, hasModels } from '../model/routes.ts';
-import { gatewaySettingsOf, type ServiceRecord } from '../model/service.ts';
+import { gatewaySettingsOf, keptContainersOf, type ServiceRecord } from '../model/service.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
 const queueFullRetryMs = 10_000;
@@ -67,6 +68,8 @@ export interface ServicesDeps {
   addressOf(nodeId: string): string | undefined;
   /** Sends the routing table to these nodes, or to all. Called whenever the table changes. */
   publishRoutes(nodeIds?: readonly string[]): void;
+  /** Called whenever the result of `keptContainersOn` changes. */
+  publishContainers?(): void;
   /** Whether the owner is below the quota of volumes. */
   mayCreateVolumes(owner: string): boolean;
   /** See `Volumes.replicaRule`. Call `replan` when a service is no longer held. */
@@ -89,6 +92,7 @@ export class Services implements Reconciler {
   /** By service id. */
   readonly #memories = new Map<string, ServiceMemory>();
   #routes: ServiceRoutes | null = null;
+  #containers: readonly { readonly id: string; readonly nodeId: string | null }[] | null = null;
   readonly placedLinks = new PlacedLinks();
   /** Until when nodes may still be reconnecting after this controller started, in monotonic ms. */
   #graceEndMs = 0;
@@ -289,6 +293,7 @@ export class Services implements Reconciler {
     }
     this.#evictForGpus(tasks, at);
     this.#publishRoutes(tasks, at);
+    this.#publishContainers();
     return result;
   }
 
@@ -419,6 +424,24 @@ export class Services implements Reconciler {
     if (this.#routes === null) this.placedLinks.update(tasks.activeTasks());
     this.#routes = routes;
     this.#deps.publishRoutes();
+  }
+
+  /** The containers whose files a node must keep. Undefined until the first reconciliation. */
+  keptContainersOn(node: string): string[] | undefined {
+    return this.#containers?.flatMap(({ id, nodeId }) => ((nodeId ?? node) === node ? id : []));
+  }
+
+  #publishContainers(): void {
+    const containers = this.all.flatMap((service) => {
+      const nodeId = homeNodeOf(
+        service,
+        this.findProject(service.project?.name ?? '')?.nodeId ?? null,
+      );
+      return keptContainersOf(service).map((id) => ({ id, nodeId }));
+    });
+    if (isDeepStrictEqual(containers, this.#containers)) return;
+    this.#containers = containers;
+    this.#deps.publishContainers?.();
   }
 
   newId(): string {

@@ -44,7 +44,12 @@ export function addImageVolumes(
 }
 
 /** Carries the image volumes of a service over to a new spec, unless it mounts something in their place. */
-export function inheritImageVolumes(spec: TaskSpec, service: ServiceRecord | undefined): TaskSpec {
+export function inheritImageVolumes(
+  spec: TaskSpec,
+  service:
+    | (Pick<ServiceRecord, 'imageVolumes'> & { readonly spec: Pick<TaskSpec, 'volumes'> })
+    | undefined,
+): TaskSpec {
   const current = volumesOf(service?.spec).filter(({ name }) =>
     service?.imageVolumes?.includes(name),
   );

@@ -6,7 +6,9 @@ import * as fc from '../../../tests/support/properties.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import { admitted } from '../../domain/testing/admitted.ts';
 import {
+  containerIdOf,
   earlierVersions,
+  keptContainersOf,
   type ReplicaState,
   reconcile,
   reconcileEach,
@@ -218,4 +220,23 @@ test('an each-node service follows the matching nodes and updates one node at a 
   ]);
   assert.deepEqual([waiting.startOn, waiting.stop, waiting.reconcileAfterMs], [[], [], Infinity]);
   assert.equal(reconcileEach(shape(0), places, all).stop.length, 3);
+});
+
+test('a container survives a restart and a failed update, but not a successful one', () => {
+  const member = {
+    key: 'db',
+    dependsOn: [],
+    isColocated: true,
+    isStopFirst: true,
+    isOneOff: false,
+  };
+  const spec = admitted({ command: [], image: 'db' });
+  const first = { ...service, member, spec, replicas: 1 };
+  const restarted = { ...withNewVersion(first, spec, null), isProven: true };
+  assert.deepEqual(keptContainersOf(restarted), ['x-1']);
+  const updated = withNewVersion(restarted, spec, 'db@new');
+  assert.deepEqual(keptContainersOf(updated), ['x-4', 'x-1']);
+  assert.deepEqual(keptContainersOf({ ...updated, isProven: true }), ['x-4']);
+  assert.deepEqual(keptContainersOf(rolledBack(updated, 'failed', 0)), ['x-1']);
+  assert.equal(containerIdOf(withNewVersion({ ...first, replicas: 2 }, spec, null)), 'x-3');
 });

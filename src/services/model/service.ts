@@ -44,6 +44,8 @@ export interface ServiceVersion {
    * resolved.
    */
   readonly image?: string | null;
+  /** The version that created the containers, if this one only restarted them. Default: `generation`. */
+  readonly containerGeneration?: number;
   /** When all replicas of this version first became ready, in wall-clock ms. */
   readonly provenAt?: number;
 }
@@ -124,7 +126,33 @@ export function replicaSpec(service: ServiceRecord): TaskSpec {
     ? { ...spec, on_disconnect: 'exclusive' }
     : spec;
   const isolated = lacksIsolation(service, fenced) ? { ...fenced, host_network: false } : fenced;
-  return image ? { ...isolated, image } : isolated;
+  const containerId = containerIdOf(service);
+  return {
+    ...isolated,
+    ...(image && { image }),
+    ...(containerId && { container_id: containerId }),
+  };
+}
+
+const containerGenerationOf = (version: ServiceVersion) =>
+  version.containerGeneration ?? version.generation;
+
+/** Identifies the containers of a project's service, which keep their files until they are re-created. */
+export function containerIdOf(
+  service: ServiceRecord,
+  version: ServiceVersion = service,
+): string | undefined {
+  const { image, build, inputs, sync, setup, caches, checkpoint } = version.spec;
+  // Such a container has no /work. A Compose file cannot set these fields.
+  const needsWork = (build ? undefined : inputs) ?? sync ?? setup ?? caches ?? checkpoint;
+  if (!service.member || image === undefined || needsWork) return undefined;
+  return `${service.id}-${containerGenerationOf(version)}`;
+}
+
+/** The current containers, and those to which an update may still roll back. */
+export function keptContainersOf(service: ServiceRecord): string[] {
+  const versions = [service, ...service.earlier.slice(0, service.isProven ? 0 : 1)];
+  return versions.flatMap((version) => containerIdOf(service, version) ?? []);
 }
 
 /**
@@ -249,18 +277,23 @@ export function usesLink({ spec, earlier, isProven }: ServiceRecord, name: strin
  * Returns the service with a new version. If the current version is stable, it becomes the rollback
  * target.
  * @param image The pinned image; see `ServiceVersion`.
+ * @param keepsContainers See `containerIdOf`. By default, only a restart keeps them.
  */
 export function withNewVersion(
   service: ServiceRecord,
   spec: AdmittedSpec,
   image: string | null,
+  keepsContainers = isSame(service, { ...service, spec, image }),
 ): ServiceRecord {
+  // A replica that starts beside the old one cannot have its files.
+  const isKept = keepsContainers && service.member?.isStopFirst && service.replicas <= 1;
   const generation = service.lastGeneration + 1;
   return {
     ...service,
     spec,
     image,
     generation,
+    containerGeneration: isKept ? containerGenerationOf(service) : generation,
     lastGeneration: generation,
     earlier: service.isProven ? withVersion(service) : service.earlier,
     isProven: false,
@@ -286,6 +319,7 @@ export function rolledBack(
   return {
     ...service,
     ...before,
+    containerGeneration: containerGenerationOf(before),
     earlier,
     isProven: true,
     exits: [],
@@ -304,8 +338,15 @@ function isSame(a: ServiceVersion, b: ServiceVersion): boolean {
  * removed, and the oldest versions are dropped to stay within the count and size limits.
  */
 function withVersion(service: ServiceRecord): readonly ServiceVersion[] {
-  const { generation, spec, image = null, isEach = false, provenAt } = service;
-  const present = { generation, spec, image, isEach, ...(provenAt !== undefined && { provenAt }) };
+  const { generation, spec, image = null, isEach = false, provenAt, containerGeneration } = service;
+  const present = {
+    generation,
+    spec,
+    image,
+    isEach,
+    ...(provenAt !== undefined && { provenAt }),
+    ...(containerGeneration !== undefined && { containerGeneration }),
+  };
   const others = service.earlier.filter((version) => !isSame(version, present));
   const retained: ServiceVersion[] = [present];
   let bytes = JSON.stringify(spec).length;

@@ -14,6 +14,7 @@ function volumesWithSeeds({ spec, existingVolumes = [] }: Assignment) {
   return volumesOf(spec).map(({ seed = [], ...mount }, index) => ({
     ...mount,
     seed: existingVolumes.includes(mount.name) ? [] : seed,
+    seedAttributes: existingVolumes.includes(mount.name) ? undefined : mount.seed_attributes,
     seedDirectory: `seed-${index}`,
   }));
 }
@@ -45,6 +46,7 @@ export async function mountsOf(
       ...(mount.no_copy && { noCopy: true }),
       ...(mount.subpath !== undefined && { subpath: mount.subpath }),
       ...(mount.seed.length > 0 && { seed: mount.seedDirectory }),
+      ...(mount.seedAttributes && { seedAttributes: mount.seedAttributes }),
     };
   }
   for (const { target, source, writable = false, create = false, project } of hostMountsOf(

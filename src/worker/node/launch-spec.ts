@@ -217,6 +217,7 @@ function processSpecOf(
       workdir === undefined &&
       hasRelativeCheckpoint(spec) && { hasRelativeCheckpoint: true }),
     ...(image !== undefined && spec.lifetime === 'service' && { keepsImageVolumes: true }),
+    ...(spec.container_id && { containerId: spec.container_id }),
     ...(spec.caches && { caches: cachesOf(request.assignment) }),
     ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),

@@ -8,9 +8,9 @@
 /** Maps the name of an observation to a shell script and its output under Docker, on one line. */
 type Probes = Readonly<Record<string, readonly [script: string, docker: string]>>;
 
-interface ServiceRow {
+export interface ServiceRow {
   readonly keys: { readonly volumes?: readonly unknown[]; readonly [key: string]: unknown };
-  /** Run in order by the container's command. Afterwards it serves its name on port 8000. */
+  /** Run in order by the container's command. Then `storage` serves its name on port 8000. */
   readonly inside: Probes;
   /** Run in the project directory on the machine, after all probes inside. */
   readonly outside?: Probes;
@@ -19,7 +19,8 @@ interface ServiceRow {
 /** Creates the files of the project directory. */
 export const setup = `mkdir -m 700 private; mkdir conf disk; ln -s disk linked
 echo row >private/table; ln -s table private/link; touch -d @1000 private/table; chown -hR 999:998 private
-echo one >app.db; echo token >token; chmod 600 app.db token; echo B=file >app.env; chown 1000:1000 .`;
+echo one >app.db; echo token >token; chmod 600 app.db token; echo B=file >app.env; chown 1000:1000 .
+echo 'services: {base: {environment: [C=base]}}' >base.yaml`;
 
 export const topLevel = {
   volumes: { filled: {}, bare: {} },
@@ -143,6 +144,150 @@ export const services: Readonly<Record<string, ServiceRow>> = {
       'a service in another network': [succeeds('timeout 1 wget -O- storage:8000'), 'no'],
     },
   },
+  derived: {
+    keys: {
+      extends: { file: 'base.yaml', service: 'base' },
+      entrypoint: ['env', 'D=entrypoint'],
+      cpu_quota: 25_000,
+      cpu_period: 50_000,
+      mem_limit: '96m',
+      mem_reservation: '32m',
+      dns: ['192.0.2.53'],
+      expose: [9000],
+      pull_policy: 'always',
+      sysctls: { 'net.core.somaxconn': 78 },
+      depends_on: { storage: { condition: 'service_healthy' } },
+    },
+    inside: {
+      'extends and entrypoint': ['echo $C $D', 'base entrypoint'],
+      cpu_quota: [
+        `echo $(${cgroup('cpu.max', 'cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us')}) | awk '{ print $1 / $2 }'`,
+        '0.5',
+      ],
+      'the limit beside mem_reservation': [
+        cgroup('memory.max', 'memory/memory.limit_in_bytes'),
+        '100663296',
+      ],
+      'names of services with dns': [
+        'grep ^nameserver /etc/resolv.conf; wget -qO- storage:8000',
+        'nameserver 127.0.0.11 storage',
+      ],
+      'ping beside a net.core sysctl': [succeeds('ping -c 1 -W 5 storage'), 'yes'],
+      'image files in the directory work': ['ls /work', 'file'],
+    },
+    outside: { expose: ['curl -s 127.0.0.1:9000; echo $?', '7'] },
+  },
+  sidecar: {
+    keys: {
+      network_mode: 'service:storage',
+      depends_on: { storage: { condition: 'service_healthy' } },
+      deploy: { resources: { limits: { memory: '80m' } } },
+    },
+    inside: {
+      'network_mode: service': ['wget -qO- 127.0.0.1:8000', 'storage'],
+      'ping in the network of another service': [succeeds('ping -c 1 -W 5 127.0.0.1'), 'yes'],
+      deploy: [cgroup('memory.max', 'memory/memory.limit_in_bytes'), '83886080'],
+    },
+  },
+  optional: {
+    keys: { profiles: ['extra'] },
+    inside: {},
+    outside: { profiles: [succeeds('ls out/optional'), 'no'] },
+  },
+  unscaled: {
+    keys: { scale: 0 },
+    inside: {},
+    outside: { scale: [succeeds('ls out/unscaled'), 'no'] },
+  },
+};
+
+/** A project that needs `--allow-privileged`. */
+export const privilegedServices: Readonly<Record<string, ServiceRow>> = {
+  privileged: {
+    keys: { privileged: true, network_mode: 'host' },
+    inside: {
+      privileged: [succeeds('mount -t tmpfs a /bare'), 'yes'],
+      'network_mode: host': [succeeds('wget -O- 127.0.0.1:5000/v2/'), 'yes'],
+    },
+  },
+  host: {
+    keys: { pid: 'host', ipc: 'host', devices: ['/dev/zero:/dev/extra'], cap_add: ['NET_ADMIN'] },
+    inside: {
+      pid: [succeeds('pidof python3'), 'yes'],
+      'a privileged capability': [succeeds('ip address add 192.0.2.9 dev lo'), 'yes'],
+      devices: ['head -c 3 /dev/extra | wc -c; readlink /proc/self/ns/ipc >/out/namespace', '3'],
+    },
+    outside: { ipc: [succeeds('readlink /proc/self/ns/ipc | cmp - out/namespace'), 'yes'] },
+  },
+};
+
+/** Settings that must not affect each other, with a probe and its output with and without the setting. */
+const settings: readonly (readonly [
+  ServiceRow['keys'],
+  script: string,
+  on: string,
+  off: string,
+])[] = [
+  [{ user: '33' }, 'id -u', '33', '0'],
+  [{ read_only: true }, succeeds('grep " / [a-z.-]* ro," /proc/mounts'), 'yes', 'no'],
+  [{ init: true }, 'echo $PPID', '1', '0'],
+  [{ tty: true }, 'echo ${TERM:-none}', 'xterm', 'none'],
+  [{ cap_drop: ['ALL'] }, succeeds('grep "^CapBnd:.0*$" /proc/self/status'), 'yes', 'no'],
+  [{ security_opt: ['no-new-privileges'] }, status('NoNewPrivs'), '1', '0'],
+  [{ network_mode: 'none' }, succeeds('grep eth0 /proc/net/dev'), 'no', 'yes'],
+  [{ secrets: ['token'] }, succeeds('ls /run/secrets/token'), 'yes', 'no'],
+  [{ working_dir: '/created' }, 'pwd', '/created', '/'],
+  [
+    { volumes: ['filled:/filled'] },
+    succeeds('grep /filled /proc/mounts && cat /filled/file'),
+    'yes',
+    'no',
+  ],
+];
+
+/**
+ * Every two settings occur together, and each without the other: a setting is on in three of five services,
+ * and no two settings have the same three.
+ */
+const subsets = Array.from({ length: 32 }, (_, bits) => bits.toString(2).padStart(5, '0')).filter(
+  (bits) => bits.replaceAll('0', '') === '111',
+);
+
+export const combinations: Readonly<Record<string, ServiceRow>> = Object.fromEntries(
+  [0, 1, 2, 3, 4].map((row) => {
+    const chosen = settings.filter((_, at) => subsets[at]?.[row] === '1');
+    const keys = Object.fromEntries(chosen.flatMap(([own]) => Object.entries(own)));
+    const probes = settings.map((setting) => {
+      const [own, script, on, off] = setting;
+      return [
+        `${Object.keys(own).join()} with ${Object.keys(keys).join()}`,
+        [script, chosen.includes(setting) ? on : off],
+      ] as const;
+    });
+    return [`mix${row}`, { keys, inside: Object.fromEntries(probes) }];
+  }),
+);
+
+/** The supported keys that cannot have a row, and why. */
+export const keysWithoutRow = {
+  build: 'needs an engine; see compose-applications.test.ts',
+  gpus: 'needs a GPU',
+  'x-muster': 'Docker ignores it',
+};
+
+/** Commands for `exec` in the service `defaults`, and a pattern for their exit status. */
+export const execs: Readonly<Record<string, readonly [readonly string[], RegExp]>> = {
+  // The status depends on the version of Docker.
+  'exec of a missing command': [['absent'], /^12[67]$/],
+  'exec of a file that is not executable': [['/etc/passwd'], /^126$/],
+  'exec of a command that fails': [['sh', '-c', 'exit 255'], /^255$/],
+};
+
+/** The keys of the service to which the events happen. */
+export const lifeKeys = {
+  restart: 'unless-stopped',
+  stop_signal: 'SIGUSR1',
+  stop_grace_period: '3s',
 };
 
 /** Arguments of `run` for the project above, which gets `input` on stdin, and the exit code and output. */
@@ -178,11 +323,11 @@ export const storage = {
   'container files': { file: '/etc/mark', mount: [] },
 } as const;
 
-export type Command = 'up' | 'pull' | 'restart' | 'stop' | 'start' | 'down' | 'purge';
+export type Command = 'up' | 'recreate' | 'pull' | 'restart' | 'stop' | 'start' | 'down' | 'purge';
 
 interface EventRow {
   /** Each event starts the container exactly once. */
-  readonly steps: readonly (Command | 'crash' | 'edit' | 'push')[];
+  readonly steps: readonly (Command | 'crash' | 'hang' | 'reboot' | 'edit' | 'push')[];
   readonly loses: readonly (keyof typeof storage)[];
   /** The version of the image, and whether the last container received its `stop_signal`. */
   readonly process: string;
@@ -196,6 +341,8 @@ export const events: Readonly<Record<string, EventRow>> = {
   'a restart': { steps: ['up', 'restart'], loses: ['tmpfs'], process: 'old signalled' },
   'a stop': { steps: ['stop', 'start'], loses: ['tmpfs'], process: 'old signalled' },
   'a crash': { steps: ['crash'], loses: ['tmpfs'], process: 'old' },
+  'a stop that times out': { steps: ['hang', 'stop', 'up'], loses: ['tmpfs'], process: 'old' },
+  'a re-creation': { steps: ['recreate'], loses: ofContainer, process: 'old signalled' },
   'an update': { steps: ['push', 'edit', 'up'], loses: ofContainer, process: 'old signalled' },
   'a pull': { steps: ['pull'], loses: ofContainer, process: 'new signalled' },
   'a removal': { steps: ['down', 'up'], loses: unnamed, process: 'new signalled' },
@@ -204,4 +351,5 @@ export const events: Readonly<Record<string, EventRow>> = {
     loses: [...unnamed, 'named volume'],
     process: 'new signalled',
   },
+  'a reboot': { steps: ['reboot'], loses: ['tmpfs'], process: 'new' },
 };

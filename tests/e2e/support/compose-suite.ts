@@ -1,6 +1,6 @@
 /** Runs the rows of compose-rows.ts under Docker Compose or Muster, and compares the observations. */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -10,7 +10,12 @@ import { makeImage } from '../../support/images.ts';
 import { until } from '../../support/until.ts';
 import {
   type Command,
+  combinations,
   events,
+  execs,
+  lifeKeys,
+  privilegedServices,
+  type ServiceRow,
   oneOffs,
   services,
   setup,
@@ -20,12 +25,16 @@ import {
 import type { Ended } from './execute.ts';
 import { serveImage } from './image-registry.ts';
 import type { MusterNode } from './muster-node.ts';
+import { startDocker } from './runtimes.ts';
+import { type TestBed, untilOnline } from './test-bed.ts';
 
 export const image = '127.0.0.1:5000/probe:1';
 
 /** The arguments for Docker Compose and for Muster. */
-const commands: Readonly<Record<Command | 'run', readonly [string, string]>> = {
+const commands: Readonly<Record<Command | 'run' | 'exec', readonly [string, string]>> = {
   up: ['up -d', 'deploy --yes'],
+  recreate: ['up -d --force-recreate', 'deploy --force-recreate'],
+  exec: ['exec -T defaults', 'exec NAME-defaults --'],
   pull: ['up -d --pull always', 'deploy --pull'],
   restart: ['restart', 'projects restart NAME'],
   stop: ['stop', 'projects stop NAME'],
@@ -40,12 +49,32 @@ export interface Subject {
   readonly kind: 'compose' | 'runc' | 'dockerd';
   readonly node: MusterNode;
   readonly env: Readonly<Record<string, string>>;
+  /** Cuts the machine off, and starts its engine and node again. */
+  reboot(this: void): Promise<void>;
+}
+
+export async function createSubject(bed: TestBed, kind: Subject['kind']): Promise<Subject> {
+  const node = await bed.node(kind);
+  async function boot() {
+    const env = kind === 'runc' ? {} : await startDocker(node.machine);
+    await node.up({
+      env: kind === 'dockerd' ? { ...env, MUSTER_WORKER_ISOLATION_MAX: 'container' } : {},
+    });
+    await untilOnline(node, 1);
+    return env;
+  }
+  async function reboot() {
+    await node.powerOff();
+    await bed.powerOn(node);
+    await boot();
+  }
+  return { kind, node, env: await boot(), reboot };
 }
 
 export function execute(
   { kind, node, env }: Subject,
   cwd: string,
-  command: Command | 'run',
+  command: keyof typeof commands,
   ...more: string[]
 ): Promise<Ended> {
   const words = commands[command][kind === 'compose' ? 0 : 1].replace('NAME', basename(cwd));
@@ -71,7 +100,10 @@ export async function apply(...args: Parameters<typeof execute>): Promise<string
   return stdout;
 }
 
-export async function createProject({ node }: Subject, name: string): Promise<string> {
+export async function createProject(
+  { node }: Pick<Subject, 'node'>,
+  name: string,
+): Promise<string> {
   const cwd = join(node.machine.directory, name);
   await mkdir(cwd);
   await node.machine.expect('sh', '-ec', `cd "$0"; mkdir -m 777 out; ${setup}`, cwd);
@@ -82,31 +114,71 @@ type Observation = readonly [name: string, actual: string, docker: string];
 
 const shell = (lines: readonly string[]) => ['sh', '-c', lines.join('\n').replaceAll('$', '$$$$')];
 
-async function observeKeys(t: TestContext, subject: Subject): Promise<Observation[]> {
+/** Docker 20.10 cannot start a privileged container if it lacks a capability itself. */
+const hasAllCapabilities = /^CapBnd:\s0*[137]?f+$/m.test(readFileSync('/proc/self/status', 'utf8'));
+const almostPrivileged = { privileged: false, cap_add: ['SYS_ADMIN'] };
+
+async function observeRows(
+  subject: Subject,
+  project: string,
+  rows: Readonly<Record<string, ServiceRow>>,
+  ...flags: string[]
+) {
   const { machine } = subject.node;
-  await serveImage(machine, await makeImage(t, { files: { 'filled/file': '', 'bare/file': '' } }));
-  const cwd = await createProject(subject, 'keys');
-  const defined = Object.entries(services).map(([key, { keys, inside }]) => {
+  const cwd = await createProject(subject, project);
+  const defined = Object.entries(rows).map(([key, { keys, inside }]) => {
     const command = shell([
       ...Object.entries(inside).map(([name, [script]]) => `(${script}) >'/out/${name}' 2>&1`),
-      `mkdir /out/${key}; echo ${key} >/out/${key}/index.html; exec httpd -f -p 8000 -h /out/${key}`,
+      `mkdir /out/${key}; echo ${key} >/out/${key}/index.html`,
+      key === 'storage' ? 'exec httpd -f -p 8000 -h /out/storage' : 'exec sleep 3600',
     ]);
     const volumes = [...(keys.volumes ?? []), './out:/out'];
-    return [key, { image, command, stop_signal: 'SIGKILL', ...keys, volumes }] as const;
+    const reduced = keys['privileged'] === true && subject.kind !== 'runc' && !hasAllCapabilities;
+    return [
+      key,
+      {
+        image,
+        command,
+        stop_signal: 'SIGKILL',
+        ...keys,
+        ...(reduced && almostPrivileged),
+        volumes,
+      },
+    ] as const;
   });
   await writeFile(
     join(cwd, 'compose.yaml'),
     JSON.stringify({ ...topLevel, services: Object.fromEntries(defined) }),
   );
-  await apply(subject, cwd, 'up');
-  for (const [key] of defined)
-    await until(`the probes of ${key} have run`, () => existsSync(join(cwd, 'out', key)));
+  await apply(subject, cwd, 'up', ...(subject.kind === 'compose' ? [] : flags));
+  for (const [key, { inside }] of Object.entries(rows))
+    if (Object.keys(inside).length > 0)
+      await until(`the probes of ${key} have run`, () => existsSync(join(cwd, 'out', key)));
   const seen: Observation[] = [];
-  for (const { inside, outside = {} } of Object.values(services)) {
+  for (const { inside, outside = {} } of Object.values(rows)) {
     for (const [name, [, docker]] of Object.entries(inside))
       seen.push([name, await readFile(join(cwd, 'out', name), 'utf8'), docker]);
     for (const [name, [script, docker]] of Object.entries(outside))
       seen.push([name, (await machine.execute('sh', ['-c', script], { cwd })).stdout, docker]);
+  }
+  return { cwd, seen };
+}
+
+async function observeKeys(t: TestContext, subject: Subject): Promise<Observation[]> {
+  const files = { 'filled/file': '', 'bare/file': '', 'work/file': '' };
+  await serveImage(subject.node.machine, await makeImage(t, { files }));
+  const more = await observeRows(
+    subject,
+    'more',
+    { ...privilegedServices, ...combinations },
+    '--allow-privileged',
+  );
+  await apply(subject, more.cwd, 'purge');
+  const { cwd, seen } = await observeRows(subject, 'keys', services);
+  seen.push(...more.seen);
+  for (const [name, [args, pattern]] of Object.entries(execs)) {
+    const { exitCode } = await execute(subject, cwd, 'exec', ...args);
+    seen.push([name, String(exitCode).replace(pattern, () => pattern.source), pattern.source]);
   }
   // A one-off container must start its dependencies.
   await apply(subject, cwd, 'stop');
@@ -125,12 +197,17 @@ const lifeScript = [
     ([kind, { file }]) =>
       `(grep -qsx $last ${file} && echo kept || echo lost) >'next/${kind}'; echo $now >${file}`,
   ),
-  'cat /version signal >next/process; rm -f signal crash',
-  'trap "echo signalled >signal; exit" USR1; mv next $now',
+  'cat /version signal >next/process; rm -f signal crash hang',
+  'trap "[ -e hang ] && sleep 8; echo signalled >signal; exit" USR1; mv next $now',
   'until [ -e crash ]; do sleep 0.1; done; exit 1',
 ];
 
-async function observeEvents(t: TestContext, subject: Subject): Promise<Observation[]> {
+/** @param others The reboot waits for this work on the same machine. */
+async function observeEvents(
+  t: TestContext,
+  subject: Subject,
+  others: Promise<unknown>,
+): Promise<Observation[]> {
   const publish = async (version: string) => {
     const content = { files: { version }, config: { Volumes: { '/state': {} } } };
     return await serveImage(subject.node.machine, await makeImage(t, content), 5001);
@@ -141,8 +218,7 @@ async function observeEvents(t: TestContext, subject: Subject): Promise<Observat
     const app = {
       image: '127.0.0.1:5001/life:1',
       command: shell(lifeScript),
-      restart: 'unless-stopped',
-      stop_signal: 'SIGUSR1',
+      ...lifeKeys,
       environment: { EDITED },
       volumes: ['./out:/out', ...Object.values(storage).map(({ mount }) => mount)].flat(),
     };
@@ -168,7 +244,8 @@ async function observeEvents(t: TestContext, subject: Subject): Promise<Observat
   const seen: Observation[] = [];
   for (const [event, { steps, loses, process: docker }] of Object.entries(events)) {
     for (const step of steps) {
-      if (step === 'crash') await writeFile(join(cwd, 'out/crash'), '');
+      if (step === 'crash' || step === 'hang') await writeFile(join(cwd, 'out', step), '');
+      else if (step === 'reboot') await others.then(subject.reboot);
       else if (step === 'edit') await write(event);
       else if (step === 'push') {
         registry.signal('SIGKILL');
@@ -185,16 +262,25 @@ async function observeEvents(t: TestContext, subject: Subject): Promise<Observat
         loses.some((one) => one === kind) ? 'lost' : 'kept',
       ]);
   }
+  const file = join(cwd, 'compose.yaml');
+  await writeFile(file, (await readFile(file, 'utf8')).replaceAll('"named', '"renamed'));
+  const { exitCode, stderr } = await execute(subject, cwd, 'up');
+  seen.push([
+    'another volume at a mount point',
+    exitCode === 0 ? 'accepted' : stderr.replace(/.*--allow-storage-change.*/s, 'refused'),
+    'accepted',
+  ]);
   await apply(subject, cwd, 'purge');
   return seen;
 }
 
 /** Fails with every observation that has neither Docker's value nor that of a listed difference. */
 export async function compare(t: TestContext, subject: Subject): Promise<void> {
-  const seen = (await Promise.all([observeKeys(t, subject), observeEvents(t, subject)])).flat();
+  const keys = observeKeys(t, subject);
+  const seen = (await Promise.all([keys, observeEvents(t, subject, keys)])).flat();
   const listed = composeDifferences
     .filter(({ only = subject.kind }) => subject.kind !== 'compose' && only === subject.kind)
-    .flatMap(({ observed }) => Object.entries(observed));
+    .flatMap(({ observed = {} }) => Object.entries(observed));
   const expected = new Map([...seen.map(([name, , docker]) => [name, docker] as const), ...listed]);
   const actual = new Map(seen.map(([name, text]) => [name, text.trim().replace(/\s+/g, ' ')]));
   const wrong = [...expected].flatMap(([name, value]) =>
@@ -203,4 +289,17 @@ export async function compare(t: TestContext, subject: Subject): Promise<void> {
       : `${name}: expected "${value}", observed "${actual.get(name)}"`,
   );
   assert.ok(wrong.length === 0, wrong.join('\n'));
+  const { kind, node, env } = subject;
+  if (kind === 'compose') return;
+  await until(
+    'the files of all containers are deleted',
+    () => readdirSync(join(node.home, 'attempts/layers')).length === 0,
+  );
+  if (kind === 'runc') return;
+  const { stdout } = await node.machine.execute(
+    'sh',
+    ['-c', 'docker ps --all; docker images --all'],
+    { env },
+  );
+  assert.doesNotMatch(stdout, /-kept-|muster-container|^<none>.*MB$/m);
 }

@@ -5,6 +5,23 @@ import { join } from 'node:path';
 import { until } from '../../support/until.ts';
 import type { Machine } from './machine.ts';
 
+/** Starts Docker with the data that it had before the machine was powered off. */
+export async function startDocker(machine: Machine): Promise<Record<string, string>> {
+  const directory = join(machine.directory, 'docker');
+  await machine.expect('sh', '-c', 'mkdir -p "$0"; rm -rf "$0/exec" "$0/pid"', directory);
+  const env = { DOCKER_HOST: `unix://${directory}/socket` };
+  machine.start('dockerd', [
+    ...[`--data-root=${directory}/data`, `--exec-root=${directory}/exec`],
+    ...[`--pidfile=${directory}/pid`, `--host=${env.DOCKER_HOST}`],
+    '--exec-opt=native.cgroupdriver=cgroupfs',
+  ]);
+  await until(
+    'Docker responds',
+    async () => (await machine.execute('docker', ['info'], { env })).exitCode === 0,
+  );
+  return env;
+}
+
 /** Each function prepares the machine, and returns the environment of its node. */
 export const runtimes: Readonly<
   Record<string, (machine: Machine) => Promise<Record<string, string>>>
@@ -14,16 +31,7 @@ export const runtimes: Readonly<
     const directory = join(machine.directory, 'docker');
     await mkdir(directory);
     await machine.expect('mount', '-t', 'tmpfs', 'engine', directory);
-    const env = { DOCKER_HOST: `unix://${directory}/socket` };
-    machine.start('dockerd', [
-      ...[`--data-root=${directory}/data`, `--exec-root=${directory}/exec`],
-      ...[`--pidfile=${directory}/pid`, `--host=${env.DOCKER_HOST}`],
-      '--exec-opt=native.cgroupdriver=cgroupfs',
-    ]);
-    await until(
-      'Docker responds',
-      async () => (await machine.execute('docker', ['info'], { env })).exitCode === 0,
-    );
+    const env = await startDocker(machine);
     return { ...env, MUSTER_WORKER_ISOLATION_MAX: 'container' };
   },
   async podman(machine) {

@@ -7,7 +7,8 @@ import { MusterError } from '../../../lib/errors.ts';
 import { isWithin, normalise } from './image-paths.ts';
 
 /** Kernel file systems, and directories whose content programs expect to lose at a reboot. */
-const volatilePath = /^(?:\/(?:dev|proc|sys|run|var\/run|var\/lock)(?:\/|$)|(?:\/var)?\/tmp$|$)/;
+export const volatilePath =
+  /^(?:\/(?:dev|proc|sys|run|var\/run|var\/lock)(?:\/|$)|(?:\/var)?\/tmp$|$)/;
 
 /** How workers of earlier releases report the paths. Their outcomes have no `volume_paths`. */
 const legacyRefusal = /the image declares a VOLUME that needs storage: (\/\S*(?: \/\S*)*) \(/;

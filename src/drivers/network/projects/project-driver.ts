@@ -2,8 +2,9 @@
 
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { ProjectNetwork } from '../../../domain/runtimes/project-network.ts';
-import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { MusterError, succeeds, toMusterError } from '../../../lib/errors.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
+import { runProgram } from '../../../lib/system/programs.ts';
 import { isPrivileged } from '../../container/launch-options.ts';
 import { isContainerImage } from '../../images/image-store.ts';
 import { runtimeFor } from '../../model/runtimes.ts';
@@ -95,7 +96,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
         const joinNetwork: Launch['joinNetwork'] = async ({ pid, userNamespace }) =>
           inNetwork(named, { ...(await join(pid)), userNamespace });
         await driver.launch(
-          ownsNetwork(launch) ? { ...named, joinNetwork } : inNetwork(named, await join()),
+          (await ownsNetwork(launch)) ? { ...named, joinNetwork } : inNetwork(named, await join()),
         );
       } catch (error) {
         await release(key);
@@ -116,7 +117,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
 }
 
 /** Whether the attempt has a user namespace that should own its network. See `createContainerNetwork`. */
-function ownsNetwork(launch: Launch): boolean {
+async function ownsNetwork(launch: Launch): Promise<boolean> {
   const { hasOwnUsers, isEngine } = runtimeFor(
     launch.isolationLevel,
     isContainerImage(launch.image),
@@ -124,7 +125,10 @@ function ownsNetwork(launch: Launch): boolean {
   if (!hasOwnUsers || isEngine || isPrivileged(launch) || launch.project?.share !== undefined)
     return false;
   // Older kernels omit these parameters from a network that a user namespace owns.
-  return !Object.keys(launch.container?.sysctls ?? {}).some((name) => name.startsWith('net.core.'));
+  const paths = Object.keys(launch.container?.sysctls ?? {})
+    .filter((name) => name.startsWith('net.core.'))
+    .map((name) => `/proc/sys/${name.replaceAll('.', '/')}`);
+  return paths.length === 0 || (await succeeds(runProgram('unshare', ['-Un', 'ls', ...paths])));
 }
 
 /** Gives a container the name of its service as the default host name. */

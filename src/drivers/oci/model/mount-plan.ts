@@ -32,7 +32,7 @@ export interface MountPlan {
   readonly binds: readonly PlannedBind[];
   /**
    * Mounts `rootfs`, an overlay of the bind named `image` and the directories `upper` and `work` in
-   * the bind named `attempt`, and the sysfs of the current network namespace at `sys`.
+   * the bind named `layer` or else `attempt`, and the sysfs of the current network namespace at `sys`.
    */
   readonly hasRoot: boolean;
   /** Files to write in the bundle, by name. */

@@ -141,6 +141,9 @@ export const coreMessages = defineMessages({
 
 /** An entry of `features` in `register`: the node's gateway enforces the sign-in of services. */
 export const gatewayAuthFeature = 'gateway_auth';
+
+/** The node honours `container_id`, and handles `kept_containers`. */
+export const keptContainersFeature = 'kept_containers';
 /** An entry of `features` in `register`: the node applies `pipes` in a `terminal_request`. */
 export const pipesFeature = 'pipes';
 /** An entry of `features` in `register`: a `log_request` can name the time index of a log. */

@@ -32,6 +32,7 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'attempt_deleted',
     'volume_deleted',
     'cache_deleted',
+    'kept_containers',
   ] as const),
   ...([
     'log_request',

@@ -14,6 +14,7 @@ export interface ComposeOptions extends GatewayFlags {
   readonly adopt?: boolean;
   readonly yes?: boolean;
   readonly pull?: boolean;
+  readonly forceRecreate?: boolean;
   readonly copy?: boolean;
   readonly nodeDirectory?: string;
   readonly ignoreEdits?: boolean;
@@ -47,6 +48,7 @@ export function defineComposeFlags(command: MusterCommand): void {
     )
     .option('-y, --yes', 'allow the access that the plan lists, without a prompt')
     .option('--pull', 'update the images; by default, services keep their digests')
+    .option('--force-recreate', 'discard the files that containers wrote outside their mounts')
     .option('--node-directory <path>', 'mount relative paths from this directory of the node')
     .option('--copy', 'mount copies of relative paths, even on this machine')
     .option('--ignore-edits', 'deploy although a directory differs from its writable copy')
@@ -66,6 +68,7 @@ export function rejectComposeFlags(options: ComposeOptions): void {
       'envFile',
       'dryRun',
       'pull',
+      'forceRecreate',
       'copy',
       'nodeDirectory',
       'ignoreEdits',

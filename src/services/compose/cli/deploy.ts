@@ -1,5 +1,5 @@
 /** Handler for `muster deploy -f`, which plans and deploys a Compose project. */
-import { mkdtemp, rm } from 'node:fs/promises';
+import { lstat, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
@@ -9,6 +9,7 @@ import { describeFile, hashFile } from '../../../client/files.ts';
 import { deleteUnusedCopies } from '../../../client/projects.ts';
 import type { Input } from '../../../client/upload-files.ts';
 import { isRegularFile, noContent } from '../../../domain/tasks/file-tree.ts';
+import { containerIdMax } from '../../../drivers/images/model/accounts.ts';
 import { describeGatewaySettings } from '../../../gateway/model/access-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -49,7 +50,7 @@ const acceptedOptions = new Set([
     'allowPrivileged',
     'allowUntrusted',
   ],
-  ...['pull', 'copy', 'nodeDirectory', 'ignoreEdits', 'skipImport'],
+  ...['pull', 'forceRecreate', 'copy', 'nodeDirectory', 'ignoreEdits', 'skipImport'],
   ...['auth', 'authRole', 'authUser', 'authExempt', 'domain', 'model', 'idle', 'sticky'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
@@ -87,6 +88,8 @@ export async function deployCompose(
     completeSpec(draft, scope, noSurroundings).report();
     for (const bind of draft.binds) source.describe(bind.source);
   }
+  const docker = new DockerData(cli, scope);
+  await docker.checkNetworks();
   const { problems } = scope.project.diagnostics;
   if (problems.length > 0) throw invalidProject(problems);
   const { nodeDirectory, pull, copy, ignoreEdits } = options;
@@ -102,7 +105,10 @@ export async function deployCompose(
   const mayNeedOwner =
     options.allowPrivileged || [...scope.drafts.values()].some(({ binds }) => binds.length > 0);
   const machine = mayNeedOwner ? await ownMachine(cli, scope, nodeDirectory) : undefined;
+  const imageVolumes = options.skipImport ? undefined : await docker.imageVolumes();
   const base = {
+    ...(imageVolumes && { image_volumes: imageVolumes }),
+    ...(options.forceRecreate && { force_recreate: true }),
     ...(machine && { origin: machine.origin }),
     ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
     ...(pull && { pull }),
@@ -135,11 +141,10 @@ export async function deployCompose(
       variables: source.variables.keys(),
     });
   const consent = new Consent(cli, options, scope.project.name, machine);
-  const docker = new DockerData(cli, scope);
   const importsOf = (plan: ProjectPlanView) =>
     docker.find(options.skipImport ? [] : plan.new_volumes);
   const review = async (plan: ProjectPlanView) => {
-    const imports = (await importsOf(plan)).map((it) => `a copy of the Docker volume ${it.name}`);
+    const imports = options.skipImport ? [] : await docker.describe(plan);
     const local = [...accessOf(plan.uploads), ...imports];
     return await consent.review(plan, local, (shown) => planText(cli, shown));
   };
@@ -179,6 +184,7 @@ export async function deployCompose(
     const { plan, project } = await client.request('POST /projects', request);
     await rm(scratch, { recursive: true });
     await cli.note(planText(cli, { ...plan, outside_access: first.outside_access }));
+    await docker.adviseRemoval();
     await deleteUnusedCopies(client, { plan, project });
     if (!options.detach)
       return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
@@ -280,7 +286,10 @@ async function describeContent(
       inputs.push({ localPath, file });
       files.push(file);
     }
-    paths.set(path, { ...local, files });
+    // Docker Desktop does not show a container the owners that files have on other systems.
+    const attributes =
+      process.platform === 'linux' && (await attributesOf(path, local.type, found));
+    paths.set(path, { ...local, files, ...(attributes && { attributes }) });
   }
   const contexts = new Map<string, { readonly sha256: string; readonly size_bytes: number }>();
   for (const { key, name, build } of drafts.values()) {
@@ -292,6 +301,29 @@ async function describeContent(
     contexts.set(key, { sha256: file.sha256, size_bytes: file.size_bytes });
   }
   return { inputs, paths: Object.fromEntries(paths), build_contexts: Object.fromEntries(contexts) };
+}
+
+/** The owners and directory modes of a copy. Ids that no container has are omitted. */
+async function attributesOf(
+  root: string,
+  type: 'file' | 'directory',
+  found: Awaited<ReturnType<typeof collectInputs>>,
+) {
+  const entries = [
+    ...(type === 'file' ? [] : [{ path: '.', stats: await stat(root) }]),
+    ...(await Promise.all(
+      found.map(async ({ localPath, file: { path, link } }) => ({
+        path,
+        stats: await (link ? lstat : stat)(localPath),
+      })),
+    )),
+  ];
+  return entries.map(({ path, stats }) => ({
+    path,
+    ...(stats.uid <= containerIdMax && { uid: stats.uid }),
+    ...(stats.gid <= containerIdMax && { gid: stats.gid }),
+    ...(stats.isDirectory() && { mode: stats.mode & 0o3777 }),
+  }));
 }
 
 async function printDryRun(cli: Cli, plan: ProjectPlanView): Promise<number> {

@@ -1,158 +1,208 @@
-/** Takes over the data of a project that has run under Docker on this machine. */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+/** Takes over the data of a project that has run under Docker or Podman on this machine. */
 import { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import type { Cli } from '../../../cli/cli.ts';
+import { volatilePath } from '../../../drivers/images/model/declared-volumes.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { printable } from '../../../lib/printable.ts';
-import {
-  describeFailure,
-  ProgramError,
-  runProgram,
-  startProgram,
-  userEnvironment,
-} from '../../../lib/system/programs.ts';
-import type { Scope } from '../model/translate/draft.ts';
-import { resourceName } from '../model/translate/names.ts';
+import type { ProjectPlanView } from '../api.ts';
+import { resolvePath } from '../model/loader/paths.ts';
+import { sharedNetworksOf } from '../model/shared-networks.ts';
+import type { Draft, Scope } from '../model/translate/draft.ts';
+import { anonymousVolumeName, resourceName } from '../model/translate/names.ts';
+import { hasImage } from '../model/translate/storage.ts';
+import { findEngines, type LocalEngine } from './local-engines.ts';
 
-/** Where Docker keeps its volumes by default. They remain there after it is stopped or uninstalled. */
-const defaultDirectory = '/var/lib/docker/volumes';
-const engineTimeoutMs = 20_000;
+const label = 'com.docker.compose';
+/** Muster's own containers inherit the project label from an image of Compose, but not this one. */
+const ofCompose = `label=${label}.container-number`;
+const anonymousName = /^[0-9a-f]{64}$/;
+
+interface Original {
+  readonly engine: LocalEngine;
+  readonly volume: string;
+}
+
+type Import = ProjectPlanView['new_volumes'][number] & Original;
 
 export class DockerData {
   readonly #cli: Cli;
   readonly #scope: Scope;
-  /** Maps each volume that was looked up to its directory, or to null if Docker does not have it. */
-  readonly #directories = new Map<string, string | null>();
-  #names: Promise<readonly string[] | undefined> | undefined;
+  #found: Promise<readonly LocalEngine[]> | undefined;
+  /** The anonymous volumes of the project's containers, by their names in the cluster. */
+  readonly #anonymous = new Map<string, Original>();
+  /** The engine that still has a container, by the key of the service. */
+  readonly #containers = new Map<string, LocalEngine>();
 
   constructor(cli: Cli, scope: Scope) {
     this.#cli = cli;
     this.#scope = scope;
   }
 
-  /** Rejects with CONFLICT while Docker runs the project, because both would write to the same files. */
+  /** No engine can have run a project without images, but it may hold an external volume. */
+  async #engines(): Promise<readonly LocalEngine[]> {
+    const { drafts, externalVolumes } = this.#scope;
+    return drafts.values().some(hasImage) || externalVolumes.size > 0
+      ? await (this.#found ??= findEngines())
+      : [];
+  }
+
+  /** Rejects with CONFLICT while an engine runs the project, because both would write to the same files. */
   async assertProjectIsDown(): Promise<void> {
     const { project, source } = this.#scope;
-    const label = 'label=com.docker.compose.project';
-    await assertUnused('this project', `${label}=${project.name}`);
-    await assertUnused('this project', `${label}.working_dir=${source.directory}`);
+    for (const engine of await this.#engines())
+      for (const filter of [`project=${project.name}`, `project.working_dir=${source.directory}`])
+        await assertUnused(engine, 'this project', [`label=${label}.${filter}`, ofCompose]);
   }
 
-  /** Returns those of the volumes that Docker has. Rejects if one of them cannot be imported. */
-  async find<Volume extends { readonly name: string }>(
-    volumes: readonly Volume[],
-  ): Promise<Volume[]> {
-    const { volumeKeys, externalVolumes } = this.#scope;
-    for (const { name } of volumes) {
-      // Read only what this process found in the files, whatever the server requests.
-      if (!this.#directories.has(name) && (volumeKeys.has(name) || externalVolumes.has(name)))
-        this.#directories.set(name, await this.#directoryOf(name));
+  /** Reports the external networks that put containers on the LAN, which the file itself does not show. */
+  async checkNetworks(): Promise<void> {
+    const networks = sharedNetworksOf(this.#scope.project);
+    for (const engine of networks.length > 0 ? await this.#engines() : []) {
+      const known = await engine.query('network', 'ls', '--format', '{{.Name}} {{.Driver}}');
+      for (const { name, at } of networks) {
+        const driver = ['macvlan', 'ipvlan'].find((it) => known.includes(`${name} ${it}`));
+        if (driver)
+          at.problem(
+            `in ${engine.title}, this network has the ${driver} driver, which is not supported: publish ports, or use network_mode: host`,
+          );
+      }
     }
-    return volumes.filter(({ name }) => this.#directories.get(name));
   }
 
-  /** Copies a volume that `find` has returned, with its owners and attributes. Docker keeps the original. */
-  async import({ name, node }: { readonly name: string; readonly node: string }): Promise<void> {
+  /** Finds the anonymous volumes of the project's containers. Returns `image_volumes` for the request. */
+  async imageVolumes(): Promise<Record<string, string[]> | undefined> {
+    const { project, drafts } = this.#scope;
+    const paths = new Map<string, string[]>();
+    for (const engine of await this.#engines()) {
+      for (const { Config, Mounts } of await engine.containers([
+        `label=${label}.project=${project.name}`,
+        `${ofCompose}=1`,
+      ])) {
+        const draft = drafts.get(Config.Labels[`${label}.service`] ?? '');
+        if (draft?.replicas !== 1 || Config.Labels[`${label}.oneoff`] === 'True') continue;
+        const { key } = draft;
+        if (this.#containers.has(key)) continue;
+        this.#containers.set(key, engine);
+        for (const { Name: volume, Destination } of Mounts) {
+          if (!volume) continue;
+          const target = resolvePath('/', Destination);
+          this.#anonymous.set(anonymousVolumeName(project.name, key, target), { engine, volume });
+          if (anonymousName.test(volume) && needsVolume(draft, target))
+            paths.set(key, [...(paths.get(key) ?? []), target].toSorted());
+        }
+      }
+    }
+    return paths.size > 0 ? Object.fromEntries(paths) : undefined;
+  }
+
+  /** Returns those of the volumes that an engine has. Docker takes precedence over Podman. */
+  async find(volumes: ProjectPlanView['new_volumes']): Promise<Import[]> {
+    const { project, volumeKeys, externalVolumes } = this.#scope;
+    const engines = volumes.length > 0 ? await this.#engines() : [];
+    return volumes.flatMap(({ name, node }) => {
+      const key = volumeKeys.get(name);
+      // Docker does not shorten long names.
+      const volume =
+        resourceName(project.name, key ?? '') === name ? `${project.name}_${key}` : name;
+      // Read only what this process found in the files, whatever the server requests.
+      const engine =
+        (key !== undefined || externalVolumes.has(name)) &&
+        engines.find((it) => it.volumes.includes(volume));
+      const original = engine ? { engine, volume } : this.#anonymous.get(name);
+      return original ? { name, node, ...original } : [];
+    });
+  }
+
+  /** Lists the imports for the user to confirm, and the volumes that start empty although data may exist. */
+  async describe({ new_volumes: volumes, services }: ProjectPlanView): Promise<string[]> {
+    const imports = await this.find(volumes);
+    const lines = imports.map(
+      ({ engine, volume, name }) =>
+        `a copy of the ${engine.title} volume ${volume === name ? name : `${volume.slice(0, 12)} as ${name}`}`,
+    );
+    const created = services.flatMap(
+      ({ key, action }) =>
+        (action === 'create' && !this.#containers.has(key) && this.#scope.drafts.get(key)) || [],
+    );
+    for (const engine of await this.#engines()) {
+      if (engine.problem !== undefined && volumes.length > imports.length)
+        lines.push(
+          `empty volumes, although ${engine.title} may have their data; to import it, start ${engine.title} or use sudo (${engine.problem})`,
+        );
+      lines.push(...(await this.#detached(engine, created)));
+    }
+    return lines;
+  }
+
+  /** After `docker compose down`, nothing records the container to which an anonymous volume belonged. */
+  async #detached(engine: LocalEngine, drafts: readonly Draft[]): Promise<string[]> {
+    if (drafts.length === 0 || !engine.volumes.some((name) => anonymousName.test(name))) return [];
+    const dangling = await engine.query('volume', 'ls', '--quiet', '--filter', 'dangling=true');
+    const format = '{{range $path, $_ := .Config.Volumes}}{{println $path}}{{end}}';
+    const lines = [];
+    for (const draft of dangling.some((name) => anonymousName.test(name)) ? drafts : []) {
+      const { key, spec, volumes } = draft;
+      // An engine that lacks the image has not run the service.
+      const declared = await engine
+        .query('image', 'inspect', '--format', format, '--', spec.image ?? '')
+        .catch(() => undefined);
+      const paths = declared && [
+        ...declared.filter((path) => needsVolume(draft, resolvePath('/', path))),
+        ...volumes.flatMap(({ name, target }) =>
+          name === anonymousVolumeName(this.#scope.project.name, key, target) ? target : [],
+        ),
+      ];
+      if (paths?.length)
+        lines.push(
+          `an empty ${paths.join(' and ')} for ${key}; if one of the unused anonymous volumes of ${engine.title} has its data, mount that as an external volume`,
+        );
+    }
+    return lines;
+  }
+
+  /** Copies a volume with its owners and attributes. The engine keeps the original. */
+  async import({ name, node, engine, volume }: Import): Promise<void> {
     const { project, source, externalVolumes } = this.#scope;
-    await assertUnused(`the volume ${name}`, `volume=${this.#dockerName(name)}`);
-    await this.#cli.note(`muster: importing the Docker volume ${name}`);
+    await assertUnused(engine, `the volume ${volume}`, [`volume=${volume}`]);
+    await this.#cli.note(`muster: importing the ${engine.title} volume ${volume}`);
     const member = !externalVolumes.has(name) && {
       project: project.name,
       ...(project.isNameDerived && { project_directory: source.directory }),
     };
-    const archive = Readable.from(archiveOf(this.#directories.get(name) ?? ''), {
-      objectMode: false,
-    });
+    const archive = Readable.from(engine.archive(volume), { objectMode: false });
     const client = await this.#cli.client();
     await client.importVolume(name, archive, { node, ...member }).finally(() => archive.destroy());
   }
 
-  /** Docker does not shorten long names. */
-  #dockerName(name: string): string {
-    const { project, volumeKeys } = this.#scope;
-    const key = volumeKeys.get(name) ?? '';
-    return resourceName(project.name, key) === name ? `${project.name}_${key}` : name;
-  }
-
-  async #directoryOf(volume: string): Promise<string | null> {
-    const name = this.#dockerName(volume);
-    this.#names ??= docker('volume', 'ls', '--quiet').catch(async (error: unknown) => {
-      if (!(error instanceof ProgramError && error.failure === 'not_installed'))
-        await this.#cli.note(
-          printable(
-            `muster: cannot list Docker's volumes for an import: ${describeFailure(error)}`,
-          ),
-        );
-      return undefined;
-    });
-    const names = await this.#names;
-    const fallback = join(defaultDirectory, name, '_data');
-    if (names === undefined) return existsSync(fallback) ? fallback : null;
-    if (!names.includes(name)) return null;
-    const format = '{{.Driver}} {{len .Options}}\n{{.Mountpoint}}';
-    const [kind, directory = ''] = await docker('volume', 'inspect', '--format', format, name);
-    // With another driver or with options, the files are there only while a container uses the volume.
-    if (kind === 'local 0' && process.getuid?.() === 0 && existsSync(directory)) return directory;
-    throw new MusterError('CONFLICT', `Docker has a volume ${name}, whose files cannot be read`, {
-      details: 'only root can import a volume automatically, and only a plain local one',
-      suggestion: `to start with an empty volume, pass --skip-import. To keep the data, run "docker run --rm -v ${name}:/v:ro busybox tar -cC /v . | muster volumes import ${volume} -", and deploy with --adopt`,
-    });
+  async adviseRemoval(): Promise<void> {
+    for (const { title } of new Set(this.#containers.values()))
+      await this.#cli.note(
+        `muster: ${title} still has containers of this project, and may start them at boot; remove them with ${title.toLowerCase()} compose down`,
+      );
   }
 }
 
-async function docker(...args: readonly string[]): Promise<readonly string[]> {
-  const options = { env: userEnvironment(), timeoutMs: engineTimeoutMs };
-  return (await runProgram('docker', args, options)).split('\n').filter(Boolean);
+/** Whether a `VOLUME` of the service's image at this path would hold data. */
+function needsVolume({ volumes, binds, container }: Draft, path: string): boolean {
+  const isMounted = [...volumes, ...binds, ...(container.host_paths ?? [])].some(
+    ({ target }) => target === path,
+  );
+  return !isMounted && !container.tmpfs?.[path] && !volatilePath.test(path);
 }
 
-async function assertUnused(what: string, filter: string): Promise<void> {
-  // Muster's own containers inherit the project label from an image that Compose has built, but not this one.
-  const ofCompose = filter.startsWith('label')
-    ? ['--filter', 'label=com.docker.compose.oneoff']
-    : [];
-  const names = await docker(
+async function assertUnused(
+  engine: LocalEngine,
+  what: string,
+  filters: readonly string[],
+): Promise<void> {
+  const names = await engine.query(
     'ps',
-    '--filter',
-    filter,
-    ...ofCompose,
+    ...filters.flatMap((it) => ['--filter', it]),
     '--format',
     '{{.Names}}',
-  ).catch(() => []);
+  );
   if (names.length === 0) return;
-  throw new MusterError('CONFLICT', `Docker is still using ${what}`, {
+  throw new MusterError('CONFLICT', `${engine.title} is still using ${what}`, {
     details: `running containers: ${names.join(', ')}`,
-    suggestion: 'run docker compose down, without --volumes, and deploy again',
+    suggestion: `run ${engine.title.toLowerCase()} compose stop, and deploy again`,
   });
-}
-
-/** The padding at the end of a tar archive is shorter than this. */
-const trailerBytes = 32 << 10;
-
-/** Withholds the end of the archive until tar has succeeded, so that a partial copy is never imported. */
-async function* archiveOf(directory: string): AsyncGenerator<Buffer> {
-  const options = ['--numeric-owner', '--format=posix', '--acls', '--xattrs', '--xattrs-include=*'];
-  const tar = startProgram('tar', ['-cS', ...options, '-C', directory, '.'], {
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
-  const status = new Promise((resolve) => tar.once('close', resolve).once('error', resolve));
-  const errors = text(tar.stderr).catch(() => '');
-  const chunks: AsyncIterable<Buffer> = tar.stdout;
-  let held = Buffer.alloc(0);
-  try {
-    for await (const chunk of chunks) {
-      held = Buffer.concat([held, chunk]);
-      if (held.length > trailerBytes) yield held.subarray(0, -trailerBytes);
-      held = held.subarray(-trailerBytes);
-    }
-    if ((await status) !== 0) {
-      throw new MusterError('UNAVAILABLE', `GNU tar cannot read ${directory}`, {
-        details: (await errors).slice(-500),
-      });
-    }
-    yield held;
-  } finally {
-    tar.kill();
-  }
 }

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { type ApiRole, userOfActor } from '../../../domain/roles.ts';
+import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { withoutTime, withoutTimes } from '../../../domain/tasks/file-tree.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
@@ -25,6 +26,7 @@ import { PolicyRejection } from '../../../scheduler/placement/task-policy.ts';
 import type { ProjectBatch } from '../../controller/operations.ts';
 import { serviceLimits } from '../../limits.ts';
 import { inheritImageVolumes } from '../../model/image-volumes.ts';
+import { checkProjectAddress } from '../../model/project-routes.ts';
 import {
   gatewaySettingsOf,
   type ServiceRecord,
@@ -52,9 +54,10 @@ import {
   type ProjectService,
 } from '../model/project.ts';
 import { invalidProject, missingPermissions } from '../model/refusal.ts';
-import { shareNetworks } from '../model/shared-networks.ts';
+import { servicesToReconnect, shareNetworks } from '../model/shared-networks.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
+import { anonymousVolumeName } from '../model/translate/names.ts';
 import { labelledDomainsOf } from '../model/translate/traefik.ts';
 import { translateProject } from '../model/translate/translate.ts';
 import { movedMount } from '../../volumes/model/replication.ts';
@@ -77,6 +80,7 @@ function contentOf(request: Request): string {
     allow_privileged: _privileged,
     allow_storage_change: _storage,
     adopt: _adopt,
+    force_recreate: _recreate,
     ignore_edits: _edits,
     node: _node,
     ...content
@@ -95,6 +99,7 @@ export class Deployment {
   readonly #caller: AuthenticatedCaller;
   readonly #scope: Scope;
   readonly #project: ComposeProject;
+  readonly #owner: string;
   readonly #version: ProjectVersion;
   readonly #placement: Placement;
   /** See `shareNetworks`. */
@@ -139,8 +144,8 @@ export class Deployment {
     // The request type is read-only, so a deep copy is safe to treat as mutable.
     applyGatewayOptions(this.#scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
     reportGatewayGaps(this.#scope, (service) => deps.services.find(service)?.gateway);
-    const owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
-    this.#joinedNetworks = shareNetworks(this.#scope, owner, deps.services.all);
+    this.#owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
+    this.#joinedNetworks = shareNetworks(this.#scope, this.#owner, deps.services.all);
     this.#version = { project: project.name, digest: deps.secrets.digestOf(contentOf(request)) };
     this.#placement = this.#place();
     this.#superseded = this.#checkBinds();
@@ -157,7 +162,8 @@ export class Deployment {
     // Skip the checks of the services if the project is invalid, because they would only report
     // follow-on errors.
     if (this.#scope.project.diagnostics.problems.length > 0) return this.#view([]);
-    return this.#view((await this.#prepare(true))().map(({ service }) => service));
+    const records = (await this.#prepare(true))().map(({ service }) => service);
+    return this.#view([...records, ...this.#reconnected(records)]);
   }
 
   /** Stores the project, and returns the plan that was applied. */
@@ -173,6 +179,7 @@ export class Deployment {
     this.#checkOwner();
     const prepared = finish();
     const saved = prepared.map(({ service }) => service);
+    const reconnected = this.#reconnected(saved);
     const plan = this.#view(saved);
     this.#throwIfRefused(plan);
     const { name } = this.#project;
@@ -217,7 +224,7 @@ export class Deployment {
       ...prepared.flatMap((one) => one.related),
       ...this.#deps.volumes.markSuperseded(this.#superseded, this.#project),
     ];
-    const changes = { saved, removed: this.#obsolete(), related };
+    const changes = { saved: [...saved, ...reconnected], removed: this.#obsolete(), related };
     await services.saveProject(name, project, changes, commit.withAuditFields({ subject: name }));
     return plan;
   }
@@ -308,7 +315,7 @@ export class Deployment {
             nodes,
             this.#version,
           ),
-          services.find(spec.name ?? ''),
+          services.find(spec.name ?? '') ?? this.#importedVolumes(spec.name),
         ),
       surroundings: {
         hash,
@@ -415,15 +422,61 @@ export class Deployment {
     return Boolean(this.#request.pull || placed?.draft.alwaysPulls);
   }
 
-  /** The named volumes that the deployment would create. */
+  /** The named and anonymous volumes that the deployment would create. */
   #newVolumes(): ProjectPlanView['new_volumes'] {
     const { volumeKeys, externalVolumes } = this.#scope;
-    return [...volumeKeys.keys(), ...externalVolumes.keys()].flatMap((name) => {
-      const user = this.#placement.services.find(({ spec }) =>
-        mountedVolumesOf(spec).includes(name),
-      );
-      return user && !this.#deps.volumes.find(name) ? { name, node: user.node.name } : [];
-    });
+    const mounted = this.#placement.services.flatMap(({ draft, spec, node }) =>
+      volumesOf(spec)
+        .filter(
+          ({ name, target }) =>
+            volumeKeys.has(name) ||
+            externalVolumes.has(name) ||
+            name === anonymousVolumeName(this.#project.name, draft.key, target),
+        )
+        .map(({ name }) => ({ name, node: node.name })),
+    );
+    return mounted.filter(
+      ({ name }, at) =>
+        !this.#deps.volumes.find(name) && mounted.findIndex((it) => it.name === name) === at,
+    );
+  }
+
+  /** The volumes of its image with which a new service starts, in the form of a stored service. */
+  #importedVolumes(service: string | undefined) {
+    const { key = '' } = this.#scope.drafts.values().find(({ name }) => name === service) ?? {};
+    const paths = new Map(Object.entries(this.#request.image_volumes ?? {})).get(key);
+    const volumes = paths?.map((target) => ({
+      name: anonymousVolumeName(this.#project.name, key, target),
+      target,
+    }));
+    return volumes && { spec: { volumes }, imageVolumes: volumes.map(({ name }) => name) };
+  }
+
+  /** Moves the projects whose private networks this one joins to the shared router. */
+  #reconnected(own: readonly ServiceRecord[]): ServiceRecord[] {
+    const { services, access, admission } = this.#deps;
+    const caller = this.#caller;
+    const moved: ServiceRecord[] = [];
+    for (const { at, service, network } of servicesToReconnect(
+      this.#scope,
+      this.#owner,
+      services.all,
+    )) {
+      this.#attempt(at, () => {
+        access.require(caller, 'project.manage', service);
+        const spec = derivedSpec(service.spec, { ...service.spec, project_network: network });
+        admission.check(['command', 'access', 'restart'], spec, {
+          caller,
+          work: service,
+          alreadyUses: () => true,
+        });
+        const { isStopped, exits = [], image = null } = service;
+        const next = { ...withNewVersion(service, spec, image, true), isStopped, exits };
+        checkProjectAddress(next, [...services.all, ...own, ...moved]);
+        moved.push(next);
+      });
+    }
+    return moved;
   }
 
   #privileges(): Permission[] {
@@ -553,7 +606,9 @@ export class Deployment {
           : known?.generation === prepared.service.generation;
         // Without a digest, only a new replica makes the node look up the tag.
         const isUnpinned = placed.spec.image !== undefined && !placed.spec.build && !known?.image;
+        const { force_recreate: recreates = false } = this.#request;
         const mustRestart =
+          recreates ||
           (this.#request.pull === true && isUnpinned) ||
           dependsOn.some((one) => one.followsUpdates && restarted.has(one.name)) ||
           [...this.#scope.secrets].some(
@@ -569,9 +624,17 @@ export class Deployment {
                 gateway: gatewaySettingsOf(prepared.service),
               }
             : prepared.service;
+        const member = this.#memberOf(placed);
         const next =
-          isSame && mustRestart ? withNewVersion(base, base.spec, base.image ?? null) : base;
-        const service = { ...next, member: this.#memberOf(placed) };
+          isSame && mustRestart
+            ? withNewVersion({ ...base, member }, base.spec, base.image ?? null, !recreates)
+            : base;
+        const { imageVolumes } = known ?? this.#importedVolumes(name) ?? {};
+        const service = {
+          ...(imageVolumes && { imageVolumes }),
+          ...next,
+          member,
+        };
         records.push(service);
         return { service, related: prepared.related };
       });

@@ -197,6 +197,16 @@ function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector
   }
   for (const { draft, text } of chosen?.warnings ?? []) draft.at.note(text);
   for (const service of chosen?.services ?? []) service.report();
+  const { name, isolationLevels, policy } = chosen?.node ?? {};
+  if (
+    policy &&
+    drafts.some(hasImage) &&
+    !isolationLevels?.has('container') &&
+    !policy.oci_features?.includes('container')
+  )
+    scope.project.root.note(
+      `${name} runs images in a sandbox, which loses the files outside its mounts at every restart and cannot set setgid bits; for Docker’s behaviour, start the node as root and install runc`,
+    );
   return chosen;
 }
 

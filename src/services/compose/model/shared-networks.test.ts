@@ -6,7 +6,7 @@ import { checkProjectAddress } from '../../model/project-routes.ts';
 import type { ServiceRecord } from '../../model/service.ts';
 import { serviceRecord } from '../../testing/services.ts';
 import { translated } from '../testing/workspace.ts';
-import { sharedProjectOf, shareNetworks } from './shared-networks.ts';
+import { servicesToReconnect, sharedProjectOf, shareNetworks } from './shared-networks.ts';
 
 function deploy(name: string, file: string, stored: ServiceRecord[] = [], owner = 'ann') {
   const { scope } = translated(file, { name });
@@ -47,12 +47,19 @@ test('an external network connects the projects of one owner, and their own name
   );
 });
 
-test('an external network that cannot be joined is rejected', () => {
-  const { services } = deploy('proxy', 'services: {a: {image: a}}');
-  assert.match(
-    deploy('wiki', wiki.replaceAll('edge', 'proxy_default'), services).problems,
-    /private to the project proxy/,
-  );
+test('a project can join the default network of another, in either order', () => {
+  const [proxy, file] = ['services: {a: {image: a}}', wiki.replaceAll('edge', 'proxy_default')];
+  const { services } = deploy('proxy', proxy);
+  const joiner = deploy('wiki', file, services);
+  assert.deepEqual(joiner.access, ['a network of the project proxy, whose services restart once']);
+  const moved = (owner: string) =>
+    servicesToReconnect(translated(file, { name: 'wiki' }).scope, owner, services).map(
+      (it) => it.network,
+    );
+  assert.deepEqual(moved('eve'), []);
+  const later = deploy('proxy', proxy, joiner.services);
+  assert.deepEqual(later.access, ['the network proxy_default of other projects']);
+  assert.deepEqual(moved('ann'), [later.services[0]?.spec.project_network]);
 });
 
 test('a fixed address must be valid, and belongs to one replica', () => {
@@ -71,4 +78,13 @@ test('the subnet and the isolation of a network apply to the projects that join 
   const { addresses, internal } = app.spec.project_network ?? {};
   assert.deepEqual([addresses, internal], [['172.20.0.4'], true]);
   assert.deepEqual(deploy('wiki', file, [app]).services[0]?.spec, app.spec);
+});
+
+test('network_mode can name a container of the project', () => {
+  const file =
+    'services: {app: {image: a, network_mode: "container:box"}, vpn: {image: a, container_name: box}}';
+  assert.deepEqual(
+    deploy('p', file).services.map(({ spec }) => spec.project_network?.share),
+    [undefined, 'vpn'],
+  );
 });

@@ -3,7 +3,8 @@
  *
  * All services of a project that has a named or external network join one router per owner, instead of the
  * project's own. There, services and networks have the names that Docker gives them, and the router separates
- * the networks as it does within a project. Admission treats the whole router as one project.
+ * the networks as it does within a project. Admission treats the whole router as one project. A project
+ * also moves there when another one joins a network such as `PROJECT_default`.
  */
 import { sharedProjectPrefix } from '../../../domain/runtimes/project-network.ts';
 import type { ServiceRecord } from '../../model/service.ts';
@@ -31,6 +32,7 @@ function sharedNameOf(key: string, definition: Value): string | undefined {
   return name?.text() || (isExternal(definition) ? key : undefined);
 }
 
+type ProjectNetwork = NonNullable<ServiceRecord['spec']['project_network']>;
 type Stored = Pick<ServiceRecord, 'name' | 'owner' | 'spec' | 'project' | 'member'>;
 
 /**
@@ -44,12 +46,18 @@ export function shareNetworks(
   stored: readonly Stored[],
 ): string[] {
   const definitions = [...(project.root.get('networks')?.entries() ?? [])];
-  const shared = definitions.flatMap(([key, at]) => {
-    const name = sharedNameOf(key, at);
-    return name === undefined ? [] : { key, name, at };
-  });
-  const router = shared.length === 0 ? project.name : sharedProjectOf(owner);
+  const shared = sharedNetworksOf(project);
   const own = stored.filter((one) => one.project?.name === project.name);
+  const others = stored.filter((one) => !own.includes(one));
+  const joins =
+    (name: string) =>
+    ({ spec: { project_network: network } }: Stored) =>
+      network?.project === sharedProjectOf(owner) && network.networks.includes(name);
+  const isJoined = ['default', ...definitions.map(([key]) => key)].some((key) =>
+    others.some(joins(`${project.name}_${key}`)),
+  );
+  const router = shared.length > 0 || isJoined ? sharedProjectOf(owner) : project.name;
+  const reconnected = servicesToReconnect({ project }, owner, stored);
   for (const { name, member, spec } of own) {
     const key = member?.key ?? name;
     const isOmitted = !drafts.has(key) && project.root.get('services')?.get(key) !== undefined;
@@ -60,61 +68,91 @@ export function shareNetworks(
   }
   const names = new Map(shared.map(({ key, name }) => [key, name]));
   const nameOf = (key: string) => names.get(key) ?? `${project.name}_${key}`;
-  const neighbours = stored.filter(({ spec }) => spec.project_network?.project === router);
+  const neighbours = [
+    ...stored.filter(({ spec }) => spec.project_network?.project === router),
+    ...reconnected.map(({ service }) => service),
+  ];
   const known = neighbours.flatMap(({ member }) => member?.networks ?? []);
   const settings = definitions.map(([key, at]) => {
     const inherited = isExternal(at) ? known.find(({ name }) => name === nameOf(key)) : undefined;
     return [key, inherited ?? readNetworkSettings(nameOf(key), at)] as const;
   });
   applyNetworkSettings(drafts, new Map(settings), neighbours);
-  if (shared.length === 0) return [];
+  if (router === project.name) return [];
 
-  const containerName = (key: string) => `${project.name}-${key}-1`;
-  for (const { key, spec } of drafts.values()) {
-    const network = spec.project_network;
-    if (network === undefined) continue;
-    spec.project_network = {
-      ...network,
-      project: router,
-      names: [...new Set([containerName(key), ...network.names])],
-      // The resolver searches the networks in this order.
-      networks: network.networks
-        .toSorted((a, b) => Number(names.has(a)) - Number(names.has(b)))
-        .map(nameOf),
-      ...(network.share !== undefined && { share: containerName(network.share) }),
-    };
+  for (const { spec } of drafts.values())
+    if (spec.project_network)
+      spec.project_network = inSharedRouter(spec.project_network, owner, names);
+  for (const { name, at } of shared) {
+    const exists =
+      others.some(joins(name)) ||
+      reconnected.some(({ network }) => network.networks.includes(name));
+    if (isExternal(at) && !exists)
+      at.note(`no other project of ${owner} has joined the network ${name} yet`);
   }
-
-  const others = stored.filter((one) => !own.includes(one));
-  const joins =
-    (name: string) =>
-    ({ spec: { project_network: network } }: Stored) =>
-      network?.project === router && network.networks.includes(name);
-  for (const { name, at } of shared)
-    if (isExternal(at) && !others.some(joins(name))) reportUnconnected(name, at, owner, others);
   const joined = new Set(
     [...drafts.values()].flatMap(({ spec }) => spec.project_network?.networks ?? []),
   );
-  return [...joined]
-    .filter((name) => others.some(joins(name)) && !own.some(joins(name)))
-    .map((name) => `the network ${name} of other projects`);
+  return [
+    ...[...joined]
+      .filter((name) => others.some(joins(name)) && !own.some(joins(name)))
+      .map((name) => `the network ${name} of other projects`),
+    ...new Set(
+      reconnected.map(
+        ({ service }) =>
+          `a network of the project ${service.project?.name}, whose services restart once`,
+      ),
+    ),
+  ];
 }
 
-/** Explains why an external network has no other member. It is created by its first one. */
-function reportUnconnected(
-  name: string,
-  at: Value,
+export function sharedNetworksOf({ root }: Scope['project']) {
+  return [...(root.get('networks')?.entries() ?? [])].flatMap(([key, at]) => {
+    const name = sharedNameOf(key, at);
+    return name === undefined ? [] : { key, name, at };
+  });
+}
+
+/** @param names The names of the networks that have one, by their keys. */
+function inSharedRouter(
+  network: ProjectNetwork,
   owner: string,
-  others: readonly Stored[],
-): void {
-  const holder = others.find(
-    ({ owner: other, spec: { project_network: network } }) =>
-      other === owner && network?.networks.some((key) => `${network.project}_${key}` === name),
-  )?.spec.project_network?.project;
-  if (holder === undefined)
-    at.note(`no other project of ${owner} has joined the network ${name} yet`);
-  else
-    at.problem(
-      `the network ${name} is private to the project ${holder}: give it \`name: ${name}\` there, and deploy that project again`,
-    );
+  names: ReadonlyMap<string, string> = new Map(),
+): ProjectNetwork {
+  const containerName = (key = '') => `${network.project}-${key}-1`;
+  return {
+    ...network,
+    project: sharedProjectOf(owner),
+    names: [...new Set([containerName(network.names[0]), ...network.names])],
+    // The resolver searches the networks in this order.
+    networks: network.networks
+      .toSorted((a, b) => Number(names.has(a)) - Number(names.has(b)))
+      .map((key) => names.get(key) ?? `${network.project}_${key}`),
+    ...(network.share !== undefined && { share: containerName(network.share) }),
+  };
+}
+
+/** The services of the owner's other projects that must leave their own router, with their new settings. */
+export function servicesToReconnect<Service extends Stored>(
+  { project }: Pick<Scope, 'project'>,
+  owner: string,
+  stored: readonly Service[],
+) {
+  const separate = stored.flatMap((service) => {
+    const [network, name] = [service.spec.project_network, service.project?.name];
+    return network && network.project === name && name !== project.name
+      ? { service, network: inSharedRouter(network, owner) }
+      : [];
+  });
+  const wanted = sharedNetworksOf(project);
+  return [...Map.groupBy(separate, ({ service }) => service.project?.name).values()].flatMap(
+    (members) => {
+      const { at } =
+        wanted.find(({ name }) => members.some(({ network }) => network.networks.includes(name))) ??
+        {};
+      return at && members.every(({ service }) => service.owner === owner)
+        ? members.map((member) => ({ ...member, at }))
+        : [];
+    },
+  );
 }

@@ -99,8 +99,13 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     return isCopied && local?.type !== 'file' && !local?.is_too_large;
   };
   const allBinds = () => [...scope.drafts.values()].flatMap(({ binds }) => binds);
-  const versionOf = (entries: readonly TreeEntry[] = []) =>
-    `@${around.hash(JSON.stringify(entries.map(withoutTime))).slice(0, 8)}`;
+  const versionOf = (entries: readonly TreeEntry[] = [], more: readonly unknown[] = []) =>
+    `@${around.hash(JSON.stringify([...entries.map(withoutTime), ...more])).slice(0, 8)}`;
+
+  const attributesOf = (path: string) => {
+    const { attributes } = source.describe(path) ?? {};
+    return attributes && { seed_attributes: [...attributes] };
+  };
 
   function mountFromNode(bind: Bind, host?: HostPath): void {
     const { at, target, isReadOnly, mayCreate, access } = bind;
@@ -139,7 +144,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       const name =
         (file ? undefined : around.mountedVolume?.(draft.name, target)) ??
         pathVolumeName(project.name, `${shown(path)}${versionOf(seed)}`);
-      const mount = { name, target, no_copy: true, subpath: 'file', seed };
+      const mount = { name, target, no_copy: true, subpath: 'file', seed, ...attributesOf(path) };
       volumes.push({ ...mount, ...(isReadOnly && { read_only: true }) });
       const advice =
         'A later edit needs --allow-storage-change; add :ro if the service only reads the file';
@@ -164,7 +169,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     const local = source.describe(root);
     // A directory that no service writes to is configuration or content, so each deployment copies it again.
     const isSnapshot = local !== undefined && users.every((other) => other.isReadOnly);
-    const version = isSnapshot ? versionOf(local.files) : '';
+    const version = isSnapshot ? versionOf(local.files, local.attributes) : '';
     const name = pathVolumeName(project.name, `${shown(root)}${version}`);
     const existing = isSnapshot ? undefined : around.existingSeed(name);
     const edited = existing && local?.files && firstDifference(existing, local.files);
@@ -186,6 +191,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       ...(isReadOnly && { read_only: true }),
       ...(subpath && { subpath }),
       ...(seed.length > 0 && { seed: [...seed] }),
+      ...attributesOf(root),
     });
     const content =
       existing !== undefined

@@ -41,6 +41,12 @@ export const volumeMessages = defineMessages({
     response: Type.Object({ is_ready: Type.Boolean() }),
   },
 
+  /** Lists every `container_id` whose files the node must keep. It deletes those of all others. */
+  kept_containers: {
+    data: { ids: Type.Array(Id) },
+    isResentOnRegister: true,
+  },
+
   /** Requests deletion of an account's cache. Confirmed by an `ack`. */
   cache_deleted: {
     data: { account: text(512), name: VolumeName },

@@ -45,6 +45,7 @@ const ignored: ReadonlySet<string> = new Set<keyof TaskSpec>([
     'timeout_ms',
     'grace_ms',
     'stop_before',
+    'container_id',
     'max_retries',
     'retry_on',
     'retry_delay_ms',

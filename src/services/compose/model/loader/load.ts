@@ -68,7 +68,11 @@ export function loadProject(workspace: Workspace, options: LoadOptions): LoadedP
   if (name === '')
     root.problem('the project needs a name: set the top-level name, or use --project');
   const profiles = options.profiles ?? variable('COMPOSE_PROFILES')?.split(',') ?? [];
-  const selected = selectServices(root, options.services ?? [], profiles);
+  const selected = selectServices(
+    withOwnContainersResolved(root),
+    options.services ?? [],
+    profiles,
+  );
   const services = new Map(
     [...selected].map(([key, service]) => [key, loader.withEnvironment(service, variable)]),
   );
@@ -267,6 +271,24 @@ function withContext(service: Value, directory: string): Value {
     ...Object.fromEntries(service.entries()),
     build: build.withFields({ ...Object.fromEntries(build.entries()), context: directory }),
   });
+}
+
+/** Turns `network_mode: container:NAME` into `service:KEY` if a service has that `container_name`. */
+function withOwnContainersResolved(root: Value): Value {
+  const services = root.get('services');
+  if (!services?.isMapping) return root;
+  const all = [...services.entries()];
+  const keys = new Map(all.map(([key, at]) => [at.get('container_name')?.text(), key]));
+  const resolved = all.map(([key, at]) => {
+    const mode = at.get('network_mode');
+    const name = /^container:(.+)/.exec(mode?.text() ?? '')?.[1];
+    if (!mode || !name || !keys.has(name)) return [key, at] as const;
+    return [
+      key,
+      at.with(new Map(at.entries()).set('network_mode', mode.part(`service:${keys.get(name)}`))),
+    ] as const;
+  });
+  return root.with(new Map(root.entries()).set('services', services.with(new Map(resolved))));
 }
 
 /** A service's `depends_on`, with the dependencies that other keys imply. */

@@ -1,6 +1,11 @@
 /** A Compose service while it is translated, before a node is chosen for it. */
 
-import type { TaskSpec, TreeEntry, VolumeMount } from '../../../../domain/tasks/spec.ts';
+import type {
+  SeedAttributes,
+  TaskSpec,
+  TreeEntry,
+  VolumeMount,
+} from '../../../../domain/tasks/spec.ts';
 import type { GatewaySettings } from '../../../../gateway/model/settings.ts';
 import type { LoadedProject, Workspace } from '../loader/load.ts';
 import type { Value } from '../loader/value.ts';
@@ -13,6 +18,7 @@ export interface LocalPath {
   readonly is_too_large?: boolean;
   /** The uploaded content. A file has one entry. */
   readonly files?: readonly TreeEntry[];
+  readonly attributes?: SeedAttributes;
 }
 
 export interface ProjectSource extends Workspace {

@@ -139,3 +139,15 @@ test('a Traefik route is never published without its restrictions', () => {
   const replaced = `${labelled('routers.a.middlewares=sso')}, x-muster: {port: 3000, auth: true}`;
   assert.equal(plan({ a: replaced }).problems, '');
 });
+
+test('a proxy that needs the Docker API to find services is rejected with a remedy', () => {
+  const problemsOf = (keys: string) =>
+    translated(`services: {a: {image: "traefik:3", ${keys}}}`).problems.join();
+  for (const keys of [
+    'command: --providers.docker.endpoint=tcp://b:2375',
+    'environment: {TRAEFIK_PROVIDERS_DOCKER: "true"}',
+    'volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]',
+  ])
+    assert.match(problemsOf(keys), /would find no services.*Remove this service/, keys);
+  assert.equal(problemsOf('command: --providers.docker=false --providers.file.directory=/a'), '');
+});

@@ -43,3 +43,8 @@ export function pathVolumeName(project: string, path: string): string {
   const words = path.replace(/[^A-Za-z0-9]+/g, '-').replace(/^-|-$/g, '');
   return resourceName(project, `${words || 'root'}-${shortHash(path)}`);
 }
+
+/** The name of a volume that the file or the image declares only by its mount point. */
+export function anonymousVolumeName(project: string, key: string, target: string): string {
+  return pathVolumeName(project, `${key}:${target}`);
+}

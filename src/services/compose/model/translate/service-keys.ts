@@ -195,7 +195,9 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
   ),
   expose: honoured('', readExpose),
   networks: honoured('with `aliases` and `ipv4_address`'),
-  network_mode: honoured('`bridge`, `none`, `service:NAME`, and `host`, which is privileged'),
+  network_mode: honoured(
+    '`bridge`, `none`, `service:NAME`, `container:NAME` within the project, and `host`, which is privileged',
+  ),
   links: honoured(''),
   container_name: honoured('an additional host name of the service'),
   hostname: honoured('', (value, draft) => {

@@ -11,7 +11,7 @@ import {
   type Scope,
   textEntries,
 } from './draft.ts';
-import { pathVolumeName, resourceName } from './names.ts';
+import { anonymousVolumeName, resourceName } from './names.ts';
 
 /** Host paths that a node does not share as directories, because they give power over the host. */
 export const systemPath =
@@ -131,7 +131,7 @@ export const readVolumes: KeyReader = (value, draft, scope) => {
       if (fields.source) addNamedVolume(draft, scope, fields.source, mount);
       else
         draft.volumes.push({
-          name: pathVolumeName(scope.project.name, `${draft.key}:${target}`),
+          name: anonymousVolumeName(scope.project.name, draft.key, target),
           ...mount,
         });
     }

@@ -62,6 +62,9 @@ export function traefikContextOf({ services }: LoadedProject) {
   const routed = all.flatMap(({ key, labels }) => hostsOf(labels).map((host) => ({ key, host })));
   return {
     honoured: new Set(honoured),
+    hasSocketProxy: services
+      .values()
+      .some((at) => at.get('image')?.text()?.includes('socket-proxy')),
     byHost: Map.groupBy(routed, ({ host }) => host),
     guardsEntryPoint: settings.some((text) =>
       /^(--|traefik_)entrypoints[._][\w-]+[._]http[._](middlewares|tls[._]options)/i.test(text),
@@ -164,4 +167,26 @@ export function labelledDomainsOf(
     .map(
       (domain) => `the public domain ${domain}, without any restrictions of Traefik’s entry points`,
     );
+}
+
+/** Rejects a reverse proxy that finds its backends through the Docker API, because it would find none. */
+export function checkDockerDiscovery(
+  { at, spec, container }: Draft,
+  { hasSocketProxy }: TraefikContext,
+): void {
+  const image = /(?:^|\/)(traefik|nginx-proxy|docker-gen|caddy-docker-proxy)(?:[:@]|$)/.exec(
+    spec.image ?? '',
+  )?.[1];
+  const settings = [...spec.command, ...Object.entries(spec.env ?? {}).map((it) => it.join('='))];
+  const hasProvider = settings.some((text) =>
+    /^(--|traefik_)providers[._](docker|swarm)(?!=false)/i.test(text),
+  );
+  // The provider may also be enabled in a file.
+  const hasSocket = container.host_paths?.some(({ source }) =>
+    /(docker|podman)\.sock$/.test(source),
+  );
+  if (!hasProvider && !(image && (hasSocket || hasSocketProxy))) return;
+  at.problem(
+    `${image ?? 'traefik'} would find no services through the Docker API. Remove this service, because the gateway serves Traefik labels and x-muster.domains; or remove its Docker provider and socket, and route to http://SERVICE:PORT in a configuration file`,
+  );
 }

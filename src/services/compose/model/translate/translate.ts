@@ -9,7 +9,12 @@ import { checkGatewayKeys } from './gateway.ts';
 import { serviceName } from './names.ts';
 import { joinNetworks, orderPorts } from './network.ts';
 import { serviceKeys } from './service-keys.ts';
-import { readTraefikRoute, type TraefikContext, traefikContextOf } from './traefik.ts';
+import {
+  checkDockerDiscovery,
+  readTraefikRoute,
+  type TraefikContext,
+  traefikContextOf,
+} from './traefik.ts';
 import { hasImage } from './storage.ts';
 
 /** Several keys compare each item with the earlier ones. No spec could hold more items than this. */
@@ -89,6 +94,7 @@ function translateService(key: string, at: Value, scope: Scope, traefik: Traefik
   }
   orderPorts(draft, readTraefikRoute(draft, traefik));
   checkGatewayKeys(draft);
+  checkDockerDiscovery(draft, traefik);
   joinNetworks(draft, scope);
   readDependencies(draft, scope);
   applyContainerOptions(draft);
