@@ -1,10 +1,12 @@
 /** Plans, deploys and removes Compose projects. */
-import type { ProjectPlanView, ProjectView } from '../../src/client/client.ts';
+import type { ProjectPlanView, ProjectView, TaskView } from '../../src/client/client.ts';
 import type { MusterClient } from '../../src/client/muster-client.ts';
 import { deleteProject, deleteUnusedCopies } from '../../src/client/projects.ts';
+import { splitWords } from '../../src/lib/command-text.ts';
+import { MusterError } from '../../src/lib/errors.ts';
 import { serviceLimits } from '../../src/services/limits.ts';
 import { changedSettings, type GatewayForm } from '../model/gateway-form.ts';
-import { request, unwrapForm } from './api.ts';
+import { call, request, unwrapForm } from './api.ts';
 import { upload } from './files.ts';
 
 /** The values of the form that deploys a project. */
@@ -16,12 +18,14 @@ export interface ProjectForm {
   /** Further files of the project directory. */
   readonly files: readonly File[];
   readonly directory: string;
+  readonly nodeDirectory: string;
   readonly profiles: string;
   readonly node: string;
   readonly allowPrivileged: boolean;
   readonly allowUntrusted: boolean;
   readonly allowStorageChange: boolean;
   readonly pull: boolean;
+  readonly forceRecreate: boolean;
   /** The entries of a plan's `outside_access` that the user has allowed. */
   readonly confirmedAccess: readonly string[];
 }
@@ -50,8 +54,10 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     allow_untrusted: form.allowUntrusted,
     allow_storage_change: form.allowStorageChange,
     pull: form.pull,
+    force_recreate: form.forceRecreate,
     confirmed_access: [...form.confirmedAccess],
     ...(directory !== '' && { directory }),
+    ...(form.nodeDirectory.trim() !== '' && { node_directory: form.nodeDirectory.trim() }),
     ...(node !== '' && { node }),
     ...(profiles.length > 0 && { profiles }),
   };
@@ -95,3 +101,27 @@ export async function planProject(
 
 export const removeProject = (name: string, withData: boolean): Promise<ProjectView> =>
   deleteProject(client, name, withData);
+
+/** Starts a one-off container of a service. An empty `line` runs the service's own command. */
+export async function runOneOff(
+  { name: id, services }: ProjectView,
+  key: string,
+  line: string,
+): Promise<TaskView> {
+  const command = splitWords(line);
+  if (command === null)
+    throw new MusterError('INVALID_ARGUMENT', 'the command has an unclosed quote');
+  const { spec, dependencies } = await request('GET /projects/:id/one-off', { id, service: key });
+  const unready = services.find(
+    ({ service: { name, state } }) =>
+      dependencies.includes(name) && state !== 'running' && state !== 'completed',
+  );
+  if (unready) {
+    throw new MusterError('UNAVAILABLE', `the dependency ${unready.key} is not ready`, {
+      suggestion: 'start the project, and try again',
+    });
+  }
+  return await call<TaskView>('POST', '/tasks', {
+    body: { ...spec, ...(command.length > 0 && { command }) },
+  });
+}

@@ -106,6 +106,17 @@ test('the panel shows the logs of each service, and the sizes of the volumes', a
   assert.deepEqual(pageErrors, []);
 });
 
+test('runs a one-off command with the volumes of a service', async () => {
+  await button('Run a command…').click();
+  await page
+    .getByRole('dialog')
+    .getByLabel(/^Service/)
+    .selectOption('db');
+  await page.getByRole('textbox', { name: /^Command/ }).fill("sed 's/is up/was read/' /data/file");
+  await button('Run').click();
+  await page.getByText('the database was read').waitFor();
+});
+
 test('stops, starts, restarts and removes a project with its volumes', async () => {
   await page.goto(`${muster.origin}/services/shop-db`);
   await page.getByRole('definition').getByRole('link', { name: 'shop' }).click();

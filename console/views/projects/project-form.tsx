@@ -23,12 +23,14 @@ const emptyProject: ProjectForm = {
   variables: '',
   files: [],
   directory: '',
+  nodeDirectory: '',
   profiles: '',
   node: '',
   allowPrivileged: false,
   allowUntrusted: false,
   allowStorageChange: false,
   pull: false,
+  forceRecreate: false,
   confirmedAccess: [],
 };
 
@@ -181,12 +183,18 @@ const advancedFields = [
     'Project directory',
     'The absolute path on the node to which relative bind mounts refer. Unless the node shares it, they become empty volumes.',
   ],
+  [
+    'nodeDirectory',
+    'Directory on the node (--node-directory)',
+    'Mounts relative paths from this directory without a share. The node’s owner must confirm them.',
+  ],
 ] as const;
 
 function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
   const { value: isOpen } = useSignal(
     form.allowUntrusted ||
       form.pull ||
+      form.forceRecreate ||
       form.allowStorageChange ||
       advancedFields.some(([key]) => form[key] !== ''),
   );
@@ -202,6 +210,11 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
         />
       ))}
       <Checkbox label="Pull newer images" isOn={form.pull} onChange={(pull) => set({ pull })} />
+      <Checkbox
+        label="Re-create unchanged containers (--force-recreate)"
+        isOn={form.forceRecreate}
+        onChange={(forceRecreate) => set({ forceRecreate })}
+      />
       <Checkbox
         label="Replace or remove mounts that hold data (--allow-storage-change)"
         isOn={form.allowStorageChange}

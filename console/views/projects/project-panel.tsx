@@ -4,12 +4,12 @@ import type { ProjectView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { closePanel } from '../../api/keyboard.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { query, search } from '../../api/location.ts';
-import { removeProject } from '../../api/projects.ts';
+import { navigate, query, search } from '../../api/location.ts';
+import { removeProject, runOneOff } from '../../api/projects.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
-import { Checkbox } from '../../components/form.tsx';
+import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { Panel, PropertyList } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
@@ -116,6 +116,9 @@ function ProjectActions({
             </button>
           ) : null,
         )}
+        <DialogButton label="Run a command…" onClosed={onChanged}>
+          {(onClose) => <RunOneOff project={project} onClose={onClose} />}
+        </DialogButton>
         <a class="button" href={`/projects/_new?name=${project.name}`}>
           Deploy again…
         </a>
@@ -125,6 +128,29 @@ function ProjectActions({
       </div>
       <ErrorMessage error={error} />
     </>
+  );
+}
+
+function RunOneOff({ project, onClose }: ProjectProps & { readonly onClose: () => void }) {
+  const service = useSignal(project.services[0]?.key ?? '');
+  const command = useSignal('');
+  const run = async () =>
+    navigate(`/tasks/${(await runOneOff(project, service.value, command.value)).id}`);
+  return (
+    <Confirm title="Run a one-off container" action="Run" onClose={onClose} onConfirm={run}>
+      <SelectField
+        label="Service"
+        value={service}
+        options={project.services.map(({ key }) => [key, key] as const)}
+      />
+      <TextField
+        label="Command"
+        name="command"
+        value={command}
+        required={false}
+        hint="Runs as a task with the image, variables, mounts and networks of the service. Leave empty for its own command."
+      />
+    </Confirm>
   );
 }
 
