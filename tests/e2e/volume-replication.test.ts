@@ -24,9 +24,10 @@ describe('a replicated project', () => {
   useTestBed(async (testBed) => {
     bed = testBed;
     [main, nas] = await bed.cluster(['main', 'nas'], { hasDisk: true });
-    archive = await applicationImage({ after: (clean) => cleaners.push(clean) }, [
-      '/usr/bin/sqlite3',
-    ]);
+    archive = await applicationImage(
+      { after: (clean) => cleaners.push(clean) },
+      { hostPrograms: ['/usr/bin/sqlite3'] },
+    );
     await serveImage(main.machine, archive);
     directory = await deployShop(main);
     await untilShop(main);

@@ -322,6 +322,13 @@ export const stages = [
       'kubernetes-server',
       'postgresql',
       'runc',
+      // For compose-migration.test.ts.
+      'docker-compose',
+      'docker.io',
+      'nginx',
+      'redis-server',
+      's6',
+      'slirp4netns',
       // For mlflow.test.ts.
       'mlflow',
       // For torchrun.test.ts.

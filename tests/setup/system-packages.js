@@ -103,6 +103,7 @@ export const systemPackages = /** @type {const} */ ({
   // See `hasRsyslogTls`.
   'rsyslog-gnutls': 'lmnsd_gtls.so',
   runc: 'runc',
+  s6: 's6-svscan',
   serf: 'serf',
   slirp4netns: 'slirp4netns',
   'slurm-client': 'sbatch',

@@ -42,9 +42,10 @@ describe('automatic failover', () => {
   useTestBed(async (testBed) => {
     bed = testBed;
     [source, standby, third] = await bed.cluster(['one', 'two', 'three'], { hasDisk: true, env });
-    archive = await applicationImage({ after: (clean) => cleaners.push(clean) }, [
-      '/usr/bin/sqlite3',
-    ]);
+    archive = await applicationImage(
+      { after: (clean) => cleaners.push(clean) },
+      { hostPrograms: ['/usr/bin/sqlite3'] },
+    );
     for (const { machine } of bed.nodes) await serveImage(machine, archive);
     await deployShop(source);
     await source.expect('controllers', 'add', 'two', 'three');

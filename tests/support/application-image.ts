@@ -5,7 +5,7 @@
 import { existsSync, globSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { TestContext } from 'node:test';
-import { makeImage, needsBusybox } from './images.ts';
+import { makeImage, needsBusybox, type TestImage } from './images.ts';
 
 const postgres = dirname(
   globSync('/usr/lib/postgresql/*/bin/initdb').toSorted().at(-1) ?? '/none/x',
@@ -53,7 +53,7 @@ http {
 /** Returns the path of the archive. The command is `postgres`, `redis` or `nginx`. */
 export function applicationImage(
   t: Parameters<typeof makeImage>[0],
-  morePrograms: readonly string[] = [],
+  more: TestImage = {},
 ): Promise<string> {
   const users = { root: 0, web: 33, redis: 998, postgres: 999 };
   const lines = (format: (name: string, id: number) => string) =>
@@ -64,20 +64,23 @@ export function applicationImage(
     config: {
       Env: [`PATH=${postgres}:/usr/sbin:/usr/bin:/bin`, 'PGDATA=/var/lib/postgresql/data'],
       Entrypoint: ['/entrypoint'],
+      ...more.config,
     },
     hostPrograms: [
       ...programs,
-      ...morePrograms,
       ...['plpgsql', 'dict_snowball', 'amcheck'].map((it) => `${postgres}/../lib/${it}.so`),
+      ...(more.hostPrograms ?? []),
+      ...['plpgsql', 'dict_snowball'].map((it) => `${postgres}/../lib/${it}.so`),
     ],
     hostFiles: [dirname(postgres).replace('/lib/', '/share/'), '/usr/share/zoneinfo/UTC'],
-    executables: { entrypoint },
+    executables: { entrypoint, ...more.executables },
     files: {
       'etc/passwd': lines((name, id) => `${name}:x:${id}:${id}::/:/bin/sh`),
       'etc/group': lines((name, id) => `${name}:x:${id}:`),
       'etc/nginx.conf': nginxConfig,
       'srv/index.html': 'welcome\n',
       'run/.keep': '',
+      ...more.files,
     },
   });
 }
