@@ -56,6 +56,7 @@ interface ServicesDeps {
     | 'gateways'
     | 'hosts'
     | 'acme'
+    | 'isVolumeEmpty'
   >;
 }
 

@@ -104,6 +104,16 @@ describe('services', () => {
     await forward.ended;
   });
 
+  test('a deployment replaces a volume only while it is empty', async () => {
+    const mount = (volume: string) =>
+      controller.muster(['deploy', 'notes', '--volume', `${volume}:/data`, '--', 'sleep', '600']);
+    assert.equal((await mount('first')).exitCode, 0);
+    assert.equal((await mount('second')).exitCode, 0);
+    await controller.expect('exec', '--no-stdin', 'notes', '--', 'touch', '/data/.note');
+    assert.match((await mount('third')).stderr, /would separate notes from its data/);
+    await controller.expect('services', 'remove', 'notes', '--yes');
+  });
+
   test('a failed update is rolled back automatically with the reason', async () => {
     const { exitCode, stderr } = await deploy('print("no such table"); exit(3)');
     assert.equal(exitCode, 1);

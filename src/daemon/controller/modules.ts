@@ -193,6 +193,7 @@ export function createControllerModules(
       gateways: gateway.gateways,
       hosts: gateway.hosts,
       acme: gateway.acme,
+      isVolumeEmpty: (volume): Promise<boolean> => volumeTransfers.sizes.isEmpty(volume),
       identities,
       secrets: secrets.secrets,
       files: tasks.operations.files,

@@ -152,6 +152,19 @@ export class SandboxedVolumeJobs implements VolumeJobs {
           reading,
         );
       }
+      case 'test-empty': {
+        const mounts = ['--ro-bind', volumes.filesOf(job.name), '/volume'];
+        const command = [
+          'find',
+          '/volume',
+          '-maxdepth',
+          '0',
+          '-empty',
+          '-printf',
+          'empty',
+        ] as const;
+        return await runSandboxed({ command, mounts }, reading);
+      }
       case 'export': {
         const mounts = await this.#read(job, place, job.must_be_idle, streams);
         return await pack(mounts, !job.must_be_idle, reading);

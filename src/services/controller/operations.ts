@@ -65,8 +65,8 @@ import {
   stateOf,
   withNewVersion,
 } from '../model/service.ts';
-import { checkDataNotSplit, checkStorageKept } from '../model/storage-changes.ts';
-import type { Volumes } from '../volumes/controller.ts';
+import { checkDataNotSplit, checkStorageKept, swappedVolumes } from '../model/storage-changes.ts';
+import type { VolumeRecord, Volumes } from '../volumes/controller.ts';
 import {
   checkAdmittedUsers,
   checkGatewaySettings,
@@ -113,6 +113,7 @@ export interface ServiceOperationsDeps extends TaskCreators {
   readonly identities: Pick<Identities, 'hasUser'>;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
+  isVolumeEmpty(volume: VolumeRecord): Promise<boolean>;
   openSecret(name: string): string;
   stableName(): string | null;
   readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
@@ -269,6 +270,9 @@ export class ServiceOperations {
     const image = isLookedUp
       ? await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()))
       : null;
+    const emptyVolumes = request.allow_storage_change
+      ? []
+      : await this.#emptySwappedVolumes(find(), spec);
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
       if (
@@ -297,6 +301,7 @@ export class ServiceOperations {
       const { member: _, ...service } = this.#withStorageChecked(
         inProject(scaled(routed, replicas, isEach), project),
         request,
+        emptyVolumes,
       );
       if (!adopt) checkVolumeProjects(this.#deps, service, project, batch?.externalVolumes);
       this.#checkRecord(caller, service, batch);
@@ -540,15 +545,31 @@ export class ServiceOperations {
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
   }
 
+  /** Replacing an empty volume needs no migration. Only the first replica's volumes can be checked. */
+  async #emptySwappedVolumes(stored: ServiceRecord | undefined, spec: TaskSpec): Promise<string[]> {
+    if (stored === undefined || stored.hasPerReplicaVolumes || stored.replicas > 1) return [];
+    const empty: string[] = [];
+    for (const name of swappedVolumes(stored.spec, spec)) {
+      const volume = this.#deps.volumes.findUsed(name);
+      if (volume && (await this.#deps.isVolumeEmpty(volume))) empty.push(name);
+    }
+    return empty;
+  }
+
   /** Applies the storage options of a request. Throws if the service would lose storage without consent. */
   #withStorageChecked(
     service: ServiceRecord,
     request: Pick<DeployRequest, 'allow_storage_change' | 'per_replica_volumes'>,
+    emptyVolumes: readonly string[] = [],
   ): ServiceRecord {
     const { services, volumes } = this.#deps;
     const stored = services.find(service.name);
     if (stored && !request.allow_storage_change)
-      checkStorageKept(stored, service.spec, (name) => volumes.findUsed(name) !== undefined);
+      checkStorageKept(
+        stored,
+        service.spec,
+        (name) => volumes.findUsed(name) !== undefined && !emptyVolumes.includes(name),
+      );
     const { per_replica_volumes: hasPerReplicaVolumes } = request;
     return hasPerReplicaVolumes === undefined ? service : { ...service, hasPerReplicaVolumes };
   }

@@ -40,6 +40,14 @@ export function storageOf(spec: TaskSpec): ReadonlyMap<string, Storage> {
   return storage;
 }
 
+/** The volumes at whose mount points the new spec has other volumes. */
+export function swappedVolumes(spec: TaskSpec, next: TaskSpec): readonly string[] {
+  const after = storageOf(next);
+  return [...storageOf(spec)].flatMap(([target, { volume }]) =>
+    volume === undefined || (after.get(target)?.volume ?? volume) === volume ? [] : volume,
+  );
+}
+
 /** @param volume The volume that holds the data, if it is in one. */
 export function storageChangeError(subject: string, details: string, volume?: string): MusterError {
   const copy = volume === undefined ? '' : ` (muster volumes export ${volume})`;
@@ -52,7 +60,7 @@ export function storageChangeError(subject: string, details: string, volume?: st
 /**
  * Throws CONFLICT if the new spec replaces or drops storage to which the service writes. Moving the same
  * storage to another mount point is allowed.
- * @param hasData Whether a program has started with the volume.
+ * @param hasData Whether the volume may contain files.
  */
 export function checkStorageKept(
   { name, spec, member, isEach }: ServiceRecord,

@@ -103,7 +103,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
       );
     },
   };
-  return { ...module, transfers, backups, replications, jobs, audit: given.audit };
+  return { ...module, transfers, backups, replications, sizes, jobs, audit: given.audit };
 }
 
 interface VolumeDeps extends TaskCreators {

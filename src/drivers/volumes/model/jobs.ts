@@ -69,6 +69,8 @@ export const VolumeJob = Type.Union([
   jobOf('rename', { name: Name, to: Name }),
   /** Outputs the lines of `du -k`. */
   jobOf('measure', { names: Names }),
+  /** Outputs `empty` if the volume exists and contains nothing. */
+  jobOf('test-empty', { name: Name }),
   /** Outputs a tar archive of the volume, or of its files in the stage of `copy`. */
   jobOf('export', { name: Name, must_be_idle: Type.Boolean(), copy: Type.Optional(Name) }),
   /** Replaces the volume's files with the tar archive in the input, which may come from `dump`. */

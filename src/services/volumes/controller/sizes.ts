@@ -5,6 +5,7 @@ import type { NodeJobs } from './node-jobs.ts';
 
 /** How long a list waits for new sizes before it uses the previous ones. */
 const waitMsMax = 2000;
+const emptyTestMsMax = 10_000;
 /** A node spends at most this fraction of its time on measuring. */
 const dutyCycleMax = 0.05;
 /**
@@ -51,6 +52,16 @@ export class VolumeSizes {
     const cancel = this.#clock.after(waitMsMax, resolve);
     await Promise.race([Promise.all(started), late]);
     cancel();
+  }
+
+  /** False also if the node does not confirm it in time. Never rejects. */
+  async isEmpty({ name, nodeId }: VolumeRecord): Promise<boolean> {
+    const timeout = new AbortController();
+    const cancel = this.#clock.after(emptyTestMsMax, () => timeout.abort());
+    const job = { action: 'test-empty', name } as const;
+    const output = await this.#jobs.read({ nodeId, job }, timeout.signal).catch(() => '');
+    cancel();
+    return output === 'empty';
   }
 
   async #measure(nodeId: string, names: readonly string[], signal: AbortSignal): Promise<void> {
