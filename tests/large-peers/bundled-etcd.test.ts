@@ -1,16 +1,18 @@
 /** Tests that the etcd in a release is enough for several controllers. */
-import { existsSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import { bundledEtcdDirectory } from '../../src/install/built-files.ts';
-import { untilLeader, untilRedundant } from './support/controllers.ts';
-import { type TestBed, useTestBed } from './support/test-bed.ts';
+import { downloadEtcd } from '../../tools/release/etcd.ts';
+import type { TestBed } from '../e2e/support/test-bed.ts';
 
-const skip = !existsSync(bundledEtcdDirectory) && 'npm run release has not downloaded etcd';
+// The test runner has built its executable before the download, so these nodes run from the sources.
+delete process.env['MUSTER_TEST_PROGRAM'];
+const { untilLeader, untilRedundant } = await import('../e2e/support/controllers.ts');
+const { useTestBed } = await import('../e2e/support/test-bed.ts');
 
-describe('the bundled etcd', { skip }, () => {
+describe('the bundled etcd', () => {
   let bed: TestBed;
   useTestBed(async (created) => {
     bed = created;
+    await downloadEtcd();
   });
 
   test('three controllers without an installed etcd survive the loss of the leader', async () => {
