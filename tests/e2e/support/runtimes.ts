@@ -10,11 +10,15 @@ export async function startDocker(machine: Machine): Promise<Record<string, stri
   const directory = join(machine.directory, 'docker');
   await machine.expect('sh', '-c', 'mkdir -p "$0"; rm -rf "$0/exec" "$0/pid"', directory);
   const env = { DOCKER_HOST: `unix://${directory}/socket` };
-  machine.start('dockerd', [
-    ...[`--data-root=${directory}/data`, `--exec-root=${directory}/exec`],
-    ...[`--pidfile=${directory}/pid`, `--host=${env.DOCKER_HOST}`],
-    '--exec-opt=native.cgroupdriver=cgroupfs',
-  ]);
+  machine.start(
+    'dockerd',
+    [
+      ...[`--data-root=${directory}/data`, `--exec-root=${directory}/exec`],
+      ...[`--pidfile=${directory}/pid`, `--host=${env.DOCKER_HOST}`],
+      '--exec-opt=native.cgroupdriver=cgroupfs',
+    ],
+    { isLongRunning: true },
+  );
   await until(
     'Docker responds',
     async () => (await machine.execute('docker', ['info'], { env })).exitCode === 0,
