@@ -19,6 +19,7 @@ import { readImage } from '../images/unpack-image.ts';
 import { archiveOf, digestOf } from '../images/write-archive.ts';
 import type { ImageSource } from '../ports.ts';
 import type { Engine } from './engine.ts';
+import { inspectUnlessKept } from './kept-container.ts';
 
 /** How much of the end of a failed build's output its error quotes. */
 const buildOutputLength = 700;
@@ -139,7 +140,7 @@ export class EngineImages {
     const names = [tagged, `localhost/${tagged.replace(/^docker\.io\/(library\/)?/, '')}`];
     const pinned = digest === null ? [] : [canonicalImageName(reference), musterTag(digest)];
     for (const each of [...pinned, ...names]) {
-      const image = await this.#engine.inspect('image', each);
+      const image = await inspectUnlessKept(this.#engine, each);
       if (image === null) continue;
       const { Id: id, Size: sizeBytes } = image;
       const idDigest = id.startsWith('sha256:') ? id : `sha256:${id}`;
@@ -181,7 +182,7 @@ export class EngineImages {
 
 /** Returns the id of the engine's image with this name, or null. */
 async function idOf(engine: Engine, name: string): Promise<string | null> {
-  return (await engine.inspect('image', name))?.Id ?? null;
+  return (await inspectUnlessKept(engine, name))?.Id ?? null;
 }
 
 /** The tag for images that Muster loaded, which is separate from the names that users choose. */

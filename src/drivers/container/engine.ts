@@ -36,6 +36,7 @@ const responseBytesMax = 16 << 20;
 /** The fields of an image's configuration that Muster reads. */
 export interface ImageConfig extends CheckConfig {
   readonly Env?: string[] | null;
+  readonly Labels?: Readonly<Record<string, string>> | null;
   readonly User?: string;
   readonly WorkingDir?: string;
   readonly Entrypoint?: string[] | null;
@@ -48,6 +49,7 @@ export interface ImageConfig extends CheckConfig {
 interface InspectResults {
   readonly image: {
     readonly Id: string;
+    readonly RepoTags?: readonly string[] | null;
     readonly Size: number;
     readonly RootFS: { readonly Layers: readonly string[] };
     readonly Architecture: string;

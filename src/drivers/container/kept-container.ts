@@ -9,6 +9,7 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { directoryLabel } from './create-arguments.ts';
 import type { Engine } from './engine.ts';
 
 const recordFile = 'container';
@@ -19,6 +20,18 @@ const depthMax = 120;
 
 const tagOf = (layer: string) =>
   `muster-container:${createHash('sha256').update(layer).digest('hex')}`;
+
+/**
+ * Inspects an image for a task. Returns null if it holds a kept container's files, because a task could name
+ * it by its tag or by a prefix of its id. Earlier commits have no tag, and a merged image has no label.
+ */
+export async function inspectUnlessKept(engine: Engine, name: string) {
+  const image = await engine.inspect('image', name);
+  const isKept =
+    image?.RepoTags?.some((tag) => /(^|\/)muster-container:[0-9a-f]{64}$/.test(tag)) ||
+    image?.Config.Labels?.[directoryLabel]?.includes('/layers/');
+  return isKept ? null : image;
+}
 
 async function readRecord(layer: string) {
   using files = Directory.open(layer);
