@@ -149,6 +149,36 @@ describe('confirmed projects', () => {
     assert.doesNotMatch(await owner.expect('lend', 'show'), /album/);
   });
 
+  test('neither another account nor another directory inherits confirmed paths', async () => {
+    const { cwd, run } = await projectWith('diary', []);
+    const volumes = [`${cwd}/data:/data`, 'hooks:/hooks'];
+    const app = { image, command: 'sleep 600', stop_signal: 'SIGKILL', volumes };
+    const text = JSON.stringify({ name: 'diary', services: { app }, volumes: { hooks: null } });
+    const request = {
+      directory: cwd,
+      node_directory: cwd,
+      node: 'server',
+      files: { 'compose.yaml': text },
+    };
+    const [own, other] = [await owner.client(), await admin.client()];
+    const plan = () => own.request('POST /projects/plan', request);
+    await owner.expect('lend', 'confirm', 'diary', (await plan()).digest, '--write', `${cwd}/data`);
+    await until('the version is accepted', async () => (await plan()).verdict === 'deployable');
+    await assert.rejects(other.request('POST /projects', request), {
+      details: /lend confirm diary/,
+    });
+    await own.request('POST /projects', request);
+    await assert.rejects(
+      admin.expect('run', '--detach', '--volume', 'diary_hooks:/hooks', '--', 'true'),
+      /only the machine's owner/,
+    );
+
+    const download = await projectWith('download', []);
+    await writeFile(join(download.cwd, 'compose.yaml'), text);
+    assert.match(await download.run(owner, 'deploy'), /privileges of the project diary in .*--yes/);
+    assert.equal(await run(owner, 'projects', 'remove', 'diary', '--yes'), 'done');
+  });
+
   test('copies from another machine keep times, modes, links and what the service writes', async () => {
     const { cwd, run, within } = await projectWith('notes', ['./data:/data', './app.db:/app.db']);
     for (const path of ['app.db', 'data/old']) {

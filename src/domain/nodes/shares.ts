@@ -80,12 +80,19 @@ export function unconfirmedPaths(shares: Shares, project: string, wanted: Projec
   );
 }
 
-/** Directories that hold kernel interfaces or the sockets of system services. */
-const systemDirectories = ['/proc', '/sys', '/dev', '/run', '/var/run'];
-/** Writing to one of these directories would give a task control of the machine. */
-const programDirectories = '/bin /boot /etc /lib /lib64 /root/.ssh /sbin /usr /var/spool'.split(
-  ' ',
-);
+/** Directories that hold kernel interfaces, the sockets of system services or the state of an engine. */
+const systemDirectories = [
+  ...['/proc', '/sys', '/dev', '/run', '/var/run', '/var/snap/docker', '/var/snap/lxd'],
+  ...['docker', 'containerd', 'containers', 'lxd', 'incus'].map((name) => `/var/lib/${name}`),
+];
+/** Writing to one of these paths would give a task control of the machine. */
+const programDirectories = [
+  '/bin /boot /etc /lib /lib32 /lib64 /nix/store /nix/var /sbin /snap /usr /var/spool',
+  '/var/cache/apt /var/lib/apt /var/lib/dpkg /var/lib/pacman /var/lib/rpm /var/lib/snapd',
+  '/var/lib/cloud /var/lib/dkms /var/lib/polkit-1 /var/lib/systemd',
+  '/root/.ssh /root/.docker /root/.config/systemd /root/.local/bin /root/bin /root/.profile',
+  '/root/.bashrc /root/.bash_profile /root/.bash_login /root/.bash_logout /root/.zshrc /root/.zshenv',
+].flatMap((line) => line.split(' '));
 
 export const overlaps = (a: string, b: string): boolean => isInside(a, b) || isInside(b, a);
 

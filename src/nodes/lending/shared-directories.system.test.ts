@@ -172,3 +172,16 @@ test('a project gets exactly its confirmed paths, and no link leads out of them'
   await assert.rejects(mount(home), { details: /stores secrets/ });
   await assert.rejects(mount('/etc/ssl', true), { details: /system directories/ });
 });
+
+test('a project does not get a directory that contains the socket of an engine', async (t) => {
+  const before = process.env['DOCKER_HOST'];
+  t.after(() => {
+    if (before === undefined) delete process.env['DOCKER_HOST'];
+    else process.env['DOCKER_HOST'] = before;
+  });
+  await mkdir(at('engine'));
+  process.env['DOCKER_HOST'] = `unix://${at('engine/run/socket')}`;
+  await assert.rejects(directories.shareable(at('engine'), false, true), {
+    details: /socket of a container engine/,
+  });
+});

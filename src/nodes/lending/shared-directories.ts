@@ -17,7 +17,7 @@ import {
 import { syntaxProblem } from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
-import { ProgramError, runProgram } from '../../lib/system/programs.ts';
+import { ProgramError, runProgram, userEnvironment } from '../../lib/system/programs.ts';
 import type { SharedDirectories, SharedPath, SharedPathRequest } from '../inventory/ports.ts';
 
 /**
@@ -109,6 +109,7 @@ export class HostDirectories implements SharedDirectories {
     if (type === 'missing' && (!create || isSystemPath(path, true)))
       throw refusal('no such directory or file on this machine');
     await this.#assertOrdinary(path, writable);
+    await assertNoEngineSocket(path);
     if (process.getuid?.() !== 0) await assertNotReplaceable(real);
     return { path, share: type === 'file' ? dirname(real) : real };
   }
@@ -127,6 +128,20 @@ export class HostDirectories implements SharedDirectories {
         throw notShared(real, `Muster stores secrets in ${hidden}`);
       }
     }
+  }
+}
+
+/** A read-only mount does not prevent connections. The default sockets are in system directories. */
+async function assertNoEngineSocket(directory: string): Promise<void> {
+  const { DOCKER_HOST = '', CONTAINER_HOST = '' } = userEnvironment();
+  for (const url of [DOCKER_HOST, CONTAINER_HOST, 'unix:///var/run/docker.sock']) {
+    if (!url.startsWith('unix://')) continue;
+    const path = url.slice('unix://'.length);
+    const socket = await realpath(path).catch(() => path);
+    if (isInside(socket, directory))
+      throw notShared(directory, `it contains ${socket}, the socket of a container engine`, {
+        suggestion: 'mount a directory that does not contain the socket, and deploy again',
+      });
   }
 }
 

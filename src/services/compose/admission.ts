@@ -114,9 +114,11 @@ export function checkConfirmations(deps: ConfirmationDeps): CheckStep {
       ({ name, no_copy: noCopy }) =>
         volumeAccessNeeded(spec, name) === 'write' || (spec.image !== undefined && !noCopy),
     );
-    for (const service of confirmedServices(deps)) {
+    for (const service of protectedServices(deps, request)) {
       const sharesNetwork =
-        network !== undefined && service.spec.project_network?.project === network;
+        network !== undefined &&
+        service.spec.project_network?.project === network &&
+        runningPrivileges(service.spec).length > 0;
       if (sharesNetwork || written.some(({ name }) => usesVolume(service, name)))
         requireMachineOwner(deps, service.spec, request);
     }
@@ -129,7 +131,7 @@ export function checkSecretChange(
   name: string,
   request: AdmissionRequest,
 ): void {
-  for (const service of confirmedServices(deps))
+  for (const service of protectedServices(deps, request))
     if (usesSecret(service, name)) requireMachineOwner(deps, service.spec, request);
 }
 
@@ -152,8 +154,12 @@ export function checkServiceRemoval(
   if (isConfirmed) requireMachineOwner(deps, spec, request, suggestion);
 }
 
-function confirmedServices({ services }: ConfirmationDeps) {
-  return services.all.filter(({ spec }) => spec.confirmation && runningPrivileges(spec).length > 0);
+/** A service that has only paths is not protected from its own account, which chose its image and data. */
+function protectedServices({ services }: ConfirmationDeps, { caller }: AdmissionRequest) {
+  return services.all.filter(
+    ({ spec, owner }) =>
+      spec.confirmation && (owner !== caller.principal.actor || runningPrivileges(spec).length > 0),
+  );
 }
 
 /** A deployment of the project itself passes, because it compares its digest with the confirmed one. */

@@ -146,7 +146,9 @@ export class Deployment {
     reportGatewayGaps(this.#scope, (service) => deps.services.find(service)?.gateway);
     this.#owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
     this.#joinedNetworks = shareNetworks(this.#scope, this.#owner, deps.services.all);
-    this.#version = { project: project.name, digest: deps.secrets.digestOf(contentOf(request)) };
+    // Without the caller, anyone who knows the files could repeat the request and use its confirmation.
+    const digest = deps.secrets.digestOf(`${caller.principal.id}\n${contentOf(request)}`);
+    this.#version = { project: project.name, digest };
     this.#placement = this.#place();
     this.#superseded = this.#checkBinds();
     this.#permissions.push(
@@ -208,6 +210,7 @@ export class Deployment {
       ownerId,
       createdAt: known?.createdAt ?? clock.wallNow(),
       deployedAt: clock.wallNow(),
+      deployedFrom: this.#scope.source.directory,
       nodeId: this.#placement.node?.id ?? known?.nodeId ?? null,
       secrets: union(
         known?.secrets.filter((one) => secrets.find(one)),
@@ -392,9 +395,25 @@ export class Deployment {
     const domains = [...this.#scope.drafts.values()].flatMap((draft) =>
       labelledDomainsOf(draft, services.find(draft.name)?.gateway?.domains),
     );
-    return [...accessOf(this.#placement.services), ...domains, ...this.#joinedNetworks].filter(
-      (one) => !current.has(one),
-    );
+    return [
+      ...accessOf(this.#placement.services),
+      ...domains,
+      ...this.#joinedNetworks,
+      ...this.#inheritedAccess(),
+    ].filter((one) => !current.has(one));
+  }
+
+  /** A file in any directory can set `name`, and would then get what was confirmed for that project. */
+  #inheritedAccess(): readonly string[] {
+    const { services } = this.#deps;
+    const { name } = this.#project;
+    const known = services.findProject(name);
+    const from = known?.deployedFrom ?? known?.directory;
+    const isIntended = this.#request.name !== undefined || this.#request.adopt;
+    if (isIntended || from === undefined || from === this.#scope.source.directory) return [];
+    return services.inProject(name).some(({ spec }) => spec.confirmation)
+      ? [`the paths and privileges of the project ${name} in ${from}, which it replaces`]
+      : [];
   }
 
   /** One permission for each node whose owner has yet to confirm this version. */

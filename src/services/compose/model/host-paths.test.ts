@@ -20,6 +20,30 @@ const rows: readonly (readonly [string, string, BindOptions, Shares, string | un
   ['the owner gets the real path', './data:/a', { origin }, {}, `project ${data}`],
   ['a link is confirmed as its target', './disk:/a', { origin }, {}, 'project /mnt/disk'],
   ['a link cannot hide a system directory', './trap:/a', { origin }, {}, 'privileged /etc/cron.d'],
+  [
+    'a parent of an engine’s files is privileged',
+    '/var/lib:/a:ro',
+    { origin },
+    {},
+    'privileged /var/lib',
+  ],
+  ...['/var/lib/containerd', '/var/lib/dpkg/info', '/root/.bashrc'].map(
+    (path) =>
+      [
+        `writing to ${path} is privileged`,
+        `${path}:/a`,
+        { origin },
+        {},
+        `privileged ${path}`,
+      ] as const,
+  ),
+  [
+    'application data is not privileged',
+    '/var/lib/mysql:/a',
+    { origin },
+    {},
+    'project /var/lib/mysql',
+  ],
   ['a system directory can be read', '/etc/ssl:/a:ro', { origin }, {}, 'project /etc/ssl'],
   [
     'a parent of the data directory is privileged',

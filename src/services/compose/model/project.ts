@@ -10,6 +10,8 @@ export interface ComposeProject {
 /** A stored project. Times are wall-clock milliseconds since 1970. */
 export interface ProjectRecord extends ComposeProject, Owned {
   readonly deployedAt: number;
+  /** The directory of the last deployment, even if the name was not derived from it. */
+  readonly deployedFrom?: string;
   /** The node that runs the colocated services, or null if there are none. */
   readonly nodeId: string | null;
   /** The secrets and volumes that deployments of the project have defined, except external ones. */
