@@ -74,3 +74,23 @@ test('a registry response that never ends is aborted and its connection is close
   assert.equal(await resolving, null);
   await until('the connection is closed', () => open === 0);
 });
+
+test('after a redirect, the named registry can issue the token, without the login', async (t) => {
+  const digest = `sha256:${'a'.repeat(64)}`;
+  const front: string = await listen(t, ({ url, headers }, response) => {
+    if (url === '/token')
+      response.end(JSON.stringify({ token: headers.authorization ?? 'anonymous' }));
+    else response.writeHead(307, { location: `http://${back}${url}` }).end();
+  });
+  const back = await listen(t, ({ headers }, response) => {
+    response.setHeader('www-authenticate', `Bearer realm="http://${front}/token"`);
+    const status = headers.authorization === 'Bearer anonymous' ? 200 : 401;
+    response.writeHead(status, { 'docker-content-digest': digest }).end();
+  });
+  const reference = parseImageName(`${front}/app`);
+  assert.ok(reference);
+  assert.equal(
+    await new Repository(reference, createSystemClock(), { login: 'secret' }).digest(),
+    digest,
+  );
+});

@@ -121,7 +121,7 @@ export class Repository {
       // A registry may redirect to another one, which issues its own token but never gets the login.
       const { origin } = response.url;
       const login = origin === url.origin ? this.#session.login : undefined;
-      const authorization = await this.#authorize(challenge, response.url, login);
+      const authorization = await this.#authorize(challenge, response.url, url.origin, login);
       (this.#session.authorizations ??= new Map()).set(origin, authorization);
       response = await this.#send(url, options);
     }
@@ -157,10 +157,12 @@ export class Repository {
    * registry chooses the token URL and then receives the token, so the URL must use HTTPS or the
    * registry's own origin. Otherwise a malicious registry could read local files or internal HTTP
    * services.
+   * @param namedOrigin The origin in the image's name, which may have redirected to `requestUrl`.
    */
   async #authorize(
     challenge: string,
     requestUrl: URL,
+    namedOrigin: string,
     login: string | undefined,
   ): Promise<string | null> {
     const basic = login === undefined ? null : `Basic ${login}`;
@@ -168,7 +170,11 @@ export class Repository {
     if (!advertised) return basic;
     const { realm = '', ...rest } = advertised;
     const url = URL.canParse(realm) ? new URL(realm) : null;
-    if (url?.protocol !== 'https:' && url?.origin !== requestUrl.origin) {
+    if (
+      url?.protocol !== 'https:' &&
+      url?.origin !== requestUrl.origin &&
+      url?.origin !== namedOrigin
+    ) {
       throw new MusterError(
         'UNAVAILABLE',
         `the registry ${requestUrl.host} sent an invalid token URL`,
