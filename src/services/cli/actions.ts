@@ -63,6 +63,10 @@ export async function deploy(
   [name = '', ...command]: Arguments,
   options: DeployOptions,
 ): Promise<number> {
+  if (options.pull && name === 'always')
+    throw new MusterError('INVALID_ARGUMENT', '--pull takes no value', {
+      suggestion: 'omit always',
+    });
   const hasWorkload = command.length > 0 || options.image !== undefined;
   if (options.file === undefined && !hasWorkload) rejectFileAsName(name);
   // The working directory of a remote command is on the node, and not the caller's.
@@ -71,6 +75,10 @@ export async function deploy(
     const { deployCompose } = await import('../compose/cli/deploy.ts');
     const names = [name, ...command].filter((one) => one !== '');
     return await deployCompose(cli, options.file ?? ['.'], names, options);
+  }
+  if (options.image === undefined && cli.remoteCaller === null) {
+    const { rejectServiceKeys } = await import('../compose/cli/local-source.ts');
+    rejectServiceKeys([name, ...command], cli.env);
   }
   rejectComposeFlags(options);
   requireCommand(command, options);

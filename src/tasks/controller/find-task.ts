@@ -69,7 +69,7 @@ export async function findTask(
   if (found !== undefined) return found;
   throw new MusterError('NOT_FOUND', 'there is no such task', {
     details: `no task has the name or id ${JSON.stringify(text.slice(0, 40))}`,
-    suggestion: `list tasks with \`muster tasks list\`; an id prefix needs at least ${idPrefixLengthMin} characters`,
+    suggestion: `list tasks with \`muster tasks list\`; an id prefix needs at least ${idPrefixLengthMin} characters, and a Compose service is named PROJECT-SERVICE`,
   });
 }
 

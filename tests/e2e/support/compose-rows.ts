@@ -306,6 +306,10 @@ export const oneOffs: Readonly<Record<string, readonly [readonly string[], strin
     ],
     '3 input 33 b=c storage',
   ],
+  'a one-off command with flags of its own': [
+    ['defaults', 'echo', 'a', '-e', 'b', '--user', '33', '-q'],
+    '0 a -e b --user 33 -q',
+  ],
   'a one-off container with another entrypoint': [
     ['--entrypoint', 'ls', 'defaults', '/filled'],
     '0 file',

@@ -121,13 +121,14 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   ])
     .option('--project <name>', 'project name (default: the project in the current directory)')
     .repeated('-e, --env <name=value>', 'set an environment variable')
-    .option('--user <user>', 'run as this user[:group]')
+    .option('-u, --user <user>', 'run as this user[:group]')
     .option('--entrypoint <program>', 'replace the entrypoint')
     .option('--no-deps', 'do not start or wait for the services that it depends on')
     .option(
       '-T, --no-tty',
       'allocate no terminal (default: only if stdin and stdout are terminals)',
     )
+    .passThroughOptions()
     .action(run(async () => (await import('./run.ts')).runOneOff));
   leaf(projects, 'stop <project>', 'stop a project’s services but keep their definitions', [
     ['muster projects stop shop', 'a service stops before those that it depends on'],

@@ -1,4 +1,4 @@
-/** Tests what `muster deploy -f` sends to the controller before the user confirms. */
+/** Tests the arguments of `muster deploy`, and what it sends to the controller before the user confirms. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -39,4 +39,21 @@ test('outside files and shell variables reach the controller only after the conf
   assert.doesNotMatch(sent, /canary/);
   await deploy('--dry-run', '--yes');
   assert.match(sent, /canary-of-file.*canary-of-shell/);
+});
+
+test('arguments of docker compose up are not taken for a service and its command', async () => {
+  const { home } = cluster;
+  const cwd = join(home, 'blog');
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, 'compose.yaml'), 'services: {db: {image: a}, web: {image: b}}');
+  for (const [words, message] of [
+    ['db web', /muster deploy -f \. db web;/],
+    ['web', /muster deploy -f \. web;/],
+    ['--pull always', /--pull takes no value/],
+    ['--dry-run web -- ./db', /needs a Compose file/],
+  ] as const) {
+    const { code, stderr } = await runCli(['deploy', '-d', ...words.split(' ')], { home, cwd });
+    assert.match(stderr, message);
+    assert.equal(code, 2);
+  }
 });

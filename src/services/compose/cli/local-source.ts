@@ -6,6 +6,7 @@ import { fileError } from '../../../client/errors.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { serviceLimits } from '../../limits.ts';
 import { readEnvFile } from '../model/loader/env-file.ts';
+import { loadProject } from '../model/loader/load.ts';
 import { Diagnostics } from '../model/loader/value.ts';
 import type { LocalPath, ProjectSource } from '../model/translate/draft.ts';
 
@@ -137,4 +138,27 @@ export function findComposeFiles(
     return [found, overrideOf(found) ?? []].flat();
   });
   return { files, directory: dirname(files[0] ?? '/') };
+}
+
+/**
+ * Rejects `muster deploy db web` if the Compose file of the working directory has these services. It would
+ * otherwise create a service `db` that runs the program `web`.
+ */
+export function rejectServiceKeys(words: readonly string[], env: Environment): void {
+  if (new Set(words).size < words.length || !areServiceKeys(words, env)) return;
+  throw new MusterError('INVALID_ARGUMENT', 'deploying some services of a Compose file needs -f', {
+    details: `the Compose file in this directory defines ${words.join(', ')}`,
+    suggestion: `run muster deploy -f . ${words.join(' ')}; to run a program as a service, give its path after --`,
+  });
+}
+
+function areServiceKeys(words: readonly string[], env: Environment): boolean {
+  try {
+    const { files, directory } = findComposeFiles(['.'], env);
+    const { services } = loadProject(new LocalSource(directory, env), { files, services: words });
+    return words.every((word) => services.has(word));
+  } catch {
+    // A missing or unreadable Compose file must not prevent the deployment of a single service.
+    return false;
+  }
 }

@@ -4,6 +4,7 @@ import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { takesStdin } from '../../../tasks/cli/follow-task.ts';
 import { runSpec } from '../../../tasks/cli/run.ts';
+import { commandOf } from '../../../tasks/terminals/cli/actions.ts';
 import { loadProject } from '../model/loader/load.ts';
 import { untilSettled } from './actions.ts';
 import { findComposeFiles, LocalSource } from './local-source.ts';
@@ -19,15 +20,16 @@ interface OneOffOptions {
 
 export async function runOneOff(
   cli: Cli,
-  [service = '', ...command]: readonly string[],
+  [service = '', ...words]: readonly string[],
   { project, env = [], user, entrypoint, deps = true, tty: mayUseTerminal = true }: OneOffOptions,
 ): Promise<number> {
+  const command = commandOf(words);
   const { id, ...where } = project === undefined ? currentProject(cli) : { id: project };
   const found = await cli.request('GET /projects/:id/one-off', { id, service, ...where });
   if (deps && found.dependencies.length > 0) await startServices(cli, id, found.dependencies);
   // Only this function holds the response, so it is safe to treat as mutable.
   const spec = found.spec as TaskSpec;
-  if (command.length > 0 || entrypoint !== undefined) spec.command = command;
+  if (command.length > 0 || entrypoint !== undefined) spec.command = [...command];
   if (entrypoint !== undefined) spec.entrypoint = entrypoint === '' ? [] : [entrypoint];
   if (user !== undefined) spec.container = { ...spec.container, user };
   for (const entry of env) {
