@@ -409,6 +409,8 @@ export interface Driver {
   imageCheck(key: AttemptKey): Promise<ImageCheck | null>;
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
   removeVolume(name: string): Promise<void>;
+  /** The level of the runtime that has the files of this `Launch.containerId`, or null if none has. */
+  containerLevel?(id: string): Promise<IsolationLevel | null>;
   /** Deletes the files of every other `Launch.containerId`. Resolves with false if some are still in use. */
   pruneContainers?(kept: readonly string[]): Promise<boolean>;
   /** Like `removeVolume`, for a cache id from `Launch.caches`. */

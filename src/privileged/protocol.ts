@@ -12,7 +12,7 @@ import type { LendingRules } from '../domain/nodes/lending-rules.ts';
 import { BuildOptions } from '../domain/runtimes/build-options.ts';
 import { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
-import { isolationNames } from '../domain/runtimes/isolation.ts';
+import { type IsolationLevel, isolationNames } from '../domain/runtimes/isolation.ts';
 import { networkModes } from '../domain/runtimes/network-mode.ts';
 import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
 import type { Assignment } from '../domain/tasks/assignment.ts';
@@ -223,6 +223,7 @@ export const privilegedOperations = {
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
   /** `VolumeJobs.run`. The privileged process finds the repository's share itself. */
   'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
+  'driver.containerLevel': operation(fields({ id: Name })).returns<IsolationLevel | null>(),
   'driver.pruneContainers': operation(fields({ kept: Type.Array(Name) })).returns<boolean>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),
   /** `pull` identifies this call in the `image.*` callbacks. */

@@ -17,7 +17,7 @@ import {
   type Subject,
 } from './support/compose-suite.ts';
 import { serveImage } from './support/image-registry.ts';
-import { runtimeSkipReason } from './support/runtimes.ts';
+import { runtimeSkipReason, startDocker } from './support/runtimes.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
 const skip =
@@ -72,6 +72,43 @@ describe('Compose projects and Docker', { skip }, () => {
     await bed.powerOn(node);
     await node.up();
     await untilStarted(3);
+  });
+
+  test('a container keeps its files when Docker appears or disappears', async (t) => {
+    const subject = await createSubject(bed, 'runc');
+    const { node } = subject;
+    t.after(() => node.powerOff());
+    await serveImage(node.machine, await makeImage(t));
+    const cwd = await createProject(subject, 'kept');
+    const command = ['sh', '-c', 'printf x >>/starts; exec sleep 600'];
+    const app = { image, command, stop_signal: 'SIGKILL', restart: 'always' };
+    await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services: { app } }));
+    const untilStarts = (marks: string) =>
+      until(
+        `/starts has ${marks}`,
+        async () => (await node.expect('exec', 'kept-app', 'cat', '/starts')) === marks,
+      );
+    async function restartNode(env: Record<string, string>) {
+      await apply(subject, cwd, 'stop');
+      await node.down();
+      await node.up({ env: { MUSTER_WORKER_ISOLATION_MAX: 'container', ...env } });
+      await (await node.client()).request('POST /projects/:id/start', { id: 'kept' });
+    }
+    await apply(subject, cwd, 'up');
+    await untilStarts('x');
+    const engine = await startDocker(node.machine);
+    await restartNode(engine);
+    await untilStarts('xx');
+    await apply(subject, cwd, 'recreate');
+    await untilStarts('x');
+    await restartNode({ MUSTER_WORKER_ISOLATION_MAX: 'sandbox' });
+    await until('the service waits for Docker', async () =>
+      (await node.expect('services', 'show', 'kept-app')).includes(
+        'engine has the container’s files',
+      ),
+    );
+    await restartNode(engine);
+    await untilStarts('xx');
   });
 
   test('a node with Docker differs only as listed', async (t) => {

@@ -88,6 +88,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     check: (key, command, timeoutMs) => driverOf(key).check(key, command, timeoutMs),
     imageCheck: (key) => driverOf(key).imageCheck(key),
     removeVolume: (name) => exec.removeVolume(name),
+    containerLevel: async (id) => (await exec.containerLevel?.(id)) ?? null,
     pruneContainers: (kept) => container.pruneContainers(kept),
     removeCache: (cache) => exec.removeCache(cache),
     pidsOf: async (name) => [

@@ -26,6 +26,13 @@ export class ContainerLayers {
     return path;
   }
 
+  /** See `Driver.containerLevel`. An engine writes `container`, and runc creates `overlay`. */
+  levelOf(id: string): 'container' | 'sandbox' | null {
+    using layer = Directory.find(join(this.#path, `${id}.0`));
+    if (layer?.stat('container')) return 'container';
+    return layer?.stat('overlay') ? 'sandbox' : null;
+  }
+
   adopt(path: string | undefined, attempt: string): void {
     if (path !== undefined) this.#users.set(path, attempt);
   }

@@ -952,6 +952,10 @@ export class ExecDriver implements Driver {
     await this.#volumes.remove(name);
   }
 
+  containerLevel(id: string) {
+    return Promise.resolve(this.#volumes.layers.levelOf(id));
+  }
+
   pruneContainers(kept: readonly string[]): Promise<boolean> {
     return this.#volumes.layers.prune(kept);
   }

@@ -248,6 +248,10 @@ export class RemoteDriver implements WorkerDriver {
     return this.#connection.call('driver.removeVolume', { name });
   }
 
+  containerLevel(id: string) {
+    return this.#connection.call('driver.containerLevel', { id });
+  }
+
   pruneContainers(kept: readonly string[]): Promise<boolean> {
     return this.#connection.call('driver.pruneContainers', { kept: [...kept] });
   }

@@ -118,6 +118,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       );
       return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
     },
+    'driver.containerLevel': ({ id }) => driver.containerLevel?.(id) ?? null,
     'driver.pruneContainers': ({ kept }) => driver.pruneContainers?.(kept) ?? true,
     'driver.removeCache': ({ name }) => driver.removeCache(name),
     async 'driver.pullImage'({ pull, content, archiveSha256: sha256, ...image }, abort) {

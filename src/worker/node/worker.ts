@@ -16,7 +16,7 @@ import type { LogName } from '../../domain/tasks/log-times.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
-import { type ErrorCode, type MusterError, toMusterError } from '../../lib/errors.ts';
+import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { AttemptSummary } from '../../scheduler/link-messages.ts';
 import { noResources } from '../../scheduler/placement/candidate.ts';
@@ -445,7 +445,10 @@ export class Worker {
     const attempt = this.#track(saved?.assignment ?? assigned);
     attempt.directory = earlierDirectory;
     try {
-      const { isolationLevel, network } = this.#isolationOf(spec);
+      const kept = spec.container_id
+        ? await this.#deps.driver.containerLevel?.(spec.container_id)
+        : null;
+      const { isolationLevel, network } = this.#isolationOf(spec, kept);
       const reused = reusableValues(saved, isolationLevel);
       const others = () =>
         [...this.#attempts.values()].filter((it) => it !== attempt).map((it) => it.assignment);
@@ -537,9 +540,25 @@ export class Worker {
     this.#deps.onServingChanged();
   }
 
-  /** The isolation level and the network for which the executor admitted the task. */
-  #isolationOf(spec: TaskSpec) {
-    const isolationLevel = chooseLevel(this.#capabilities?.isolationLevels ?? [], levelsOf(spec));
+  /**
+   * The isolation level and the network for which the executor admitted the task.
+   * @param kept See `Driver.containerLevel`. No other runtime can read the container's files.
+   */
+  #isolationOf(spec: TaskSpec, kept?: IsolationLevel | null) {
+    const [offered, acceptable] = [this.#capabilities?.isolationLevels ?? [], levelsOf(spec)];
+    const isolationLevel =
+      kept && acceptable?.includes(kept) ? kept : chooseLevel(offered, acceptable);
+    if (isolationLevel === kept && !offered.includes(kept)) {
+      const runtime = kept === 'container' ? 'the container engine' : 'runc';
+      throw new MusterError(
+        'UNAVAILABLE',
+        `${runtime} has the container’s files, but is unavailable`,
+        {
+          details:
+            'run muster doctor on the node, or discard the files with muster deploy --force-recreate',
+        },
+      );
+    }
     return { isolationLevel, network: this.#networkOf(spec, isolationLevel) };
   }
 
