@@ -174,10 +174,10 @@ test('a project gets exactly its confirmed paths, and no link leads out of them'
 });
 
 test('a project does not get a directory that contains the socket of an engine', async (t) => {
-  const before = process.env['DOCKER_HOST'];
+  const previous = process.env['DOCKER_HOST'];
   t.after(() => {
-    if (before === undefined) delete process.env['DOCKER_HOST'];
-    else process.env['DOCKER_HOST'] = before;
+    if (previous === undefined) delete process.env['DOCKER_HOST'];
+    else process.env['DOCKER_HOST'] = previous;
   });
   await mkdir(at('engine'));
   process.env['DOCKER_HOST'] = `unix://${at('engine/run/socket')}`;

@@ -547,7 +547,7 @@ export class ServiceOperations {
 
   /** Replacing an empty volume needs no migration. Only the first replica's volumes can be checked. */
   async #emptySwappedVolumes(stored: ServiceRecord | undefined, spec: TaskSpec): Promise<string[]> {
-    if (stored === undefined || stored.hasPerReplicaVolumes || stored.replicas > 1) return [];
+    if (!stored || stored.replicas > 1 || stored.hasPerReplicaVolumes) return [];
     const empty: string[] = [];
     for (const name of swappedVolumes(stored.spec, spec)) {
       const volume = this.#deps.volumes.findUsed(name);
