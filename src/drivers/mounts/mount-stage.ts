@@ -68,16 +68,21 @@ export class MountStage {
 
   /**
    * Removes the stages of deleted attempts.
-   * @param startingNode The attempts directory of a node whose volume jobs have all ended.
+   * @param node The attempts directory of this node. If it is starting, its volume jobs have all ended.
    */
-  static removeStale(startingNode?: string): void {
+  static removeStale(node: string, { isStarting = false } = {}): void {
     if (process.getuid?.() !== 0 || !fs.existsSync(stagesDirectory)) return;
     for (const name of fs.readdirSync(stagesDirectory).filter((it) => it.endsWith('.attempt'))) {
       try {
         const attemptDirectory = fs.readlinkSync(join(stagesDirectory, name));
         // A job has no directory, and one of another node on this machine may still be running.
         const owner = attemptDirectory.replace(/\/volumes\/job-[\w-]+$/, '');
-        if (owner === startingNode || !fs.existsSync(owner)) MountStage.remove(attemptDirectory);
+        // The directories of a node in another mount namespace may exist only there, as its stages do.
+        const isVisible =
+          attemptDirectory.startsWith(`${node}/`) ||
+          fs.statSync(pathOf(attemptDirectory)).dev !== fs.statSync(stagesDirectory).dev;
+        if ((isStarting && owner === node) || (isVisible && !fs.existsSync(owner)))
+          MountStage.remove(attemptDirectory);
       } catch {
         // Another node on this machine has removed it.
       }

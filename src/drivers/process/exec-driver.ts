@@ -188,7 +188,7 @@ export class ExecDriver implements Driver {
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
-    MountStage.removeStale(resolve(this.#options.attemptsDirectory));
+    MountStage.removeStale(resolve(this.#options.attemptsDirectory), { isStarting: true });
     const { uidBase, programDirectories, clock, hiddenDirectories = [] } = this.#options;
     const attemptsDirectory = resolve(this.#options.attemptsDirectory);
     const settings = {

@@ -115,7 +115,7 @@ export class RunnerHomeSweep {
       else await root.removeTreeSafely(home);
     }
     // These remain if a shared sandbox was idle when its daemon was killed.
-    MountStage.removeStale();
+    MountStage.removeStale(this.#host.attemptsDirectory);
     await removeOrphanedSecrets();
   }
 }

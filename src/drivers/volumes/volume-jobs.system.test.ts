@@ -1,6 +1,6 @@
 /** Tests volume jobs with real tar and restic, and an S3 server. */
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
@@ -147,9 +147,14 @@ test('only its own node removes the mounts of a job', {
     fd: source.fd,
     isReadOnly: true,
   });
-  MountStage.removeStale('/another/node');
+  MountStage.removeStale('/another/node', { isStarting: true });
+  // This node has a mount namespace without the stage and without the first node's disk.
+  const script = `(await import('${import.meta.resolve('../mounts/mount-stage.ts')}')).MountStage.removeStale('/other')`;
+  const hide = 'umount -l "$1" && exec 3<"$3" && mount -t tmpfs disk "$2" && exec /proc/self/fd/3 -e "$4"';
+  const values = [join(entry, '..'), join(volumes.path, '../..'), process.execPath, script];
+  execFileSync('unshare', ['--mount', 'sh', '-c', hide, 'sh', ...values]);
   const isKept = existsSync(entry);
-  MountStage.removeStale(join(volumes.path, '..'));
+  MountStage.removeStale(join(volumes.path, '..'), { isStarting: true });
   assert.deepEqual([isKept, existsSync(entry)], [true, false]);
 });
 
