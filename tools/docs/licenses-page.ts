@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bundledEtcdVersion } from '../../src/install/built-files.ts';
+import { etcdRevision } from '../release/etcd.ts';
 import { prebuiltPackages, shippedPackages } from '../release/shipped-packages.ts';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -20,9 +21,17 @@ build Muster from source with that Bun: npm run build.
 const etcd = `etcd ${bundledEtcdVersion}, Apache-2.0
 
 Copyright The etcd Authors and CoreOS, Inc. Releases for Linux contain the unmodified program from Debian's
-package etcd-server. Its sources and copyright file are at https://sources.debian.org/src/etcd/, and the
-package's Built-Using field lists the Go libraries in it.
+package etcd-server. Its sources are at https://sources.debian.org/src/etcd/. The notices of etcd, of Go and
+of the libraries that it was built with follow.
 `;
+
+function etcdNotices(): string {
+  const text = readFileSync(join(import.meta.dirname, 'etcd-licenses.txt'), 'utf8');
+  if (text.includes(`etcd-server=${etcdRevision}\n`)) return text;
+  throw new Error(
+    'the pinned etcd has changed; run: node tools/launch/run.js tools/etcd-licenses.ts',
+  );
+}
 
 /** Generates src/cli/licenses.txt: the licences of everything in the executable. */
 export function licensesPage(): string {
@@ -31,7 +40,7 @@ export function licensesPage(): string {
     'Muster is licensed under Apache-2.0. It includes the following third-party software.\n',
     runtime,
     readFileSync(join(import.meta.dirname, 'lgpl-2.1.txt'), 'utf8'),
-    etcd,
+    `${etcd}\n${etcdNotices()}`,
     ...used.map(
       ({ path, name, version, license }) =>
         `${name} ${version}, ${license}\n\n${licenseText(join(root, path))}`,

@@ -8,7 +8,7 @@ import { bundledEtcdDirectory, bundledEtcdVersion } from '../../src/install/buil
 import { run } from './run.ts';
 
 /** The packages of Debian 12, which need glibc 2.34. */
-const revision = `${bundledEtcdVersion}-4+b4`;
+export const etcdRevision = `${bundledEtcdVersion}-4+b4`;
 const packages = [
   ['x64', 'amd64', '3a9445d4560ad6de1c375756b2a17d97713df44cbd20a658c871fe108af7ef5d'],
   ['arm64', 'arm64', '821e59be145fa42bd72b3e003d275640947c3d824b4c06b1ed2a01a631d555a1'],
@@ -19,7 +19,7 @@ export const etcdComponent = {
   type: 'application',
   name: 'etcd',
   version: bundledEtcdVersion,
-  purl: `pkg:deb/debian/etcd-server@${encodeURIComponent(revision)}`,
+  purl: `pkg:deb/debian/etcd-server@${encodeURIComponent(etcdRevision)}`,
   licenses: [{ expression: 'Apache-2.0' }],
 };
 
@@ -38,7 +38,7 @@ export async function downloadEtcd(): Promise<void> {
   const scratch = await mkdtemp(join(tmpdir(), 'muster-etcd-'));
   try {
     for (const [name, architecture, sha256] of packages) {
-      const url = `${mirror}/pool/main/e/etcd/etcd-server_${revision}_${architecture}.deb`;
+      const url = `${mirror}/pool/main/e/etcd/etcd-server_${etcdRevision}_${architecture}.deb`;
       const file = join(scratch, 'etcd.deb');
       const response = await fetch(url);
       if (!response.ok)
