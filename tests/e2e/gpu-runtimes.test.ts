@@ -9,7 +9,7 @@ import type { NodeMetricsView } from '../../src/nodes/api.ts';
 import { missingPackages } from '../setup/system-packages.js';
 import { makeImage } from '../support/images.ts';
 import { until } from '../support/until.ts';
-import { FakeGpus } from './support/fake-gpus.ts';
+import { FakeGpus, plugInDrmGpus } from './support/fake-gpus.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
@@ -128,6 +128,41 @@ describe('GPUs in the runtimes', {
         );
     });
   }
+
+  for (const runtime of ['runc', 'dockerd']) {
+    test(`${runtime}: AMD and Intel GPUs pass their tests, and an image's user can open them`, {
+      skip: runtimeSkipReason(runtime),
+    }, async () => {
+      const node = await bed.node(`drm-${runtime}`);
+      await plugInDrmGpus(node.machine);
+      await node.up({ env: { ...(await runtimes[runtime]?.(node.machine)) } });
+      const tests = (await untilTested(node)).filter((it) => it.runtime !== 'host');
+      assert.deepEqual(
+        tests.filter(({ state }) => state !== 'passed'),
+        [],
+      );
+      const open = 'for it in /dev/kfd /dev/dri/*; do : <>$it; echo $it; done';
+      assert.match(
+        await node.expect('run', '--gpus', '2', '--image', image, '--', 'sh', '-ec', open),
+        /kfd\n.*renderD128\n.*renderD129/,
+      );
+    });
+  }
+
+  test('AMD and Intel GPUs are not offered if a device is missing or has no driver', async () => {
+    const node = await bed.node('drm-broken');
+    await plugInDrmGpus(node.machine);
+    // Major number 60 is reserved for experiments, so opening the device fails as without a driver.
+    const damage = 'cd /dev; rm kfd dri/renderD129; mknod -m 666 dri/renderD129 c 60 0';
+    await node.machine.expect('sh', '-ec', damage);
+    await node.up();
+    assert.deepEqual(
+      (await untilTested(node)).filter(({ state }) => state !== 'failed'),
+      [],
+    );
+    assert.match((await node.muster(['doctor'])).stdout, /AMD.*kfd is missing.*Intel.*renderD129/s);
+    assert.match((await node.muster(['run', '--gpus', '1', '--', 'true'])).stderr, /self-test/);
+  });
 
   test('a GPU is not offered in a runtime in which its driver fails, until it is repaired', async () => {
     const node = await bed.node('broken');

@@ -58,6 +58,13 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
 
   async function test({ cudaDevice, ...request }: GpuTestRequest): Promise<string | null> {
     const { vendors, devices, files } = describeDriver(request.devices);
+    // Without this device, ROCm finds no GPU, and programs use the CPU.
+    if (
+      vendors.includes('amd') &&
+      Directory.exists('/sys/class/kfd') &&
+      !devices.includes('/dev/kfd')
+    )
+      return '/dev/kfd is missing; in a container, pass that device to it';
     const onHost = files.findLast(({ target }) => target.endsWith('/libcuda.so.1'))?.source;
     const cuda =
       vendors.includes('nvidia') && ((request.image ? undefined : onHost) ?? 'libcuda.so.1');

@@ -1,21 +1,24 @@
-/** Fake NVIDIA GPUs for a test machine: device files, and stand-ins for the driver's files. */
+/** Fake GPUs for a test machine: device files, and stand-ins for the driver's files. */
 import { chmod, mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Machine } from './machine.ts';
+
+const privateDevices = `
+set -e
+umask 022
+cd "$1"
+mkdir -p dev && mount -t tmpfs -o mode=755 tmpfs dev
+for name in null zero full random urandom tty fd stdin stdout stderr; do cp -a "/dev/$name" dev/; done
+mkdir dev/pts && mkdir -m 1777 dev/shm
+mount --bind dev /dev`;
 
 /**
  * Script that gives the machine a private `/dev` and installs the driver. As after a reboot,
  * /dev/nvidia-uvm is missing until root runs `nvidia-modprobe`.
  */
-const install = `
-set -e
-umask 022
-cd "$1"
-mkdir -p dev driver/lib driver/sbin && mount -t tmpfs -o mode=755 tmpfs dev
-for name in null zero full random urandom tty fd stdin stdout stderr; do cp -a "/dev/$name" dev/; done
-mkdir dev/pts && mkdir -m 1777 dev/shm
+const install = `${privateDevices}
+mkdir -p driver/lib driver/sbin
 for name in nvidiactl nvidia0 nvidia1; do cp -a /dev/null "dev/$name"; done
-mount --bind dev /dev
 cd driver
 gcc -shared -fPIC -DNEEDS_DEVICES -o lib/libcuda.so.550.54.14 "$2" -ldl
 ln -s libcuda.so.550.54.14 lib/libcuda.so.1
@@ -95,4 +98,25 @@ export class FakeGpus {
     const lines = pids.map((pid) => `${rtx3090}, ${pid}, 900\n`);
     await writeFile(join(this.#directory, 'processes'), lines.join(''));
   }
+}
+
+/**
+ * Installs an AMD GPU (renderD128) and an Intel GPU (renderD129). As on a real machine, only the group of
+ * their devices can open them.
+ */
+export async function plugInDrmGpus(machine: Machine): Promise<void> {
+  const script = `${privateDevices}
+    mount -t tmpfs -o mode=755 tmpfs /sys/bus
+    mkdir class && cp -a /sys/class/net class/ && mkdir class/kfd && mount --bind class /sys/class
+    mkdir /dev/dri
+    card() {
+      mkdir -p /sys/bus/pci/devices/$1/drm/$2 && cd /sys/bus/pci/devices/$1
+      echo 0x030000 >class; echo $3 >vendor; echo 0x1234 >device; echo DRIVER=$4 >uevent
+      echo 17179869184 >$5
+    }
+    card 0000:03:00.0 renderD128 0x1002 amdgpu mem_info_vram_total
+    echo 0123456789abcdef >unique_id
+    card 0000:04:00.0 renderD129 0x8086 i915 lmem_total_bytes
+    for name in kfd dri/renderD128 dri/renderD129; do mknod -m 660 /dev/$name c 1 3; chgrp 44 /dev/$name; done`;
+  await machine.expect('sh', '-c', script, 'sh', machine.directory);
 }
