@@ -18,7 +18,7 @@ export function keepalivedFor(address: string | null, clock: Clock): () => Promi
 
   function start(ip: string): void {
     if (!findProgram('keepalived', systemPath))
-      throw unusable('keepalived is not installed; run: apt install keepalived');
+      throw unusable('keepalived is not installed; run: sudo muster setup');
     const name = interfaceFor(ip);
     // With `nopreempt`, a node that returns does not take the address back, which would drop connections.
     const config = `vrrp_instance muster {

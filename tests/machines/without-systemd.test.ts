@@ -38,6 +38,7 @@ test('on NixOS, the setup changes nothing and prints the configuration', async (
     'touch /etc/NIXOS; ! muster setup --yes; rm /etc/NIXOS; [ ! -e /usr/bin/bwrap ]',
   );
   assert.match(output, /systemd\.units\."muster\.service"/);
+  assert.match(output, /nix-ld.*systemPackages.*gnutar.*"host0"\.allowedTCPPorts = [^;]*7443/s);
 });
 
 test('OpenRC runs the node, and stops its workloads only at shutdown', async () => {

@@ -41,7 +41,8 @@ async function machineWith(t: TestContext, command: string, packages: Record<str
     for name; do case $name in ${cases.join(' ')} *) echo "no package $name" >&2; exit 1 ;; esac; done
     for name in $all; do /bin/cp "$0" "$PATH/$name"; done`;
   await writeFile(join(PATH, program), script, { mode: 0o755 });
-  return () => packageChanges({ env: {}, note: async () => {} }, { PATH });
+  return (hasVirtualIp = false) =>
+    packageChanges({ env: {}, note: async () => {} }, { PATH, hasVirtualIp });
 }
 
 for (const [command, packages] of Object.entries(repositories)) {
@@ -50,6 +51,7 @@ for (const [command, packages] of Object.entries(repositories)) {
     const [change = assert.fail('nothing is planned')] = await plan();
     await change.apply();
     assert.deepEqual(await plan(), []);
+    assert.match((await plan(true))[0]?.description ?? '', /: keepalived$/);
   });
 }
 

@@ -17,7 +17,7 @@ import {
 import { type Config, configuredReach, textOf } from '../../platform/config/model/config.ts';
 import { inboundPorts } from '../../platform/config/model/inbound-ports.ts';
 import { firewalldRules, localNetwork, type Reversible, ufwRules } from '../model/firewall.ts';
-import { missingPackages, packageManagers } from '../model/packages.ts';
+import { missingPackages, packageManagers, nixosModule } from '../model/packages.ts';
 import { recordedUndos, recordUndo, runUndo } from './setup-record.ts';
 
 /** One step of the plan. Planning changes nothing, and every step can be repeated. */
@@ -44,9 +44,11 @@ function hasProgram(program: string, directories: string): boolean {
 
 export async function packageChanges(
   cli: Pick<Cli, 'env' | 'note'>,
-  { PATH } = helperEnvironment,
+  { PATH = helperEnvironment.PATH, hasVirtualIp = false } = {},
 ): Promise<readonly Change[]> {
-  const isInstalled = (program: string) => hasProgram(program, PATH);
+  // The package of keepalived adds a system service, so only a node that needs it gets it.
+  const isInstalled = (program: string) =>
+    (program === 'keepalived' && !hasVirtualIp) || hasProgram(program, PATH);
   const manager = packageManagers.find(({ program }) => findProgram(program, PATH));
   const packages = missingPackages(manager, isInstalled);
   if (packages.length === 0) return [];
@@ -130,11 +132,10 @@ export async function firewallChanges(cli: Cli, config: Config): Promise<readonl
   const zoneOf = async (name: string) =>
     (await query('firewall-cmd', `--get-zone-of-interface=${name}`)) ||
     (await query('firewall-cmd', '--get-default-zone'));
-  const isClosed = configuredReach(config) === 'outbound' || isLoopback(textOf(config, 'bind'));
   const ports = inboundPorts(config);
   const changes: Change[] = [];
   const wanted = new Set<string>();
-  for (const [name, addresses = []] of isClosed ? [] : Object.entries(networkInterfaces())) {
+  for (const [name, addresses = []] of servedInterfaces(config)) {
     for (const network of new Set(
       addresses.flatMap(({ cidr }) => localNetwork(name, cidr ?? '') ?? []),
     )) {
@@ -150,7 +151,7 @@ export async function firewallChanges(cli: Cli, config: Config): Promise<readonl
       });
     }
   }
-  if (changes.length === 0 && !isClosed)
+  if (changes.length === 0 && !isUnexposed(config))
     await cli.note(
       `this machine is on no private network, so no port is opened; other nodes need: ${ports.join(' ')}`,
     );
@@ -199,4 +200,32 @@ export async function installOpenRc(home: string): Promise<void> {
   // OpenRC does not notice that `muster down` has stopped the node.
   for (const verb of ['zap', 'start'])
     await runProgram('rc-service', ['muster', verb], { timeoutMs: null });
+}
+
+function isUnexposed(config: Config): boolean {
+  return configuredReach(config) === 'outbound' || isLoopback(textOf(config, 'bind'));
+}
+
+function servedInterfaces(config: Config) {
+  return isUnexposed(config) ? [] : Object.entries(networkInterfaces());
+}
+
+/** Prints the module that replaces the setup on NixOS, and rejects with the steps that install it. */
+export async function refuseNixos(cli: Cli, config: Config): Promise<never> {
+  // NixOS opens a port to every source, so an interface with a public address stays closed.
+  const local = servedInterfaces(config).filter(([name, addresses = []]) =>
+    addresses.every(({ cidr }) => cidr?.startsWith('fe80:') || localNetwork(name, cidr ?? '')),
+  );
+  const ports = inboundPorts(config);
+  await cli.out.write(
+    nixosModule(
+      local.map(([name]) => name),
+      ports,
+    ),
+  );
+  throw new MusterError('UNSATISFIABLE', 'on NixOS, only configuration.nix can add a service', {
+    details: `on an interface with a public address, open these ports to your network yourself: ${ports.join(' ')}`,
+    suggestion:
+      'save the module above as /etc/nixos/muster.nix and add it to imports; then run: sudo muster daemon install --print | sudo tee /etc/nixos/muster.service && sudo nixos-rebuild switch',
+  });
 }

@@ -16,6 +16,7 @@ import {
   firewallChanges,
   installOpenRc,
   packageChanges,
+  refuseNixos,
 } from './setup-machine.ts';
 import { accessChanges, adoption, invokingUser, isNodeRunning } from './setup-user.ts';
 import { installService, restartService, serviceRemovals, serviceState } from './system-service.ts';
@@ -48,8 +49,10 @@ export async function setup(
   const start = wantsStart && !(isInPackage && adopted);
   if (start !== wantsStart)
     await cli.note(`to adopt the node in ${adopted}, run: sudo muster setup`);
+  if (start && existsSync('/etc/NIXOS')) return await refuseNixos(cli, config);
+  const hasVirtualIp = config['gateway.virtual_ip'].text !== null;
   const machine = [
-    ...(isInPackage ? [] : await packageChanges(cli)),
+    ...(isInPackage ? [] : await packageChanges(cli, { hasVirtualIp })),
     ...(await appArmorChanges()),
     ...(await firewallChanges(cli, config)),
   ];
@@ -92,11 +95,6 @@ export async function setup(
 async function assertCanStart(cli: Cli, home: string): Promise<void> {
   if (!hasTaskUids(await readFile('/proc/self/uid_map', 'utf8').catch(() => undefined)))
     throw new MusterError('UNSATISFIABLE', tooFewUids.message, tooFewUids);
-  if (existsSync('/etc/NIXOS'))
-    throw new MusterError('UNSATISFIABLE', 'on NixOS, only configuration.nix can add a service', {
-      suggestion:
-        'run: sudo muster daemon install --print | sudo tee /etc/nixos/muster.service; then add: systemd.units."muster.service" = { text = builtins.readFile ./muster.service; wantedBy = [ "multi-user.target" ]; };',
-    });
   // This rejects a unit that belongs to another program or data directory.
   await serviceRemovals(cli);
   const unsaved = (await serviceState(cli)) === 'active' ? [] : await unsavedSettings(home);

@@ -50,6 +50,7 @@ export const packageManagers: readonly PackageManager[] = [
 const helpers = [
   ['bubblewrap', 'bwrap'],
   ['iproute2', 'ip'],
+  ['keepalived', 'keepalived'],
   ['nftables', 'nft'],
   ['restic', 'restic'],
   ['rsync', 'rsync'],
@@ -67,4 +68,27 @@ export function missingPackages(
 ): readonly string[] {
   const missing = helpers.filter(([, ...programs]) => !programs.some(isInstalled));
   return [...new Set(missing.map(([name, program]) => manager?.packages[program] ?? name))];
+}
+
+/** A NixOS module that does the work of `muster setup`. It opens the ports only on the given interfaces. */
+export function nixosModule(interfaces: readonly string[], ports: readonly string[]): string {
+  const names: Readonly<Record<string, string>> = { tar: 'gnutar', tini: 'catatonit' };
+  const packages = new Set(helpers.map(([name]) => names[name] ?? name));
+  const numbers = (protocol: string) =>
+    ports.filter((it) => it.endsWith(protocol)).map((it) => Number.parseInt(it, 10));
+  const rules = interfaces.flatMap((name) =>
+    ['tcp', 'udp'].map(
+      (protocol) =>
+        `  networking.firewall.interfaces."${name}".allowed${protocol.toUpperCase()}Ports = [ ${numbers(protocol).join(' ')} ];\n`,
+    ),
+  );
+  return `{ pkgs, ... }: {
+  programs.nix-ld.enable = true;
+  environment.systemPackages = with pkgs; [ ${[...packages].join(' ')} ];
+${rules.join('')}  systemd.units."muster.service" = {
+    text = builtins.readFile ./muster.service;
+    wantedBy = [ "multi-user.target" ];
+  };
+}
+`;
 }
