@@ -96,7 +96,8 @@ export async function recordConsent(
  * more.
  */
 export async function removeState(home: string): Promise<void> {
-  await removeData(home);
+  const { removeWithLeftovers } = await import('../drivers/container/leftovers.ts');
+  await removeWithLeftovers(home, process.env, () => removeData(home));
   await removeUnusedCopies();
 }
 
@@ -201,6 +202,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
       isPostgresUrl(store) ? null : await checkEtcd(home).then(() => null, toMusterError),
     readMachine: async (isController) => ({
       ...(await readMachineFacts(home, config['worker.microvm_kernel'].text ?? undefined)),
+      hasVirtualIp: config['gateway.virtual_ip'].text !== null,
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,
     }),
     isPortTaken: (port) => isPortTaken(textOf(config, 'bind'), port),

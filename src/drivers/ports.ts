@@ -38,6 +38,8 @@ export interface DriverCapabilities {
    * device.
    */
   readonly networkFeatures?: readonly NetworkFeature[];
+  /** Whether a project can use Docker's networks. */
+  readonly hasEngineNetworks?: boolean;
   /** Absent: at the sandbox level, images run in bubblewrap, without container settings. */
   readonly ociFeatures?: readonly OciFeature[];
   /** Absent: the node runs no microVMs. */

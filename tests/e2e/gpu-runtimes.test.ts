@@ -160,7 +160,7 @@ describe('GPUs in the runtimes', {
       (await untilTested(node)).filter(({ state }) => state !== 'failed'),
       [],
     );
-    assert.match((await node.muster(['doctor'])).stdout, /AMD.*kfd is missing.*Intel.*renderD129/s);
+    assert.match((await node.muster(['doctor'])).stdout, /kfd is missing.*ENXIO.*renderD129/s);
     assert.match((await node.muster(['run', '--gpus', '1', '--', 'true'])).stderr, /self-test/);
   });
 

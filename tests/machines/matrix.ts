@@ -61,11 +61,12 @@ export const matrix = {
   },
   nas: {
     ...debian,
-    title: 'No bubblewrap',
-    description: 'Docker 20.10 and the network programs, without a package manager',
+    title: 'Only Docker',
+    description:
+      'Docker 20.10 without CFS quota; no helper package, `unshare`, `nsenter` or package manager',
     imitates: 'A NAS',
-    packages: ['docker.io', 'iproute2', 'nftables', 'slirp4netns'],
-    customise: 'rm /usr/bin/apt-get',
+    packages: ['docker.io'],
+    customise: 'cd /usr/bin; rm -f apt-get unshare nsenter ip',
     engine: 'docker',
     outcomes: {
       auth: rejected('sudo muster setup', 'Install bubblewrap, or use an image.'),
@@ -76,13 +77,13 @@ export const matrix = {
     ...debian,
     title: 'Podman',
     description:
-      'Podman 4.3, with cgroups disabled, and a stand-in for SELinux that denies bind mounts',
+      'Podman 4.3, with cgroups disabled, and a stand-in for SELinux that denies unlabelled mounts',
     imitates: 'Fedora',
     packages: [...helperPackages, 'podman', 'crun', 'catatonit', 'iptables'],
     // The container has no cgroup controllers, and Podman's default ulimits exceed those of some hosts.
     customise: `printf '%s\\n' '[containers]' 'cgroups = "disabled"' 'default_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]' \\
       >/etc/containers/containers.conf
-      install /srv/guest/selinux-podman.sh /usr/local/bin/podman`,
+      for name in podman chcon stat; do install /srv/guest/selinux.sh /usr/local/bin/$name; done`,
     engine: 'podman',
     outcomes: {},
   },

@@ -120,6 +120,16 @@ async function runImage(owner: Owner): Promise<void> {
   );
   assert.match(output, /^in the image$/m);
   if (owner.kind.engine) assert.match(await owner.run(`${owner.kind.engine} images`), /shop/);
+  if (owner.kind.engine === 'docker')
+    await owner.run(`muster run --cpus 0.5 --image ${image} -- id`);
+  if (owner.kind.engine !== 'podman') return;
+  await owner.run('mkdir /srv/media; muster shares create /srv/media');
+  const mount = `muster run --retries 0 --image ${image} --mount /srv/media:/media -- id`;
+  assert.match(
+    (await owner.attempt(mount)).output,
+    /SELinux denies.*chcon -R -t container_file_t/s,
+  );
+  await owner.run(`chcon -R -t container_file_t /srv/media; ${mount}`);
 }
 
 async function auth(owner: Owner): Promise<void> {
@@ -155,6 +165,52 @@ async function compose(owner: Owner): Promise<void> {
   assert.equal(await query(owner, 'SET+saved+apples'), 'OK');
   assert.equal(await query(owner, 'SAVE'), 'OK');
   if (owner.kind.engine) assert.match(await owner.run(`${owner.kind.engine} ps`), /database/);
+  if (owner.kind.installation === 'user')
+    assert.match(
+      await deployOther(owner, { user: '999' }),
+      /such as user need.*sudo muster setup/s,
+    );
+  if (owner.kind.packages.join() !== 'docker.io') return;
+  assert.match(output, /uses Docker’s networks/);
+  await checkEngineNetworks(owner);
+}
+
+/** Tries to deploy a second project, whose `db` has these settings, and returns the output. */
+async function deployOther(owner: Owner, settings: object): Promise<string> {
+  const service = { image, command: ['database'] };
+  const file = JSON.stringify({
+    name: 'other',
+    services: {
+      db: { ...service, ...settings },
+      app: { ...service, networks: ['default', 'back'] },
+    },
+    networks: { back: { internal: true } },
+  });
+  return (await owner.attempt(`echo '${file}' >other.yaml; muster deploy -f other.yaml`)).output;
+}
+
+async function checkEngineNetworks(owner: Owner): Promise<void> {
+  assert.match(await deployOther(owner, { scale: 2 }), /with only Docker.*sudo muster setup/s);
+  const deployed = await deployOther(owner, { networks: ['back'] });
+  const reaches = async (from: string, host: string, port: number) => {
+    const busybox = from === 'host' ? '/usr/local/lib/busybox' : `muster exec ${from} -- busybox`;
+    return (await owner.attempt(`${busybox} nc -w 2 ${host} ${port} -e /bin/sh -c :`)).status === 0;
+  };
+  const address = await owner.run('muster exec shop-db -- busybox hostname -i');
+  for (const [from, host, port, expected] of [
+    ['shop-web', address, 6379, true],
+    ['host', address, 6379, false],
+    ['other-app', address, 6379, false],
+    ['other-app', 'db', 6379, true],
+    ['other-app', '10.45.0.2', 8080, true],
+    ['other-db', '10.45.0.2', 8080, false],
+  ] as const)
+    assert.equal(await reaches(from, host, port), expected, `${from} to ${host}\n${deployed}`);
+  await owner.run('muster projects remove other --yes');
+  await owner.machine.until(
+    'only the network of the shop is left',
+    async () => (await owner.run('docker network ls | grep -c muster-')) === '1',
+  );
 }
 
 /** Sends a Redis command from the LAN, through the published port and the project's network. */

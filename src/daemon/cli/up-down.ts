@@ -410,7 +410,7 @@ async function unavailableFeatures(client: MusterClient): Promise<readonly strin
     ...(levels.includes('sandbox') ? [] : ['the sandbox']),
     ...([...levels, ...oci].includes('container') ? [] : ['containers']),
     ...(network.includes('ports') ? [] : ['private networks for services']),
-    ...(network.includes('projects') ? [] : ['Compose projects']),
+    ...(network.includes('projects') || network.includes('engine') ? [] : ['Compose projects']),
   ];
 }
 

@@ -34,6 +34,9 @@ export const ProjectNetwork = Type.Object(
     ...optional({
       addresses: FixedAddresses,
       internal: Type.Boolean({ description: 'true: the task has no outbound access' }),
+      engine: Type.Boolean({
+        description: 'true: use Docker’s networks, which connect only such members on one node',
+      }),
       share: name('service of the project whose network namespace the task joins'),
     }),
   },

@@ -66,7 +66,8 @@ import { continueContainer, freeContainer, killContainers } from './kept-contain
 import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 import { engineTraits } from './model/traits.ts';
-import { startNetworkContainer } from './network-container.ts';
+import { bridgesOf, startNetworkContainer } from './network-container.ts';
+import { labelMounts } from './selinux.ts';
 import { keepWorkdirChanges } from './workdir-changes.ts';
 
 /** Limit on the size of `container.json`. */
@@ -198,8 +199,9 @@ export class ContainerDriver implements Driver {
     this.#bootId = await readBootId();
     // The driver requires root, because no other user can read and delete the files that a
     // container leaves behind.
-    if (process.getuid?.() !== 0) return capabilitiesOf({ isUsable: false, problem: undefined });
-    return capabilitiesOf(await this.#host.start((now) => events.changed?.(capabilitiesOf(now))));
+    const describe = (status: EngineStatus) => capabilitiesOf(status, this.#host);
+    if (process.getuid?.() !== 0) return describe({ isUsable: false, problem: undefined });
+    return describe(await this.#host.start((now) => events.changed?.(describe(now))));
   }
 
   async stop(): Promise<void> {
@@ -336,8 +338,16 @@ export class ContainerDriver implements Driver {
           await directories.giveToContainerUser(volume, readerId);
         if (writesToHost(launch))
           await attempt.writeFile(profileFile, JSON.stringify(setuidProfile()), 0o600);
+        const { hasSelinux, cpusWithoutQuota } = this.#host.kernel;
+        if (hasSelinux)
+          await labelMounts(
+            launch,
+            volumeNames.map((it) => directories.filesOf(it)),
+            secretsFolder,
+          );
         const place = {
           name,
+          cpusWithoutQuota,
           engine: engine.program,
           networkName:
             launch.network === 'outbound' && !launch.joinedNetwork
@@ -751,12 +761,22 @@ export class ContainerDriver implements Driver {
     if (!isAtLeast(launch.isolationLevel, 'container') || engine?.program !== 'docker')
       return undefined;
     const name = `${nameOf(launch.directory)}-network`;
-    return { name, pid: await startNetworkContainer(engine, name, launch, address) };
+    const place = { name, node: this.#options.directory };
+    try {
+      return { name, ...(await startNetworkContainer(engine, place, launch, address)) };
+    } catch (error) {
+      await this.removeNetworkContainer(name, launch.project);
+      throw error;
+    }
   }
 
   /** If the engine is unavailable, its next start removes the container as an orphan. */
-  async removeNetworkContainer(name: string): Promise<void> {
-    await this.#host.engine?.remove(name).catch(() => undefined);
+  async removeNetworkContainer(name: string, network: Launch['project']): Promise<void> {
+    const { engine } = this.#host;
+    await engine?.remove(name).catch(() => undefined);
+    // Docker keeps a network that has other members.
+    for (const bridge of network ? bridgesOf(this.#options.directory, network) : [])
+      await engine?.request(['network', 'rm', bridge]).catch(() => undefined);
   }
 
   /** Whether this driver manages the attempt. */
@@ -786,14 +806,22 @@ async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readon
   }
 }
 
-function capabilitiesOf({ isUsable, hasFailed, problem }: EngineStatus): DriverCapabilities {
+function capabilitiesOf(
+  { isUsable, hasFailed, problem }: EngineStatus,
+  { engine, kernel }: EngineHost,
+): DriverCapabilities {
+  const noQuota = 'cpu quota: Docker reports that the kernel has no CFS quota';
   return {
     driver: 'container',
     isolationLevels: isUsable ? engineTraits.levels : [],
     ownUid: true,
     limits: 'cgroup-v1',
     ...(hasFailed && { fault: `container: ${problem}` }),
-    notes: problem === undefined ? [] : [`container: ${problem}`],
+    ...(engine?.program === 'docker' && { hasEngineNetworks: true }),
+    notes: [
+      ...(problem === undefined ? [] : [`container: ${problem}`]),
+      ...(kernel.cpusWithoutQuota ? [noQuota] : []),
+    ],
   };
 }
 

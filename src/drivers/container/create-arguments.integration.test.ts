@@ -16,8 +16,12 @@ const launch = {
   leased: false,
 };
 
-function textOf(overrides: Partial<Parameters<typeof createArguments>[0]>): string {
+function textOf(
+  overrides: Partial<Parameters<typeof createArguments>[0]>,
+  cpusWithoutQuota?: number,
+): string {
   const place = {
+    cpusWithoutQuota,
     name: 'name',
     engine: 'docker',
     mounts: {
@@ -41,6 +45,10 @@ function textOf(overrides: Partial<Parameters<typeof createArguments>[0]>): stri
 test('a container gets only the GPUs reserved for it', () => {
   assert.match(textOf({ devices: ['/dev/kfd'] }), / --device \/dev\/kfd --group-add 44 sha/);
   assert.ok(!/ --(gpus|device) .* sha256:1 /.test(textOf({})));
+});
+
+test('without a CFS quota, a CPU limit is rounded up to whole CPUs', () => {
+  assert.match(textOf({ cpus: 1.5 }, 4), / --cpuset-cpus (0,1|1,2|2,3|3,0) --pids/);
 });
 
 test('limits become engine options, and the command follows the image', () => {

@@ -8,6 +8,7 @@ import { type PreparedMounts, writesToHost } from '../mounts/bind-mounts.ts';
 import { setuidCapabilities } from '../mounts/setuid-profile.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import { splitNetworkOptions } from '../network/projects/model/container-network.ts';
+import { hashOf } from '../network/projects/model/topology.ts';
 import type { JoinedNetwork, Launch } from '../ports.ts';
 import { terminalPlaceholder } from '../process/launch-script.ts';
 import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
@@ -24,6 +25,8 @@ interface ContainerSetup {
   /** Network for containers with outbound access. Absent: the engine's default. */
   readonly networkName?: string | undefined;
   readonly mounts: Pick<PreparedMounts, 'binds' | 'exposesPrivateFiles'>;
+  /** See `EngineKernel`. */
+  readonly cpusWithoutQuota?: number | undefined;
   /** Group ids that own the devices passed to the container. */
   readonly deviceGroups: readonly number[];
   /** See `continueContainer`. Its image may lack the settings of the original, or have outdated ones. */
@@ -51,7 +54,16 @@ const variablesFile = '/run/muster-variables';
  */
 export function createArguments(
   launch: Launch & { readonly image: string },
-  { name, engine, networkName, mounts, deviceGroups, secretsFolder, kept }: ContainerSetup,
+  {
+    name,
+    engine,
+    networkName,
+    mounts,
+    deviceGroups,
+    secretsFolder,
+    kept,
+    cpusWithoutQuota,
+  }: ContainerSetup,
   config: ImageConfig,
 ): string[] {
   if (engine === 'podman') rejectInheritedVariables(config);
@@ -93,10 +105,6 @@ export function createArguments(
     ...(writesToHost(launch) && !isPrivileged(launch) ? withoutSetuid(directory) : []),
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
-    // SELinux would deny every mount, and relabelling a shared directory would break the host's programs.
-    ...(container.security_opt?.some((it) => it.startsWith('label'))
-      ? []
-      : ['--security-opt=label=disable']),
     ...['--oom-score-adj', '500'],
     // The worker runs the image's health check, so the engine must not run it as well.
     '--no-healthcheck',
@@ -122,8 +130,7 @@ export function createArguments(
     ...(memoryBytes === undefined
       ? []
       : ['--memory', String(memoryBytes), '--memory-swap', String(memoryBytes)]),
-    // Docker rejects a smaller limit, and one that rounds to 0 would be no limit.
-    ...(cpus ? ['--cpus', String(Math.max(cpus, 0.01))] : []),
+    ...(cpus ? cpuLimitOf(cpus, name, cpusWithoutQuota) : []),
     ...['--pids-limit', String(pids ?? driverLimits.processesDefault)],
     ...(fileSizeBytes === undefined ? [] : ['--ulimit', `fsize=${fileSizeBytes}`]),
     ...devices.flatMap((path) => ['--device', path]),
@@ -132,6 +139,14 @@ export function createArguments(
     ...(launch.stdin ? ['--interactive'] : []),
     ...[kept?.image ?? launch.image, ...(keepsEntrypoint ? command : args)],
   ];
+}
+
+/** Without a quota, the limit is a set of whole CPUs. The name spreads containers over them. */
+function cpuLimitOf(cpus: number, name: string, total: number | undefined): string[] {
+  // Docker rejects a smaller limit, and one that rounds to 0 would be no limit.
+  if (total === undefined) return ['--cpus', String(Math.max(cpus, 0.01))];
+  const length = Math.min(Math.ceil(cpus), total);
+  return ['--cpuset-cpus', Array.from({ length }, (_, at) => (hashOf(name) + at) % total).join()];
 }
 
 /** The image's own settings as options. Later options replace them. */

@@ -1,12 +1,12 @@
 /** Detects the host's container engine and tracks its availability. */
 
 import { backoffMs } from '../../lib/backoff.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { directoryLabel } from './create-arguments.ts';
-import { Engine, findEngine, findNetwork } from './engine.ts';
+import { describeKernel, Engine, type EngineKernel, findEngine, findNetwork } from './engine.ts';
 import { EngineImages } from './engine-images.ts';
 
 /** Interval between checks of the engine's availability. */
@@ -36,6 +36,7 @@ export interface EngineStatus {
  * be installed later, or be down during an upgrade.
  */
 export class EngineHost {
+  kernel: EngineKernel = {};
   readonly #deps: EngineHostDeps;
   #engine: Engine | null = null;
   #images: EngineImages | null = null;
@@ -96,6 +97,7 @@ export class EngineHost {
     const { directory, clock } = this.#deps;
     (await Directory.create(directory, 0o700))[Symbol.dispose]();
     this.#network = await findNetwork(engine);
+    this.kernel = await describeKernel(engine);
     await removeOrphans(engine);
     this.#images = new EngineImages(engine, directory, clock);
     this.#engine = engine;
@@ -140,10 +142,10 @@ export class EngineHost {
 }
 
 /**
- * Removes containers whose attempt directory no longer exists, such as those left by a killed
+ * Removes containers and networks whose directory no longer exists, such as those left by a killed
  * daemon.
  */
-async function removeOrphans(engine: Engine): Promise<void> {
+export async function removeOrphans(engine: Engine): Promise<void> {
   const label = engine.program === 'podman' ? 'index .Labels' : '.Label';
   const format = `{{.Names}}\t{{${label} "${directoryLabel}"}}`;
   const listed = await engine
@@ -152,5 +154,19 @@ async function removeOrphans(engine: Engine): Promise<void> {
   for (const line of listed.split('\n')) {
     const [name = '', directory = ''] = line.split('\t');
     if (name !== '' && directory !== '' && !Directory.exists(directory)) await engine.remove(name);
+  }
+  if (engine.program === 'podman') return;
+  const query = [
+    '--filter',
+    `label=${directoryLabel}`,
+    '--format',
+    format.replace('Names', 'Name'),
+  ];
+  for (const line of (await engine.request(['network', 'ls', ...query]).catch(() => '')).split(
+    '\n',
+  )) {
+    const [name = '', directory] = line.split('\t');
+    if (directory && !Directory.exists(directory))
+      await succeeds(engine.request(['network', 'rm', name]));
   }
 }

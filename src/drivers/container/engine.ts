@@ -45,6 +45,12 @@ export interface ImageConfig extends CheckConfig {
   readonly Volumes?: Readonly<Record<string, unknown>> | null;
 }
 
+export interface BridgeLink {
+  readonly IPAddress: string;
+  readonly IPPrefixLen: number;
+  readonly Gateway: string;
+}
+
 /** The fields of `inspect` responses that Muster reads. */
 interface InspectResults {
   readonly image: {
@@ -60,6 +66,7 @@ interface InspectResults {
   readonly container: {
     readonly GraphDriver?: { readonly Data?: { readonly UpperDir?: string } | null };
     readonly Mounts?: readonly { readonly Destination: string }[] | null;
+    readonly NetworkSettings?: { readonly Networks: Readonly<Record<string, BridgeLink>> };
     readonly State: {
       readonly Status: string;
       readonly ExitCode: number;
@@ -292,6 +299,23 @@ export class Engine {
     child.on('error', () => undefined).unref();
     return child;
   }
+}
+
+export interface EngineKernel {
+  readonly hasSelinux?: boolean;
+  /** The number of CPUs, if the kernel has no CFS quota, as on Synology. Docker then rejects `--cpus`. */
+  readonly cpusWithoutQuota?: number;
+}
+
+/** Never rejects. If the engine does not respond, its own errors later show what the kernel lacks. */
+export async function describeKernel(engine: Engine): Promise<EngineKernel> {
+  const format =
+    engine.program === 'podman'
+      ? '{{if .Host.Security.SELinuxEnabled}}name=selinux{{end}}'
+      : '{{.SecurityOptions}} quota={{.CPUCfsQuota}},{{.NCPU}}';
+  const text = await engine.request(['info', '--format', format]).catch(() => '');
+  const cpus = Number(/quota=false,(\d+)/.exec(text)?.[1]);
+  return { hasSelinux: text.includes('name=selinux'), ...(cpus > 0 && { cpusWithoutQuota: cpus }) };
 }
 
 const networkName = 'muster';

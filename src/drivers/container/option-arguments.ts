@@ -14,7 +14,8 @@ export function optionArguments(launch: Launch): string[] {
     record: Readonly<Record<string, Value>> | undefined,
     format: (name: string, value: Value) => string,
   ) => Object.entries(record ?? {}).flatMap(([name, value]) => [flag, format(name, value)]);
-  const capabilities = capabilitiesOf(options, launch.joinedNetwork !== undefined);
+  const hasRouter = launch.joinedNetwork !== undefined && !launch.project?.engine;
+  const capabilities = capabilitiesOf(options, hasRouter);
   // Unlike Docker, Podman does not grant NET_RAW by default.
   const added = capabilities.filter(
     (name) => name === 'NET_RAW' || !engineCapabilities.includes(name),

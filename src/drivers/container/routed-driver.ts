@@ -50,6 +50,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
         return {
           ...(ofContainer.fault && { fault: ofContainer.fault }),
           ...ofExec,
+          ...(ofContainer.hasEngineNetworks && { hasEngineNetworks: true }),
           isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted(
             (a, b) => levelNumber(a) - levelNumber(b),
           ),

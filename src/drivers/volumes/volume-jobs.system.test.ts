@@ -150,7 +150,8 @@ test('only its own node removes the mounts of a job', {
   MountStage.removeStale('/another/node', { isStarting: true });
   // This node has a mount namespace without the stage and without the first node's disk.
   const script = `(await import('${import.meta.resolve('../mounts/mount-stage.ts')}')).MountStage.removeStale('/other')`;
-  const hide = 'umount -l "$1" && exec 3<"$3" && mount -t tmpfs disk "$2" && exec /proc/self/fd/3 -e "$4"';
+  const hide =
+    'umount -l "$1" && exec 3<"$3" && mount -t tmpfs disk "$2" && exec /proc/self/fd/3 -e "$4"';
   const values = [join(entry, '..'), join(volumes.path, '../..'), process.execPath, script];
   execFileSync('unshare', ['--mount', 'sh', '-c', hide, 'sh', ...values]);
   const isKept = existsSync(entry);

@@ -87,7 +87,9 @@ export class ProjectProxy {
   async #reconcile(): Promise<void> {
     if (!this.#isListening) return;
     const { networks, ownNodeId: nodeId } = this.#deps;
-    const members = networks.projects.members().filter(({ sharedId }) => sharedId === undefined);
+    const members = networks.projects
+      .members()
+      .filter((one) => one.sharedId === undefined && !one.engine);
     const names = [...new Set(members.map(({ project }) => project))];
     const table = { nodeId, routes: this.#routes };
     this.#projects = new Map(

@@ -47,6 +47,8 @@ export function containerRefusal(node: Candidate, demand: Demanded): string | nu
   const { oci_features: available = [] } = node.policy;
   const missing = demand.container.ociFeatures.find((name) => !available.includes(name));
   if (missing === undefined) return null;
+  if (missing === 'container')
+    return `container settings such as user need Docker, Podman or ${ociRequirements[missing]}: remove them, or run sudo muster setup on the node`;
   return `container settings need Docker, Podman or ${ociRequirements[missing]}: run muster doctor on the node`;
 }
 

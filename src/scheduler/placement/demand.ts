@@ -128,6 +128,8 @@ export const features = [
   'port_options',
   // Not a field: `project_network.addresses`.
   'fixed_addresses',
+  // Not a field: `project_network.engine`, which does not need the feature `project_network`.
+  'engine_networks',
   // Not a field: `health.from_image`.
   'image_health',
   // Not a field: directories and links among `inputs` or in a seed.
@@ -165,6 +167,8 @@ function usesFeature(spec: TaskSpec, feature: Feature): boolean {
     return trees.some((tree) => tree?.every(isRegularFile) === false);
   }
   if (feature === 'image_health') return spec.health?.from_image !== undefined;
+  if (feature === 'engine_networks') return spec.project_network?.engine === true;
+  if (feature === 'project_network' && spec.project_network?.engine) return false;
   if (feature === 'fixed_addresses') return spec.project_network?.addresses !== undefined;
   if (feature !== 'port_options') return spec[feature] !== undefined;
   return Object.values(spec.ports ?? {}).some(

@@ -149,6 +149,10 @@ export const rules: readonly Rule[] = [
       // upgrade would not help then, so give different advice.
       if (missing.includes('links'))
         return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
+      if (missing.includes('engine_networks'))
+        return 'the project uses Docker’s networks: start Docker on the node, or deploy the project again';
+      if (missing.includes('project_network') && node.features.has('engine_networks'))
+        return 'with only Docker, a project cannot have replicas, placement constraints, ipam, named networks or services without an image: remove those, or install slirp4netns and nftables with sudo muster setup';
       if (missing.includes('project_network'))
         return 'project networks require a current node with a sandbox or a container engine, slirp4netns and nftables: run sudo muster setup on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
@@ -431,6 +435,7 @@ const lastingFeatures: readonly Feature[] = [
   'ports',
   'links',
   'project_network',
+  'engine_networks',
   'nodes',
   'verify',
 ];

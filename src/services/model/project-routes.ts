@@ -24,7 +24,7 @@ export function projectRoutesOf(
   gatewayOf: (nodeId: string) => Pick<RoutedMember, 'gateway'>,
 ): ProjectRoute[] {
   const inProjects = services.flatMap(({ id, name, spec: { project_network: network } }) =>
-    network ? [{ id, name, ...network }] : [],
+    network && !network.engine ? [{ id, name, ...network }] : [],
   );
   const sharers = inProjects.filter(({ share }) => share !== undefined);
   // Give each service an equal share of the member limit, so that one large service cannot displace the

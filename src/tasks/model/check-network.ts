@@ -13,8 +13,15 @@ export function checkProjectNetwork(spec: TaskSpec): Violation {
 }
 
 function projectNetworkProblem(
-  { host_network: isHost, isolation, links, container = {} }: TaskSpec,
-  { project, names, networks, share, addresses = [] }: NonNullable<TaskSpec['project_network']>,
+  { host_network: isHost, isolation, links, image, container = {} }: TaskSpec,
+  {
+    project,
+    names,
+    networks,
+    share,
+    engine,
+    addresses = [],
+  }: NonNullable<TaskSpec['project_network']>,
 ): string | undefined {
   if (isHost)
     return 'a task on the host network cannot join a project network; remove one of the two';
@@ -22,6 +29,8 @@ function projectNetworkProblem(
     return `a project network needs a network namespace, which isolation ${isolation} does not provide`;
   if (links !== undefined)
     return 'a member of a project network cannot have links; add the linked service to the project';
+  if (engine && (image === undefined || addresses.length > 0))
+    return 'Docker’s networks need an image, and have no fixed addresses; remove engine';
   const reserved = addresses.find(isReservedAddress);
   if (reserved !== undefined) return `the address ${reserved} is reserved; choose another subnet`;
   if (share !== undefined && addresses.length > 0)

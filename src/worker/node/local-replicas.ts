@@ -20,7 +20,10 @@ export function selfTestOf(found: DriverCapabilities): SelfTest {
     isolation_levels: [...found.isolationLevels],
     has_own_uids: found.ownUid,
     limits: found.limits,
-    network_features: [...(found.networkFeatures ?? [])],
+    network_features: [
+      ...(found.networkFeatures ?? []),
+      ...(found.hasEngineNetworks ? ['engine'] : []),
+    ],
     oci_features: [...(found.ociFeatures ?? [])],
     notes: [...found.notes],
   };

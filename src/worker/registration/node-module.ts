@@ -38,6 +38,7 @@ export function statusModule(
       measured: measuring.latest,
       diskBytes,
       driver: capabilities.driver,
+      hasEngineNetworks: capabilities.hasEngineNetworks,
       fault: capabilities.fault,
       isolationLevels: allowedLevels(capabilities, isolationMin),
       policy: policyOf(context.config, capabilities, context.membership().node.roles),

@@ -57,6 +57,7 @@ interface WorkerState {
   /** Free disk space at startup, used when there is no current measurement. */
   readonly diskBytes: number;
   readonly driver: string;
+  readonly hasEngineNetworks?: boolean | undefined;
   readonly fault?: string | undefined;
   readonly isolationLevels: readonly IsolationLevel[];
   readonly attempts: DataOf<'register'>['attempts'];
@@ -110,6 +111,7 @@ export function registration(
     features: [
       ...(isPortable ? portableFeatures : features).filter(
         (name) =>
+          (name !== 'engine_networks' || runs.hasEngineNetworks) &&
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),

@@ -2,7 +2,8 @@
  * Manages the routers and member namespaces of the projects on a node. See the README.
  *
  * The records on disk are the only state that a later driver needs. A router exists exactly while its
- * project has a member on this node. Changes to one project run one at a time.
+ * project has a member on this node that does not use Docker's networks.
+ * Changes to one project run one at a time.
  */
 
 import type { ProjectNetwork } from '../../../domain/runtimes/project-network.ts';
@@ -57,8 +58,8 @@ export interface NetworkContainers {
   startNetworkContainer(
     launch: Launch,
     address: string,
-  ): Promise<{ readonly name: string; readonly pid: number } | undefined>;
-  removeNetworkContainer(name: string): Promise<void>;
+  ): Promise<{ readonly name: string; readonly pid: number; readonly address: string } | undefined>;
+  removeNetworkContainer(name: string, network: ProjectNetwork): Promise<void>;
 }
 
 export interface ProjectNetworksDeps {
@@ -132,7 +133,7 @@ export class ProjectNetworks {
         : await this.#share(launch, network);
     const hasResolver = async () =>
       (await socketsAt([resolverPort], ['udp'], holder.pid)).length > 0;
-    if (!(await this.#until(hasResolver))) {
+    if (!network.engine && !(await this.#until(hasResolver))) {
       throw new MusterError(
         'UNAVAILABLE',
         'the DNS resolver of the project network did not start',
@@ -167,6 +168,17 @@ export class ProjectNetworks {
     const key = { taskId: launch.key.taskId, attempt: launch.key.attempt };
     const id = idOf(key);
     const address = network.addresses?.[0] ?? memberAddress(key.taskId, key.attempt);
+    const common = { ...network, id, key, directory: launch.directory };
+    if (network.engine) {
+      const started = await containers?.startNetworkContainer(launch, address);
+      if (!started)
+        throw new MusterError('UNSATISFIABLE', 'Docker’s networks require isolation container');
+      const place = { holder: identityOf(host, started.pid), address: started.address };
+      const member = { ...common, ...place, nameservers: [], container: started.name };
+      this.#members.set(id, member);
+      records.write(id, member);
+      return member;
+    }
     try {
       if (this.#localsOf(project).some((one) => one.address === address))
         throw new MusterError('UNAVAILABLE', `the address ${address} is in use in the project`);
@@ -177,12 +189,9 @@ export class ProjectNetworks {
         : await createMemberNamespace(host, router.holder.pid, records.pathOf(id), emptyPid);
       const custom = launch.container?.dns?.filter((one) => !one.includes(':')) ?? [];
       const member: MemberRecord = {
-        ...network,
-        id,
-        key,
+        ...common,
         address,
         holder,
-        directory: launch.directory,
         nameservers: custom.length > 0 ? custom : network.internal ? [] : [egressResolver],
         ...(container && { container: container.name }),
       };
@@ -204,8 +213,8 @@ export class ProjectNetworks {
     }
   }
 
-  async #share(launch: Launch, { project, share }: ProjectNetwork): Promise<MemberRecord> {
-    const find = () => this.#localsOf(project).findLast(({ names }) => names[0] === share);
+  async #share(launch: Launch, { project, share, engine }: ProjectNetwork): Promise<MemberRecord> {
+    const find = () => this.#localsOf(project, engine).findLast(({ names }) => names[0] === share);
     await this.#until(() => Promise.resolve(find() !== undefined));
     return await this.#inTurn(project, () => {
       const owner = find();
@@ -238,7 +247,8 @@ export class ProjectNetworks {
     // An open socket can keep the namespace alive, and a restarted attempt reuses the device name.
     const removal = [`link delete dev ${memberDevice(member.address)}`];
     if (router) await configure(host, router.holder.pid, removal).catch(() => undefined);
-    if (member.container !== undefined) await containers?.removeNetworkContainer(member.container);
+    if (member.container !== undefined)
+      await containers?.removeNetworkContainer(member.container, member);
     else if (isHeld(member, host.bootId)) stopHolder(member.holder);
   }
 
@@ -294,9 +304,12 @@ export class ProjectNetworks {
     return router;
   }
 
-  #localsOf(project: string): readonly MemberRecord[] {
+  #localsOf(project: string, engine = false): readonly MemberRecord[] {
     return [...this.#members.values()].filter(
-      (member) => member.project === project && member.sharedId === undefined,
+      (member) =>
+        member.project === project &&
+        member.sharedId === undefined &&
+        Boolean(member.engine) === engine,
     );
   }
 

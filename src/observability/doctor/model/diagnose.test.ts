@@ -41,7 +41,7 @@ const healthyFacts: Facts = {
     home: '/var/lib/muster',
     homeProblem: null,
     diskFreeBytes: 2 ** 40,
-    programs: { unshare: true, restic: true },
+    programs: { unshare: true, bwrap: true, restic: true, rsync: true },
     canOpenTun: true,
     microvm: { kernel: '/boot/vmlinuz-6.1.0', hasKvm: true },
     sandboxSettings: [],

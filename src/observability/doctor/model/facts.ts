@@ -36,7 +36,7 @@ export interface ControllerFacts {
 }
 
 /** The programs that the self-test does not cover. */
-export const programNames = ['unshare', 'restic'] as const;
+export const programNames = ['unshare', 'bwrap', 'restic', 'rsync', 'keepalived'] as const;
 type ProgramName = (typeof programNames)[number];
 
 export interface MachineFacts {
@@ -74,6 +74,8 @@ export interface MachineFacts {
   readonly gpuProblems: readonly string[];
   /** True if an NVIDIA GPU is on the PCI bus, regardless of its driver. */
   readonly hasNvidiaCard: boolean;
+  /** Whether `gateway.virtual_ip` is set. */
+  readonly hasVirtualIp?: boolean;
   readonly hasApt: boolean;
   /** State of PAM sign-in for host accounts, or null if it is disabled. */
   readonly hostSignin: HostSigninFacts | null;

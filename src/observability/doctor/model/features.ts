@@ -32,11 +32,34 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
     projectFinding(test),
     imageFinding(test),
     ...(test.gpus ?? []).map(gpuFinding),
-    machine.programs.restic
-      ? ok('volume backups', 'restic is installed for volume backups')
-      : issue('note', 'volume backups', 'volumes cannot be backed up: restic is missing', setup),
+    ...notesOn(test, 'cpu quota').map((reason) =>
+      issue(
+        'note',
+        'limits',
+        'the CPU limits of containers are rounded up to whole CPUs',
+        'use a kernel with CONFIG_CFS_BANDWIDTH and the cpu and cpuset controllers',
+        [reason],
+      ),
+    ),
+    programFinding(machine, 'volume backups', ['bwrap', 'restic', 'rsync']),
+    programFinding(machine, 'replication', ['bwrap', 'rsync']),
+    ...(machine.hasVirtualIp
+      ? [programFinding(machine, 'virtual IP', ['keepalived'], 'warning')]
+      : []),
     microvmFinding(test, machine),
   ];
+}
+
+function programFinding(
+  { programs }: MachineFacts,
+  feature: string,
+  needed: readonly (keyof MachineFacts['programs'])[],
+  level: 'note' | 'warning' = 'note',
+): Finding {
+  const missing = needed.filter((name) => !programs[name]);
+  return missing.length === 0
+    ? ok(feature, `${feature}: found ${needed.join(', ')}`)
+    : issue(level, feature, `${feature} cannot work without ${missing.join(', ')}`, setup);
 }
 
 function notesOn({ notes }: SelfTest, topic: string): string[] {
@@ -91,6 +114,10 @@ function projectFinding(test: SelfTest): Finding {
     return ok('projects', 'Compose projects get their own networks');
   const [reason = 'project networks need a container engine, or a sandbox with outbound access'] =
     notesOn(test, 'project networks');
+  if (test.network_features.includes('engine') && test.isolation_levels.includes('container'))
+    return ok('projects', 'Compose projects get their own networks from Docker', [
+      `replicas, ipam and named networks are unavailable (${reason}); ${setup}`,
+    ]);
   return issue('warning', 'projects', 'Compose projects cannot run', setup, [reason]);
 }
 
@@ -133,7 +160,7 @@ function imageFinding(test: SelfTest): Finding {
 function gpuFinding({ name, tests }: NonNullable<SelfTest['gpus']>[number]): Finding {
   const failures = gpuFailures(tests);
   const fix =
-    "install the driver's libraries and reboot; without root, join the groups render and video, or run: sudo muster setup";
+    "install the driver's libraries and reboot; with SELinux, run: sudo setsebool -P container_use_devices on; without root, join the groups render and video, or run: sudo muster setup";
   if (failures.length > 0)
     return issue('warning', 'gpu', `${name} is not offered to every task`, fix, failures);
   if (tests.some(({ state }) => state === 'pending'))

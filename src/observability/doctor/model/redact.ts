@@ -5,7 +5,7 @@ import type { Finding } from './finding.ts';
 /** The checks whose text describes software and hardware. Any other check keeps only its level. */
 const describedChecks = new Set([
   ...['system', 'unit', 'isolation', 'limits', 'confinement', 'task network'],
-  ...['projects', 'containers', 'volume backups', 'microvm', 'gpu'],
+  ...['projects', 'containers', 'volume backups', 'replication', 'virtual IP', 'microvm', 'gpu'],
 ]);
 
 /** @param names The names of the machine and its users, which the errors of other programs may contain. */

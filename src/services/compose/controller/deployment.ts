@@ -309,6 +309,11 @@ export class Deployment {
           .inProject(project.name)
           .some(({ member, spec }) => member?.isColocated && writesToShare(spec, 'local')),
       selector,
+      keptNetworks: services.inProject(project.name).flatMap(({ name, member, spec }) => {
+        const key = member?.key ?? name;
+        const isOmitted = !drafts.has(key) && project.root.get('services')?.get(key) !== undefined;
+        return isOmitted ? (spec.project_network ?? []) : [];
+      }),
       binds: { origin, nodeDirectory, copies },
       adjust: (spec, node) =>
         inheritImageVolumes(

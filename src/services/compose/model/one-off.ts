@@ -36,6 +36,7 @@ export function oneOffSpec(
         project: network.project,
         networks: network.networks,
         names: [name],
+        ...(network.engine && { engine: true }),
         ...(network.internal && { internal: true }),
         ...(network.share !== undefined && { share: network.share }),
       },

@@ -36,6 +36,8 @@ export interface Cluster {
   readonly isTied: boolean;
   /** A node selector that all colocated services must match. */
   readonly selector: string | undefined;
+  /** The networks of the project's services that this deployment leaves as they are. */
+  readonly keptNetworks: readonly NonNullable<TaskSpec['project_network']>[];
   readonly surroundings: Omit<Surroundings, 'hostPath'>;
   readonly binds: BindOptions;
   readonly version: ProjectVersion;
@@ -54,6 +56,24 @@ export interface Placement {
 }
 
 const permanentRules = rules.filter(({ isPermanent }) => isPermanent);
+
+const maySpread = ({ replicas, constraints }: Draft) =>
+  replicas === 'each' || replicas > 1 || constraints.length > 0;
+
+/** Whether the node cannot run a project's router, and Docker's networks offer all that the project needs. */
+function usesEngineNetworks({ features }: Candidate, scope: Scope, cluster: Cluster): boolean {
+  const isWanted =
+    cluster.keptNetworks.length > 0
+      ? cluster.keptNetworks.some(({ engine }) => engine)
+      : features.has('engine_networks') && !features.has('project_network');
+  const fits = (draft: Draft) => {
+    const { project_network: network } = draft.spec;
+    if (network === undefined) return true;
+    const isPlain = network.project === scope.project.name && network.addresses === undefined;
+    return isPlain && hasImage(draft) && !maySpread(draft);
+  };
+  return isWanted && scope.drafts.values().every(fits);
+}
 
 /** How well a group of services fits one node. */
 function evaluate(
@@ -79,9 +99,14 @@ function evaluate(
   let preference = 0;
   let isHeld = false;
   let isSelected = true;
+  const engine = usesEngineNetworks(node, scope, cluster);
   const services = drafts.map((draft) => {
     const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath });
-    const adjusted = cluster.adjust(completed.spec, node);
+    const { project_network: network } = completed.spec;
+    const onEngine = engine && network && { project_network: { ...network, engine } };
+    const adjusted = cluster.adjust({ ...completed.spec, ...onEngine }, node);
+    if (network && !engine && cluster.keptNetworks.some((it) => it.engine))
+      obstacles.push({ draft, text: 'the other services use Docker’s networks: deploy them too' });
     const where = `${adjusted.requirements?.node ?? ''} ${selector}`.trim();
     const spec =
       where === ''
@@ -166,6 +191,7 @@ function evaluate(
     permissions.length + Number(isUnconfirmed),
     Number(isUnconfirmed || permissions.length > 0) * Number(!isOrigin),
     -preference,
+    Number(engine),
     -directMounts,
     -freeMemory(node),
   ];
@@ -198,6 +224,10 @@ function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector
   for (const { draft, text } of chosen?.warnings ?? []) draft.at.note(text);
   for (const service of chosen?.services ?? []) service.report();
   const { name, isolationLevels, policy } = chosen?.node ?? {};
+  if (chosen?.services.some(({ spec }) => spec.project_network?.engine))
+    scope.project.root.note(
+      `on ${name}, the project uses Docker’s networks, so its services see every client as 192.0.0.8; muster doctor there names what Muster’s own networks need`,
+    );
   if (
     policy &&
     drafts.some(hasImage) &&
@@ -231,8 +261,6 @@ export function placeProject(scope: Scope, cluster: Cluster): Placement {
     drafts.some(
       (other) => other.spec.project_network?.share === (spec.project_network?.names[0] ?? key),
     );
-  const maySpread = ({ replicas, constraints }: Draft) =>
-    replicas === 'each' || replicas > 1 || constraints.length > 0;
   const apart = drafts.filter((draft) => maySpread(draft) && !sharesNetwork(draft));
   const together = drafts.filter((draft) => !apart.includes(draft));
   const nodes = cluster.nodes.filter(({ id }) => !cluster.isTied || id === cluster.currentNodeId);

@@ -58,6 +58,10 @@ export function shareNetworks(
   );
   const router = shared.length > 0 || isJoined ? sharedProjectOf(owner) : project.name;
   const reconnected = servicesToReconnect({ project }, owner, stored);
+  const onEngine = reconnected.find(({ network }) => network.engine);
+  onEngine?.at.problem(
+    `the project ${onEngine.service.project?.name} uses Docker’s networks, which others cannot join: run sudo muster setup on its node, and deploy it again`,
+  );
   for (const { name, member, spec } of own) {
     const key = member?.key ?? name;
     const isOmitted = !drafts.has(key) && project.root.get('services')?.get(key) !== undefined;

@@ -122,7 +122,11 @@ export function servicesOf(
 }
 
 /** The name of a service's first container under Docker Compose, and `NAME.NETWORK`. */
-function dockerNamesOf({ project, names, networks }: ProjectRoute | LocalMember): string[] {
+export function dockerNamesOf({
+  project,
+  names,
+  networks,
+}: ProjectRoute | ProjectNetwork): string[] {
   // The names and networks in a shared router already have Docker's form.
   const isShared = project.startsWith(sharedProjectPrefix);
   const all = isShared ? names : [...names, `${project}-${names[0]}-1`];
