@@ -38,6 +38,7 @@ import { arrays } from './tasks/arrays/api.ts';
 import { taskInsights } from './tasks/insights/api.ts';
 import { receipts } from './tasks/receipts/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
+import { timeouts } from './tasks/timeouts/api.ts';
 import { usage } from './tasks/usage/api.ts';
 import { localReplicas } from './worker/api.ts';
 
@@ -81,6 +82,7 @@ export const apiResources = {
   sessions,
   state,
   tasks,
+  timeouts,
   upgrades,
   users,
   volumes,

@@ -17,6 +17,7 @@ import { failoverMsMax } from '../platform/http/model/failover.ts';
 import { handoverHeader, type OpenHandover } from '../storage/model/handover.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import type { JobArrayView } from '../tasks/arrays/api.ts';
+import type { RetryChanges } from '../tasks/model/retry-changes.ts';
 import {
   type FollowedEvent,
   type FollowOptions,
@@ -272,8 +273,8 @@ export class MusterClient {
   }
 
   /** Submits a new task with the same spec. */
-  retryTask(id: string): Promise<TaskView> {
-    return this.#transport.submit(apiPath('tasks', id, 'retry'), {});
+  retryTask(id: string, changes: RetryChanges = {}): Promise<TaskView> {
+    return this.#transport.submit(apiPath('tasks', id, 'retry'), changes);
   }
 
   /** Returns the current content of an output stream as bytes. */

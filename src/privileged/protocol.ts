@@ -5,7 +5,6 @@
  * request, and server/owner-rules.ts is the second.
  */
 
-import { logNames } from '../domain/tasks/log-times.ts';
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
 import type { LendingRules } from '../domain/nodes/lending-rules.ts';
@@ -16,6 +15,7 @@ import { type IsolationLevel, isolationNames } from '../domain/runtimes/isolatio
 import { networkModes } from '../domain/runtimes/network-mode.ts';
 import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
 import type { Assignment } from '../domain/tasks/assignment.ts';
+import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import { Digest } from '../drivers/images/model/documents.ts';
 import type {
@@ -255,7 +255,14 @@ export const privilegedOperations = {
   'files.create': operation(fields({ assignment })).returns<string>(),
   'files.unfinished': operation(Nothing).returns<readonly UnfinishedAttempt[]>(),
   'files.savePauses': operation(
-    fields({ directory, pauses: fields({ totalMs: Amount, ranMs: nullable(Amount) }) }),
+    fields({
+      directory,
+      pauses: fields({
+        totalMs: Amount,
+        ranMs: nullable(Amount),
+        extendedTimeoutMs: Type.Optional(Amount),
+      }),
+    }),
   ).returns<void>(),
   'files.saveEnding': operation(
     fields({

@@ -125,6 +125,14 @@ export class ActiveTask implements ReadyTask {
     this.isStored = isStored;
   }
 
+  extendTimeout(timeoutMs: number): void {
+    this.record.extendedTimeoutMs = timeoutMs;
+    // The ready queue indexes a waiting task by its demand.
+    if (!this.isPlaced) return;
+    this.demand = { ...this.demand, timeoutMs };
+    this.demandKey = demandKey(this.demand, this.record.priority);
+  }
+
   /** Evaluates a new policy for the task. The caller must rebuild the ready queue. */
   setPolicy(policy: ClusterPolicy | null): void {
     const { spec, owner, priority } = this.record;

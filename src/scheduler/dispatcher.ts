@@ -60,6 +60,7 @@ export type DispatcherInput =
   | NodeInput
   /** The tasks must be new, validated and created by `newTask`. */
   | { readonly type: 'submit'; readonly tasks: readonly TaskRecord[] }
+  | { readonly type: 'extend'; readonly taskId: string; readonly timeoutMs: number }
   | {
       readonly type: 'cancel';
       readonly taskId: string;
@@ -227,6 +228,8 @@ export class Dispatcher {
         return;
       case 'cancel':
         return this.#cancel(at, input.taskId, input.reason, input.signal ?? 'SIGTERM');
+      case 'extend':
+        return this.#tasks.get(input.taskId)?.extendTimeout(input.timeoutMs);
       case 'ended':
         return this.#tasks.ended(input.id, input.state, input.name);
       case 'enrolled':

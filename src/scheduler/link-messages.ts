@@ -1,10 +1,10 @@
 /** Control link messages for attempts and their output. */
 
-import { logNames } from '../domain/tasks/log-times.ts';
 import { clusterLimits } from '../domain/cluster/limits.ts';
 import { apiRoles } from '../domain/roles.ts';
 import { CheckpointContent } from '../domain/tasks/checkpoint.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
+import { logNames } from '../domain/tasks/log-times.ts';
 import { Rendezvous } from '../domain/tasks/multi-node.ts';
 import { AttemptOutcome, Readiness, RetainedFileList } from '../domain/tasks/outcome.ts';
 import { Sha256, VolumeName } from '../domain/tasks/spec.ts';
@@ -148,6 +148,12 @@ export const taskMessages = defineMessages({
   /** Stops a `preemptible` attempt with SIGTERM and its grace period, unless it is already stopping. */
   task_preempt: {
     data: { ...AttemptRef, reason: text(4096) },
+  },
+
+  /** Gives a running attempt a longer timeout. The node stores it before it responds. */
+  timeout_request: {
+    data: { ...AttemptRef, timeout_ms: SafeCount },
+    response: Type.Object({}),
   },
 
   /** Requests the checkpoint of a task. Only the current attempt may send this. */

@@ -5,6 +5,7 @@
 
 import type { NodeChange } from '../domain/nodes/liveness.ts';
 import type { ApiRole } from '../domain/roles.ts';
+import { timedSpec } from '../domain/tasks/assignment.ts';
 import type { Rendezvous } from '../domain/tasks/multi-node.ts';
 import { traceOfAttempt } from '../domain/tasks/origin.ts';
 import {
@@ -220,7 +221,7 @@ export function assignDraft(
         attempt: record.attempt,
         task_type: record.spec.driver ?? 'exec',
         priority: record.priority,
-        timeout: record.spec.timeout_ms ?? null,
+        timeout: timedSpec(record).timeout_ms ?? null,
         payload,
         requirements: record.spec.requirements ?? {},
         environment,

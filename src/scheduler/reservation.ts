@@ -3,6 +3,7 @@
  * so a node is reserved for a large task that has waited too long.
  */
 
+import { timedSpec } from '../domain/tasks/assignment.ts';
 import type { Moment } from '../domain/tasks/timing.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { Shares } from './fair-share.ts';
@@ -131,7 +132,7 @@ export class Reservation {
     // The queue tries identical tasks of one account strictly in order. If this task is identical
     // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
     if (task.demandKey === other.demandKey && task.account === other.account) return false;
-    const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = task.record.spec;
+    const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = timedSpec(task.record);
     const reserved = this.#reserved?.nodes ?? [];
     const freeAt = Math.max(...reserved.map((each) => this.#fitsAt(each, other, wallMs)));
     const isBlocked = freeAt === Number.POSITIVE_INFINITY || wallMs + timeoutMs > freeAt;
@@ -181,7 +182,7 @@ export class Reservation {
     for (const id of node.tasks.keys()) {
       const record = this.#taskOf(id)?.record;
       if (record === undefined || record.spec.lifetime === 'service') continue;
-      const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = record.spec;
+      const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = timedSpec(record);
       last = Math.max(last, (record.startedAt ?? wallMs) + timeoutMs);
     }
     return last;

@@ -1,5 +1,6 @@
 /** Explains why a task is waiting, including which tasks hold the resources that it needs. */
 
+import { timedSpec } from '../domain/tasks/assignment.ts';
 import { progressOf } from '../domain/tasks/states.ts';
 import { formatDuration } from '../lib/duration.ts';
 import { formatSize } from '../lib/size.ts';
@@ -203,7 +204,7 @@ function endOf({ record }: ActiveTask, wallMs: number): number {
   const { spec, startedAt, reason } = record;
   if (spec.lifetime === 'service') return Number.POSITIVE_INFINITY;
   const beganAt = startedAt ?? wallMs;
-  const endsAt = beganAt + (spec.timeout_ms ?? Number.POSITIVE_INFINITY);
+  const endsAt = beganAt + (timedSpec(record).timeout_ms ?? Number.POSITIVE_INFINITY);
   const percent = Number.parseFloat(progressOf(reason));
   const byProgress = percent > 0 ? beganAt + ((wallMs - beganAt) * 100) / percent : endsAt;
   return Math.max(wallMs, Math.min(endsAt, byProgress));

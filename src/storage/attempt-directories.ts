@@ -595,8 +595,7 @@ async function readPauses(root: DirectoryHandle, name: string): Promise<Pauses> 
   try {
     // Written by `savePauses`.
     const found = (await readJson(root, `${name}/pauses.json`)) as Partial<Pauses>;
-    const { totalMs = 0, ranMs = null } = found;
-    return { totalMs, ranMs };
+    return { totalMs: 0, ranMs: null, ...found };
   } catch {
     return { totalMs: 0, ranMs: null };
   }

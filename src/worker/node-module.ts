@@ -143,6 +143,10 @@ export function tasksModule(
     },
     linkHandlers: {
       attempt_deleted: ({ task_id: taskId, attempt }) => void worker.forget({ taskId, attempt }),
+      async timeout_request({ task_id: taskId, attempt, timeout_ms: timeoutMs }) {
+        await worker.extendTimeout({ taskId, attempt }, timeoutMs);
+        return {};
+      },
       attempt_list_request: async () => ({ attempts: worker.summaries() }),
       retained_list_request: (request) => retained.list(request),
       retained_files_request: (request) => void retained.send(request),

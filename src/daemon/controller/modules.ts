@@ -65,6 +65,7 @@ import { taskInsightsModule } from '../../tasks/insights/controller-module.ts';
 import { receiptsModule } from '../../tasks/receipts/controller-module.ts';
 import { schedulesModule } from '../../tasks/schedules/controller-module.ts';
 import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
+import { timeoutsModule } from '../../tasks/timeouts/controller-module.ts';
 import { usageModule } from '../../tasks/usage/controller-module.ts';
 import { type WebAdapters, webModule } from '../../web/controller-module.ts';
 import { createAdmission } from './admission.ts';
@@ -425,6 +426,7 @@ export function createControllerModules(
     // reads.
     scheduler,
     tasks,
+    timeouts: timeoutsModule(context, { links, ...scheduling() }),
     taskInsights: taskInsightsModule({
       queue,
       arrays: taskCreators.arrays,

@@ -11,6 +11,8 @@ export interface Assignment {
   readonly attempt: number;
   readonly spec: TaskSpec;
   readonly leaseMs: number;
+  /** See `TaskRecord.extendedTimeoutMs`. */
+  readonly extendedTimeoutMs?: number;
   /** UUIDs of the GPUs reserved for the attempt. */
   readonly gpus?: readonly string[];
   /** The account of the task's owner. Each account has its own cache directories on a node. */
@@ -33,4 +35,12 @@ export interface Assignment {
   readonly trace?: TraceContext;
   /** Port numbers by their names in the spec. The node chooses them at start. */
   readonly ports?: Readonly<Record<string, number>>;
+}
+
+/** Returns the spec with the timeout that applies now. Receipts sign the original spec. */
+export function timedSpec({
+  spec,
+  extendedTimeoutMs,
+}: Pick<Assignment, 'spec' | 'extendedTimeoutMs'>): TaskSpec {
+  return extendedTimeoutMs === undefined ? spec : { ...spec, timeout_ms: extendedTimeoutMs };
 }

@@ -29,6 +29,8 @@ export interface TaskRecord extends Owned {
   /** Null if the task was submitted directly. */
   readonly group: TaskGroup | null;
   readonly origin?: TaskOrigin;
+  /** Replaces `spec.timeout_ms`. It is stored apart from the record, and only while the task is active. */
+  extendedTimeoutMs?: number;
   state: TaskState;
   /** Human-readable reason for the current state. */
   reason: string | null;

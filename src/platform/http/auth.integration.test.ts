@@ -83,6 +83,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', `/api/v1/tasks/${missing}/cancel`, 'submitter', {}],
   ['DELETE', `/api/v1/tasks/${missing}`, 'submitter'],
   ['POST', `/api/v1/tasks/${missing}/retry`, 'submitter', {}],
+  ['POST', `/api/v1/tasks/${missing}/timeout`, 'submitter', { timeout_ms: 1000 }],
   ['PUT', `/api/v1/tasks/${missing}/stdin`, 'submitter'],
   ['HEAD', `/api/v1/blobs/${hash}`, 'submitter+node'],
   ['GET', `/api/v1/blobs/${hash}`, 'operator+node'],

@@ -7,8 +7,9 @@ import type { AttemptKey } from '../../drivers/ports.ts';
 import type { Ending } from '../../scheduler/attempt-result.ts';
 import type { EvictionPressure } from '../model/trees.ts';
 
-/** The time that an attempt has spent paused because the machine's owner reclaimed it. */
+/** What has moved an attempt's deadline: pauses because the machine's owner reclaimed it, and an extension. */
 export interface Pauses {
+  readonly extendedTimeoutMs?: number;
   /** The total duration of completed pauses. */
   readonly totalMs: number;
   /** While paused: the attempt's run time so far, excluding pauses. Null while it is running. */

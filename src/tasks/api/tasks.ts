@@ -95,6 +95,9 @@ export const Task = namedObject('Task', {
   name: nullable(Type.String()),
   state: State,
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
+  timeout_ms: Type.Optional(
+    Type.Integer({ description: 'only while the task is active; includes any extension' }),
+  ),
   reason_code: Type.Optional(
     Type.Enum([...attemptReasonCodes], { description: 'identifies some causes of a failed task' }),
   ),

@@ -13,6 +13,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { IsSummary, PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
+import { retryFields } from '../model/retry-changes.ts';
 import { resultsMax } from './limits.ts';
 
 export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
@@ -204,7 +205,7 @@ export const arrays = defineEndpoints('tasks', {
     route: 'POST /arrays/:id/retry',
     summary: 'Retry the failed and cancelled elements of a job array',
     role: 'owner',
-    input: { id: Id },
+    input: { id: Id, ...retryFields },
     output: refTo(JobArray),
     audit: ({ id }) => ({ action: 'group.retry', subject: id }),
   }),

@@ -294,13 +294,38 @@ export async function deleteTasks(cli: Cli, ids: Arguments): Promise<void> {
   if (failure) throw failure;
 }
 
-export async function retryTasks(cli: Cli, ids: Arguments): Promise<void> {
+export async function updateTask(
+  cli: Cli,
+  [id = '']: Arguments,
+  { timeout }: { readonly timeout?: number },
+): Promise<void> {
+  if (timeout === undefined)
+    throw new MusterError('INVALID_ARGUMENT', 'nothing to update', {
+      suggestion: 'pass --timeout DURATION',
+    });
+  const task = await cli.request('POST /tasks/:id/timeout', { id, timeout_ms: timeout });
+  if (cli.format === 'json') await cli.writeJson(task);
+  else
+    await cli.note(`${task.name ?? task.id} may now run for ${formatDuration(timeout)} in total`);
+}
+
+type RetryOptions = Partial<
+  Record<'cpus' | 'memory' | 'disk' | 'gpus' | 'gpuMemory' | 'timeout', number>
+>;
+
+export async function retryTasks(cli: Cli, ids: Arguments, options: RetryOptions): Promise<void> {
+  const { resourcesOf } = await import('./spec.ts');
+  const resources = resourcesOf(options);
+  const changes = {
+    ...(resources && { resources }),
+    ...(options.timeout !== undefined && { timeout_ms: options.timeout }),
+  };
   const client = await cli.client();
   const work = async (id: string): Promise<TaskEnd> => {
     const array = await resolveArrayId(client, id);
     return array === null
-      ? await client.retryTask(id)
-      : endOfArray(await client.request('POST /arrays/:id/retry', { id: array }));
+      ? await client.retryTask(id, changes)
+      : endOfArray(await client.request('POST /arrays/:id/retry', { id: array, ...changes }));
   };
   const { done, failure } = await forEach(ids, work);
   if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));

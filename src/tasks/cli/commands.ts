@@ -232,5 +232,23 @@ function withWaitFlags(command: MusterCommand): MusterCommand {
 function defineRetry(tasks: MusterCommand, run: Run): void {
   leaf(tasks, 'retry <task...>', 'resubmit tasks as new tasks', [
     ['muster tasks retry 01hf3k', 'prints the ID of the new task'],
-  ]).remoteAction(run(async () => (await import('./actions.ts')).retryTasks));
+    ['muster tasks retry train --memory 32g', 'after it ran out of memory'],
+  ])
+    .number('--cpus <n>', 'new CPU reservation and limit', {
+      min: 0.01,
+      max: 4096,
+      fractions: true,
+    })
+    .resourceSize('--memory <size>', 'new memory reservation and limit')
+    .resourceSize('--disk <size>', 'new disk reservation and limit')
+    .number('--gpus <n>', 'new number of GPUs', { min: 0, max: 64 })
+    .resourceSize('--gpu-memory <size>', 'new GPU memory reservation')
+    .duration('--timeout <duration>', 'new time limit per attempt')
+    .remoteAction(run(async () => (await import('./actions.ts')).retryTasks));
+  leaf(tasks, 'update <task>', 'extend the timeout of a waiting or running task', [
+    ['muster tasks update train --timeout 12h', 'in total, counted from its start'],
+  ])
+    .alias('extend')
+    .duration('--timeout <duration>', 'new time limit per attempt')
+    .remoteAction(run(async () => (await import('./actions.ts')).updateTask));
 }

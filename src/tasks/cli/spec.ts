@@ -297,14 +297,7 @@ export function taskSpec(
         : undefined,
     ...memoryFields(options),
     checkpoint: checkpointOf(options),
-    resources: definedFields({
-      cpus: options.cpus,
-      memory_bytes: options.memory,
-      disk_bytes: options.disk,
-      gpus: options.gpus,
-      gpu_memory_bytes: options.gpuMemory,
-      gpu_compute_capability: options.gpuCapability,
-    }),
+    resources: resourcesOf(options),
     limits: definedFields({ pids: options.pids }),
     requirements: definedFields({
       node: options.node,
@@ -402,4 +395,18 @@ function memoryFields(options: {
     ...(inputs.length > 0 && { memory_inputs: Object.fromEntries(inputs) }),
     ...(outputs.length > 0 && { memory_outputs: outputs.map((flag) => flag.slice(mark.length)) }),
   };
+}
+
+/** Undefined if no flag sets a resource. */
+export function resourcesOf(
+  options: Pick<RunOptions, 'cpus' | 'memory' | 'disk' | 'gpus' | 'gpuMemory' | 'gpuCapability'>,
+) {
+  return definedFields({
+    cpus: options.cpus,
+    memory_bytes: options.memory,
+    disk_bytes: options.disk,
+    gpus: options.gpus,
+    gpu_memory_bytes: options.gpuMemory,
+    gpu_compute_capability: options.gpuCapability,
+  });
 }

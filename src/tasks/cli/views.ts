@@ -114,6 +114,7 @@ export const taskView = viewOf<TaskView>('id', {
   exit_code: exitCode,
   owner: {},
   priority: {},
+  timeout_ms: { title: 'timeout', as: formatDuration },
   isolation_level: {},
   created_at: { as: timeAndAge },
   started_at: { as: timeAndAge },

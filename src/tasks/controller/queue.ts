@@ -328,6 +328,11 @@ export class Queue implements NodeTracker {
     return (await this.task(id)) ?? task;
   }
 
+  /** Applies to later assignments and to estimates. The caller stores it, and informs the task's node. */
+  extendTimeout(taskId: string, timeoutMs: number): void {
+    this.#input({ type: 'extend', taskId, timeoutMs });
+  }
+
   /** Looks up a task in memory, then in the store. */
   async task(id: string): Promise<TaskRecord | undefined> {
     const live = this.dispatcher.task(id);

@@ -1,5 +1,6 @@
 /** Converts task and attempt records to their API views. */
 
+import { timedSpec } from '../../domain/tasks/assignment.ts';
 import { attemptReasonCodes } from '../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../domain/tasks/records.ts';
 import type { VolumeMount } from '../../domain/tasks/spec.ts';
@@ -16,6 +17,7 @@ export type NodeNames = (nodeId: string) => string | null;
 /** The view in lists and in the response to a submission. */
 export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   const { spec, outcome } = task;
+  const timeoutMs = task.endedAt === null ? timedSpec(task).timeout_ms : undefined;
   const reasonCode = attemptReasonCodes.find((known) => known === outcome?.reason_code);
   const array = task.group?.index === undefined ? null : task.group.id;
   return {
@@ -39,6 +41,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     execution_ms: outcome?.execution_ms ?? null,
     isolation_level: outcome?.isolation_level ?? null,
     ...(task.state === 'failed' && reasonCode && { reason_code: reasonCode }),
+    ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
     outputs: outcome?.outputs ?? [],
     ...(outcome?.output_metadata && { output_metadata: outcome.output_metadata }),
     outputs_missing: outcome?.lacks_outputs ?? false,

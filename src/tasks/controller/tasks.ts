@@ -46,6 +46,7 @@ import { checkFields, roleCapOf } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
+import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
@@ -320,17 +321,20 @@ export class TaskOperations {
    * Submits a new task with the same spec. It keeps the original owner, so that another user's
    * program does not gain access to the caller's caches and memory regions.
    * @param key An idempotency key, as for `submit`.
-   * @param specOf Derives the new spec from the task. By default, the new task resumes from the
+   * @param change A function derives the new spec from the task. Otherwise, the new task resumes from the
    *   checkpoint of a task that has ended without completing.
    */
   async retry(
     caller: AuthenticatedCaller,
     id: string,
     key?: string,
-    specOf?: (task: TaskRecord) => TaskSpec,
+    change: RetryChanges | ((task: TaskRecord) => TaskSpec) = {},
   ): Promise<TaskView> {
     const task = await this.findAuthorised(caller, id);
-    const spec = specOf ? specOf(task) : await this.#resumedSpec(task);
+    const spec =
+      typeof change === 'function'
+        ? change(task)
+        : withRetryChanges(await this.#resumedSpec(task), change);
     if (spec.nodes !== undefined) {
       throw new MusterError('CONFLICT', 'one rank of a multi-node job cannot be retried alone', {
         suggestion: `retry the job: muster tasks retry ${task.group?.id}`,

@@ -21,6 +21,7 @@ import type { FileOperations } from '../controller/files.ts';
 import type { LiveTaskOperations } from '../controller/live-tasks.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskFilterOf } from '../controller/tasks.ts';
+import { retryFields } from '../model/retry-changes.ts';
 
 const Batch = Type.Object(
   { tasks: Type.Array(refTo(Spec), { minItems: 1, maxItems: taskLimits.batchTasksMax }) },
@@ -144,10 +145,14 @@ function retryRoute(app: App, tasks: TaskOperations): void {
     {
       config: { isBodyOptional: true },
       schema: {
-        ...routeMetadata('tasks', 'Submit a new task with the same spec', 'owner'),
+        ...routeMetadata(
+          'tasks',
+          'Submit a new task with the same spec, or with other resources',
+          'owner',
+        ),
         params: IdParams,
         headers: SubmitHeaders,
-        body: Type.Object({}, closed),
+        body: Type.Object(retryFields, closed),
         response: jsonResponses(201, refTo(Task)),
       },
     },
@@ -156,7 +161,12 @@ function retryRoute(app: App, tasks: TaskOperations): void {
       const { caller, params, headers } = request;
       return success(
         request,
-        await tasks.retry(authenticatedCaller(caller), params.id, headers['idempotency-key']),
+        await tasks.retry(
+          authenticatedCaller(caller),
+          params.id,
+          headers['idempotency-key'],
+          request.body,
+        ),
       );
     },
   );

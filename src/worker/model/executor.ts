@@ -17,7 +17,7 @@ import type { CloseAction } from '../../domain/nodes/lending-rules.ts';
 import type { NodePolicy } from '../../domain/nodes/policy.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
 import { formatLevels, type IsolationLevel } from '../../domain/runtimes/isolation.ts';
-import type { Assignment } from '../../domain/tasks/assignment.ts';
+import { type Assignment, timedSpec } from '../../domain/tasks/assignment.ts';
 import {
   type AttemptOutcome,
   describeExit,
@@ -71,7 +71,7 @@ type Phase = 'starting' | 'running' | 'exited' | 'ended';
 const acceptDelayShare = 1 / 10;
 
 interface TrackedAttempt {
-  readonly assignment: Assignment;
+  assignment: Assignment;
   readonly demand: Demand;
   phase: Phase;
   /** Whether the attempt runs, but is still reported as `starting`. See the `started` input. */
@@ -196,7 +196,9 @@ export class Executor {
   /** Whether the attempt counts as unfinished even if its process exits with 0. See `isUnfinished`. */
   isUnfinished(ref: { readonly taskId: string; readonly attempt: number }, ranMs: number): boolean {
     const tracked = this.#current(ref);
-    return tracked !== undefined && isUnfinished(tracked.assignment.spec, tracked.ending, ranMs);
+    return (
+      tracked !== undefined && isUnfinished(timedSpec(tracked.assignment), tracked.ending, ranMs)
+    );
   }
 
   /** Number of attempts that have not ended. */
@@ -371,6 +373,8 @@ export class Executor {
       spec,
       leaseMs: task.lease_ms,
       isOwn: task.is_own ?? false,
+      ...(task.timeout !== null &&
+        task.timeout > (spec.timeout_ms ?? Infinity) && { extendedTimeoutMs: task.timeout }),
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
       ...(task.account === undefined ? {} : { account: task.account }),
       ...(task.series !== undefined && { series: task.series }),
@@ -620,7 +624,7 @@ export class Executor {
     input: Extract<ExecutorInput, { type: 'started' }>,
   ): void {
     tracked.phase = 'running';
-    const timeoutMs = tracked.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
+    const timeoutMs = timedSpec(tracked.assignment).timeout_ms ?? Number.POSITIVE_INFINITY;
     const leftMs = timeoutMs - input.runningForMs;
     if (tracked.ending?.status !== 'timeout') tracked.timeoutAtMs = nowMs + leftMs;
     // A previous daemon may have paused this process. If it should run now, record it as paused, so
@@ -647,7 +651,12 @@ export class Executor {
     this.#gpus.release(tracked.assignment.taskId);
     if (tracked.stale) return this.#retire(nowMs, tracked);
     const { assignment, ending } = tracked;
-    tracked.result = attemptResult(assignment, ending, input.outcome, input.interrupted);
+    tracked.result = attemptResult(
+      { ...assignment, spec: timedSpec(assignment) },
+      ending,
+      input.outcome,
+      input.interrupted,
+    );
     if (input.outcome.execution_ms >= lossCountResetMs) tracked.recentRestarts = 0;
     tracked.restartAtMs = nowMs + serviceBackOffMs(tracked.recentRestarts);
     this.#sendResult(nowMs, tracked);
@@ -714,6 +723,20 @@ export class Executor {
     this.#keepStopped(tracked);
     if (!mayRun(tracked)) return;
     this.#end(nowMs, tracked, 'cancelled', 'cancelled', data.signal);
+  }
+
+  /** Returns false if the attempt has ended or is being stopped. */
+  extendTimeout(
+    ref: { readonly taskId: string; readonly attempt: number },
+    timeoutMs: number,
+  ): boolean {
+    const tracked = this.#current(ref);
+    if (!tracked || !mayRun(tracked) || tracked.ending) return false;
+    const addedMs = timeoutMs - (timedSpec(tracked.assignment).timeout_ms ?? timeoutMs);
+    tracked.assignment = { ...tracked.assignment, extendedTimeoutMs: timeoutMs };
+    tracked.timeoutAtMs += addedMs;
+    if (tracked.timeoutLeftMs !== null) tracked.timeoutLeftMs += addedMs;
+    return true;
   }
 
   #preempt(nowMs: number, { task_id: taskId, attempt, reason }: DataOf<'task_preempt'>): void {
@@ -793,7 +816,7 @@ export class Executor {
       else if (tracked.phase === 'ended') this.#sendResult(nowMs, tracked);
       else if (tracked.killAtMs <= nowMs) this.#end(nowMs, tracked, 'lost', '', 'SIGKILL');
       else if (tracked.timeoutAtMs <= nowMs) {
-        const limit = `timed out after ${formatDuration(tracked.assignment.spec.timeout_ms ?? 0)}`;
+        const limit = `timed out after ${formatDuration(timedSpec(tracked.assignment).timeout_ms ?? 0)}`;
         this.#end(nowMs, tracked, 'timeout', limit, 'SIGTERM');
       } else
         this.#end(

@@ -10,9 +10,9 @@
 import { Readable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
+import type { LogName } from '../../domain/tasks/log-times.ts';
 import type { Readiness } from '../../domain/tasks/outcome.ts';
 import { publicTitle } from '../../domain/tasks/records.ts';
-import type { LogName } from '../../domain/tasks/log-times.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
@@ -633,7 +633,7 @@ export class Worker {
     const { directory, pauses } = attempt;
     const ageMs = clock.now() - attempt.startedMs;
     const totalMs = pauses.ranMs === null ? pauses.totalMs : Math.max(0, ageMs - pauses.ranMs);
-    const next = { totalMs, ranMs: isPaused ? Math.max(0, ageMs - totalMs) : null };
+    const next = { ...pauses, totalMs, ranMs: isPaused ? Math.max(0, ageMs - totalMs) : null };
     attempt.pauses = next;
     // Persist first, because a daemon that adopts a stopped process must know that it is paused.
     attempt.pausing = attempt.pausing
@@ -642,9 +642,28 @@ export class Worker {
       .catch(report);
   }
 
+  /** Resolves when the next daemon would also apply the timeout. Rejects with CONFLICT. */
+  async extendTimeout(key: AttemptKey, extendedTimeoutMs: number): Promise<void> {
+    const [attempt, directory] = [this.#find(key), this.directoryOf(key)];
+    if (
+      !attempt ||
+      directory === undefined ||
+      !this.#executor?.extendTimeout(key, extendedTimeoutMs)
+    )
+      throw new MusterError('CONFLICT', 'the task is still starting, or is already being stopped');
+    attempt.assignment = { ...attempt.assignment, extendedTimeoutMs };
+    const pauses = { ...attempt.pauses, extendedTimeoutMs };
+    attempt.pauses = pauses;
+    const saved = attempt.pausing.then(() => this.#deps.directories.savePauses(directory, pauses));
+    attempt.pausing = saved.catch(() => {});
+    await saved;
+  }
+
   async #adopt(found: UnfinishedAttempt): Promise<void> {
     const { driver } = this.#deps;
-    const { assignment, directory, pauses, ending } = found;
+    const { directory, pauses, ending } = found;
+    const { extendedTimeoutMs } = pauses;
+    const assignment = { ...found.assignment, ...(extendedTimeoutMs && { extendedTimeoutMs }) };
     const attempt = this.#track(assignment);
     attempt.directory = directory;
     attempt.pauses = pauses;

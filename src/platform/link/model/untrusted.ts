@@ -29,6 +29,7 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'task_assign',
     'task_cancel',
     'task_preempt',
+    'timeout_request',
     'attempt_deleted',
     'volume_deleted',
     'cache_deleted',

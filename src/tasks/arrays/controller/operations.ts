@@ -27,6 +27,7 @@ import { waitMsMax } from '../../api/tasks.ts';
 import type { BlobAccess } from '../../controller/blob-access.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
+import { withRetryChanges } from '../../model/retry-changes.ts';
 import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
 import { resultsMax } from '../limits.ts';
 import {
@@ -166,14 +167,25 @@ export class ArrayOperations {
       await this.#deps.arrays.save({ ...array, cancelReason }, commit);
       return this.#view(this.#find(id));
     },
-    retry: async ({ id }, { caller, commit }) => {
+    retry: async ({ id, ...changes }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);
       const { failed, cancelled, next, endedAt } = this.#deps.arrays.progressOf(array);
       const isLeft = endedAt !== null && next < array.count;
       if (failed + cancelled === 0 && !isLeft) throw nothingFailed(array);
-      this.#deps.admission.check(['access', 'restart'], array.spec, { caller, work: array });
-      this.#deps.queue.checkPolicies(array.spec, array.owner);
-      const retried = { ...array, cancelReason: null, repeats: array.repeats + 1 };
+      const request = { caller, work: array };
+      const skipped = [
+        'defaults',
+        'validation',
+        ...(changes.resources ? [] : (['quota'] as const)),
+      ] as const;
+      const spec = this.#deps.admission.admit(
+        withRetryChanges(array.spec, changes),
+        request,
+        skipped,
+      );
+      this.#deps.admission.check(['restart'], spec, request);
+      this.#deps.queue.checkPolicies(spec, array.owner);
+      const retried = { ...array, spec, cancelReason: null, repeats: array.repeats + 1 };
       await this.#deps.arrays.save(retried, commit);
       return this.#view(this.#find(id));
     },
