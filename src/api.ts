@@ -20,6 +20,7 @@ import { programs, upgrades } from './install/api.ts';
 import { memory } from './memory/api.ts';
 import { nodes } from './nodes/api.ts';
 import { alerts } from './observability/alerts/api.ts';
+import { disks } from './observability/disks/api.ts';
 import { requests } from './observability/requests/api.ts';
 import { cluster } from './observability/status/api.ts';
 import type { Input, Output } from './platform/http/api/endpoint.ts';
@@ -51,6 +52,7 @@ export const apiResources = {
   certificates,
   cluster,
   controllers,
+  disks,
   events,
   files,
   grants,

@@ -12,6 +12,7 @@ import { memoryMessages } from './memory/model/link-messages.ts';
 import { inventoryMessages } from './nodes/inventory/model/link-messages.ts';
 import { lendingMessages } from './nodes/lending/model/link-messages.ts';
 import { alertMessages } from './observability/alerts/model/link-messages.ts';
+import { diskMessages } from './observability/disks/model/link-messages.ts';
 import { nodeLogMessages } from './observability/logs/model/link-messages.ts';
 import { coreMessages } from './platform/link/model/core-messages.ts';
 import { poolMessages } from './pools/model/link-messages.ts';
@@ -30,6 +31,7 @@ export const messageGroups = [
   backupMessages,
   blobMessages,
   controllerMessages,
+  diskMessages,
   gatewayMessages,
   identityMessages,
   imageMessages,

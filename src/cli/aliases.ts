@@ -38,7 +38,6 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['ls', 'ps'],
   ['members', 'nodes network members'],
   ['metrics', 'nodes metrics'],
-  ['prune', 'tasks prune'],
   ['retry', 'tasks retry'],
   ['share', 'system shares create'],
   ['submit', 'tasks submit'],
@@ -52,6 +51,9 @@ export function expandAlias(argv: readonly string[]): readonly string[] {
       !word.startsWith('-') && !['--format', '--cluster'].includes(argv[index - 1] ?? ''),
   );
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
+  // Docker's spellings.
+  if (argv[at] === 'system' && ['df', 'prune'].includes(argv[at + 1] ?? ''))
+    return argv.toSpliced(at, 1);
   const words = aliases.get(argv[at] ?? '')?.split(' ');
   return words ? argv.toSpliced(at, 1, ...words) : argv;
 }

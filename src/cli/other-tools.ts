@@ -25,6 +25,7 @@ export const equivalentCommands = table(`
   port port-forward: muster forward
   stats: muster nodes top
   info: muster status
+  images image: muster df --verbose
   sinfo: muster nodes
   srun: muster run
   salloc: muster run -it

@@ -23,6 +23,7 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
   ],
   ['nodes', () => import('../nodes/cli/commands.ts')],
   ['pools', () => import('../pools/cli/commands.ts')],
+  ['df prune', () => import('../observability/disks/cli/commands.ts')],
   ['usage', () => import('../tasks/usage/cli.ts')],
   ['policy', () => import('../policy/cli/commands.ts')],
   ['controllers promote', () => import('../controllers/cli/commands.ts')],
@@ -51,7 +52,7 @@ const sections = {
   'Start work:': 'run map deploy',
   'For any task, job array, service or project:': 'ps show logs why exec cp forward ssh wait stop',
   'Resources:': 'tasks arrays schedules services projects volumes secrets nodes mem',
-  'Cluster:': 'status admin',
+  'Cluster:': 'status df prune admin',
   'This machine:': 'setup up join down login doctor system',
 };
 

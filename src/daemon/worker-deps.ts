@@ -1,6 +1,7 @@
 /** Creates the real adapters that a worker needs. */
 
 import { existsSync } from 'node:fs';
+import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { workerArchives } from '../controllers/backups/archive-directory.ts';
 import { defaultTiming } from '../domain/tasks/timing.ts';
@@ -86,6 +87,10 @@ export async function createWorkerDeps(
       transferCap,
       clock,
     }),
+    async diskSpace() {
+      const { blocks, bavail, frsize } = await statfs(host.facts.attemptsDirectory);
+      return { total_bytes: blocks * frsize, free_bytes: bavail * frsize };
+    },
     imageIds: imageIdsIn(join(home, 'image-ids'), system.directories),
     transferCap,
     providers: localProviders(home, identity.nodeId, env, clock),

@@ -1,7 +1,6 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
 
 import type { Duplex, Readable, Writable } from 'node:stream';
-import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
 import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
@@ -11,6 +10,7 @@ import type { NetworkFeature, NetworkMode } from '../domain/runtimes/network-mod
 import type { OciFeature } from '../domain/runtimes/oci-features.ts';
 import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
+import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model/image-files.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
@@ -114,6 +114,29 @@ export interface NodeImages {
   find(name: string): Promise<HeldImage | null>;
   /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */
   pack(name: string): Promise<Readable>;
+  /** The name under which an image with this id was downloaded, if that is known. */
+  nameOf(id: string): Promise<string | undefined>;
+  /**
+   * Deletes the downloads of all other images. Later pulls wait until it has finished.
+   * @param remove Deletes the drivers' copies.
+   */
+  prune(needed: readonly NeededImage[], remove: (kept: KeptImages) => Promise<void>): Promise<void>;
+}
+
+/** An image that stored work refers to. */
+export interface NeededImage {
+  readonly name: string;
+  readonly account: string;
+  /** The SHA-256 of its archive or build context. */
+  readonly archive?: string;
+  readonly build?: BuildOptions;
+}
+
+export interface KeptImages {
+  /** As `downloadOf` and `buildId` return them. */
+  readonly ids: readonly string[];
+  /** For the images that an engine has pulled itself. */
+  readonly names: readonly string[];
 }
 
 /**

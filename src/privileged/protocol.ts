@@ -41,6 +41,7 @@ import type {
   RetainedAttempt,
   UnfinishedAttempt,
 } from '../storage/ports/attempt-directories.ts';
+import type { DiskEntry } from '../storage/ports/disk-usage.ts';
 
 const fields = <const Fields extends Record<string, TSchema>>(properties: Fields) =>
   Type.Object(properties, { additionalProperties: false });
@@ -312,6 +313,10 @@ export const privilegedOperations = {
   ).returns<void>(),
   'files.findRetained': operation(fields({ key })).returns<RetainedAttempt>(),
   'files.delete': operation(fields({ key })).returns<void>(),
+
+  // `DiskUsage`
+  'files.measure': operation(Nothing).returns<readonly DiskEntry[]>(),
+  'files.pruneImages': operation(fields({ ids: Texts, names: Texts })).returns<void>(),
 
   // `Terminals`. The body of the input is the keyboard, and the body of the output is the screen.
   'terminal.isMainCommand': operation(fields(terminalRequest)).returns<boolean>(),

@@ -26,7 +26,9 @@ import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
 import { withWorkDirectories } from '../storage/attempt-driver.ts';
+import { measureDirectories } from '../storage/disk-usage.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
+import type { DiskUsage } from '../storage/ports/disk-usage.ts';
 import { highestLevel } from '../worker/model/isolation-settings.ts';
 
 export interface Workloads {
@@ -37,6 +39,7 @@ export interface Workloads {
   terminalNames(): ReadonlySet<string>;
   readonly sharedDirectories: SharedDirectories;
   readonly volumeJobs: VolumeJobs;
+  readonly diskUsage: DiskUsage;
 }
 
 export interface WorkloadSettings {
@@ -92,6 +95,20 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
       clock,
       hostNetwork: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     }),
+    diskUsage: {
+      async measure() {
+        // A full disk often stops the engine, and the other sizes matter most then.
+        const images = (await container?.images?.list().catch(() => [])) ?? [];
+        return [
+          ...(await measureDirectories(home, attemptsDirectory)),
+          ...images.map(({ key, name, bytes }) => ({ path: `engine/${key}`, name, bytes })),
+        ];
+      },
+      async pruneImages(kept) {
+        await exec.pruneImages(kept.ids);
+        await container?.images?.prune(kept);
+      },
+    },
     sharedDirectories: new HostDirectories([home, attemptsDirectory]),
   };
 }

@@ -359,6 +359,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const active = (await root.list('active')).map((name) => join(this.#root, 'active', name));
     const attempts = [...active, ...this.#retainedWork.directories];
     await this.accounts.evictTrees(eviction, attempts, this.#clock.wallNow());
+    if (eviction.pressure === 'all' && this.#cancelEmptying) await this.#emptyTrash();
   }
 
   async summarize(directory: string): Promise<ExitSummary> {

@@ -17,11 +17,11 @@ import { lowDiskIdleMs } from '../storage/model/trees.ts';
 import type { AttemptDirectories, ReadLog } from '../storage/ports/attempt-directories.ts';
 import type { BlobSender, Blobs } from '../storage/ports/blobs.ts';
 import type { WorkFiles } from '../storage/ports/work-files.ts';
+import { cacheOf } from './model/cache-id.ts';
 import type { CurrentLending } from './model/executor.ts';
 import { allowedLevels } from './model/isolation-settings.ts';
 import type { AttemptHook } from './node/attempt-hook.ts';
 import { needsInput } from './node/hooks/inputs.ts';
-import { cacheOf } from './node/launch-spec.ts';
 import { LiveFiles } from './node/live-files.ts';
 import { RetainedFileSender } from './node/retained-files.ts';
 import { Worker } from './node/worker.ts';
@@ -121,6 +121,12 @@ export function tasksModule(
     }
   }
 
+  /** Deletes the cached inputs, synced directories and environments that no attempt needs. */
+  async function pruneCachedFiles(): Promise<void> {
+    await workFiles.evictTrees('all');
+    await cache.sweep(clock.wallNow() - lowDiskIdleMs, isNeeded);
+  }
+
   const module: NodeModule = {
     async start() {
       await cache.start();
@@ -167,7 +173,7 @@ export function tasksModule(
     onHeartbeat: () => void freeDiskSpace().then(() => metricsSampler.measure()),
     endWorkloads: () => worker.endAll(),
   };
-  return { ...module, worker, blobSender, applyLending };
+  return { ...module, worker, blobSender, applyLending, pruneCachedFiles };
 }
 
 /** Converts the lending state to the form that the executor uses. */

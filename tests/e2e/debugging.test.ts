@@ -262,6 +262,31 @@ describe('debugging', { skip }, () => {
     assert.equal((await node.muster(['wait', 'service/dev'])).exitCode, 1);
   });
 
+  for (const on of ['main', 'engine', 'rootless']) {
+    test(`${on}: prune frees unused images and caches, and keeps data and a stopped service's image`, async (t) => {
+      const unused = await makeImage(t, { files: { unused: '' } });
+      const fill = (path: string) => `head -c 3000000 /dev/urandom >${path}/file`;
+      await sh(`muster deploy kept-${on} --on ${on} --image ${image} --grace 1s -- sleep 600; muster stop kept-${on}
+        muster run --on ${on} --image ${unused} -- true
+        muster run --on ${on} --volume data-${on}:/data --cache pip -- sh -c '${fill('/data')}; ${fill('$XDG_CACHE_HOME/pip')}'`);
+      const large = async () => {
+        const items = await node.json<{ kind: string; bytes: number }[]>('df', '-v', '--on', on);
+        return items
+          .flatMap(({ kind, bytes }) =>
+            bytes > 500_000 && /^(image|volume|cache)$/.test(kind) ? kind : [],
+          )
+          .toSorted();
+      };
+      assert.deepEqual(await large(), ['cache', 'image', 'image', 'volume']);
+      assert.equal((await node.muster(['prune'])).exitCode, 2, 'needs a confirmation');
+      assert.match(
+        await sh(`muster prune --yes --on ${on} 2>&1`),
+        new RegExp(`Unused volumes: .*data-${on}`),
+      );
+      assert.deepEqual(await large(), ['image', 'volume']);
+    });
+  }
+
   test('the verbs accept a project', async () => {
     const service = {
       image: 'tool',

@@ -34,6 +34,7 @@ import {
   alertsModule,
   watchersModule,
 } from '../../observability/alerts/controller-module.ts';
+import { disksModule } from '../../observability/disks/controller-module.ts';
 import { TaskTelemetry } from '../../observability/export/controller.ts';
 import {
   type NodeLogsAdapters,
@@ -456,6 +457,7 @@ export function createControllerModules(
     inventory,
     cluster,
     nodeLogs,
+    disks: disksModule({ ...resources, nodeDirectory, links, tasks: dispatcher, accountOf }),
     requests: requestsModule(context, {
       access,
       nodeDirectory,

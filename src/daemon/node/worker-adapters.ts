@@ -9,6 +9,7 @@ import type { RegionFiles } from '../../memory/ports.ts';
 import type { InventoryAdapters } from '../../nodes/inventory/node-module.ts';
 import type { LendingAdapters } from '../../nodes/lending/node-module.ts';
 import type { WatcherModuleAdapters } from '../../observability/alerts/node-module.ts';
+import type { DiskAdapters } from '../../observability/disks/node-module.ts';
 import type { LinkAdapters } from '../../platform/link/node-module.ts';
 import type { VolumeAdapters } from '../../services/volumes/node-module.ts';
 import type { SleepModuleAdapters } from '../../sleep/node-module.ts';
@@ -23,6 +24,7 @@ export interface NodeWorkerDeps
     InventoryAdapters,
     LendingAdapters,
     RegistrationAdapters,
+    DiskAdapters,
     DriversAdapters,
     GatewayNodeAdapters,
     MemoryAdapters,
@@ -48,6 +50,7 @@ export type SystemAdapters = Pick<
   | 'isPortable'
   | 'driver'
   | 'directories'
+  | 'diskUsage'
   | 'workFiles'
   | 'probe'
   | 'gpus'

@@ -9,6 +9,7 @@ import { memoryModule } from '../../memory/node-module.ts';
 import { inventoryModule, probesModule } from '../../nodes/inventory/node-module.ts';
 import { lendingModule } from '../../nodes/lending/node-module.ts';
 import { watcherModule } from '../../observability/alerts/node-module.ts';
+import { disksModule } from '../../observability/disks/node-module.ts';
 import { nodeLogModule } from '../../observability/logs/node-module.ts';
 import { controllerClientModule, linkModule } from '../../platform/link/node-module.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
@@ -17,9 +18,9 @@ import { ephemeralModule } from '../../pools/node/ephemeral.ts';
 import { providersModule } from '../../pools/node/providers.ts';
 import type { Providers } from '../../pools/ports.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
-import { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
+import { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
 import { tasksModule } from '../../worker/node-module.ts';
 import { statusModule } from '../../worker/registration/node-module.ts';
 import { attemptHooks } from './attempt-hooks.ts';
@@ -128,6 +129,7 @@ export function createWorkerModules(
     inventory,
     gateway,
     memory,
+    disks: disksModule(context, adapters, tasks),
     nodeLog: nodeLogModule(context, { client }),
     backups: backupsModule(context, adapters, { client }),
     watcher: watcherModule(context, adapters),

@@ -215,6 +215,11 @@ export class ContainerDriver implements Driver {
     return await (this.#host.images ?? noEngine()).pullImage(...image);
   }
 
+  /** Absent without an engine. */
+  get images() {
+    return this.#host.images;
+  }
+
   async findImage(name: string): Promise<HeldImage | null> {
     return (await this.#host.images?.find(name)) ?? null;
   }

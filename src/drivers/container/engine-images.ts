@@ -8,16 +8,16 @@ import {
   isLoopbackRegistry,
   parseImageName,
 } from '../../domain/runtimes/image-reference.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { HeldImage } from '../../platform/link/ports.ts';
-import { type Download, downloadOf } from '../images/download.ts';
+import { buildId, type Download, downloadOf } from '../images/download.ts';
 import { throwImageNotFound, unusableImageError } from '../images/model/image-errors.ts';
 import { parsePullError } from '../images/model/registry-errors.ts';
 import { readImage } from '../images/unpack-image.ts';
-import { archiveOf, digestOf } from '../images/write-archive.ts';
-import type { ImageSource } from '../ports.ts';
+import { archiveOf } from '../images/write-archive.ts';
+import type { ImageSource, KeptImages } from '../ports.ts';
 import type { Engine } from './engine.ts';
 import { inspectUnlessKept } from './kept-container.ts';
 
@@ -25,6 +25,26 @@ import { inspectUnlessKept } from './kept-container.ts';
 const buildOutputLength = 700;
 const builderChatter =
   /^($|--->|Sending build context|Remov\w+ intermediate|DEPRECATED|Install the buildx|https:\/\/docs\.docker)/;
+
+interface OwnImage {
+  /** The engine's id. */
+  readonly id: string;
+  /** Muster's id, if the image has one. */
+  readonly key: string;
+  /** The argument for `rmi`. */
+  readonly handle: string;
+  readonly name?: string;
+  /** Includes the layers that it shares with other images. */
+  readonly bytes: number;
+}
+
+/** The file that marks an image as pulled by Muster, and holds its name. */
+const pullRecord = (id: string) => `pulled-${id.replace('sha256:', '')}`;
+
+function isSameName(...names: readonly [string, string]): boolean {
+  const [a, b] = names.map((name) => parseImageName(name));
+  return Boolean(a && b && canonicalImageName(a) === canonicalImageName(b));
+}
 
 /** The engine's local images, obtained from registries, other nodes and archive files. */
 export class EngineImages {
@@ -63,6 +83,7 @@ export class EngineImages {
     // Docker skips TLS verification for loopback registries by default. Podman needs a flag.
     const skipsTlsVerify =
       engine.program === 'podman' && reference && isLoopbackRegistry(reference);
+    const before = await idOf(engine, name);
     try {
       await engine.follow(
         ['pull', ...(skipsTlsVerify ? ['--tls-verify=false'] : []), name],
@@ -71,12 +92,48 @@ export class EngineImages {
       );
     } catch (error) {
       // Fall back to the local copy while the registry is unavailable.
-      const last = await idOf(engine, name);
-      if (last !== null) return last;
+      if (before !== null) return before;
       const output = toMusterError(error).details ?? '';
       throw (reference && parsePullError(reference, output)) ?? error;
     }
-    return (await idOf(engine, name)) ?? throwImageNotFound(name);
+    const id = (await idOf(engine, name)) ?? throwImageNotFound(name);
+    using records = Directory.open(this.#directory);
+    // A name that the machine's owner has pulled stays theirs.
+    if (id !== before && (before === null || records.stat(pullRecord(before))))
+      await records.writeFile(pullRecord(id), name, 0o600);
+    return id;
+  }
+
+  /** The images that Muster has loaded, built or pulled. */
+  async list(): Promise<readonly OwnImage[]> {
+    const engine = this.#engine;
+    using records = Directory.open(this.#directory);
+    const tags = await engine.request(['images', '--format', '{{.Repository}}:{{.Tag}}']);
+    const found: OwnImage[] = [];
+    for (const [, handle = '', key = ''] of tags.matchAll(
+      /(?:^|\/)(muster-image:([0-9a-f]{64}))$/gm,
+    )) {
+      const image = await engine.inspect('image', handle);
+      if (image) found.push({ id: image.Id, key, handle, bytes: image.Size });
+    }
+    for (const file of (await records.list()).filter((one) => one.startsWith(pullRecord('')))) {
+      const key = file.slice(pullRecord('').length);
+      const name = String((await records.read(file, 4096))?.bytes);
+      const image = await engine.inspect('image', key);
+      if (image === null) await records.remove(file);
+      else if ((image.RepoTags ?? []).every((tag) => isSameName(tag, name)))
+        found.push({ id: image.Id, key, handle: key, name, bytes: image.Size });
+    }
+    return found;
+  }
+
+  async prune({ ids, names }: KeptImages): Promise<void> {
+    const named = new Set<string | undefined>();
+    for (const name of names) named.add((await this.find(name))?.digest.replace('sha256:', ''));
+    // The engine refuses to delete an image that any container uses.
+    for (const { id, key, handle } of await this.list())
+      if (!ids.includes(key) && !named.has(id.replace('sha256:', '')))
+        await succeeds(this.#engine.request(['rmi', handle]));
   }
 
   async #loadOnce(
@@ -157,7 +214,7 @@ export class EngineImages {
     options: BuildOptions,
     onProgress: (progress: string) => void,
   ): Promise<string> {
-    const tag = musterTag(digestOf(JSON.stringify([context.sha256, options])));
+    const tag = musterTag(buildId(context.sha256, options));
     const known = await idOf(this.#engine, tag);
     if (known !== null) return known;
     onProgress('building the image');

@@ -1,6 +1,8 @@
 /** Stores the archive of an image in a file, without parsing it. */
+
 import { createHash, type Hash } from 'node:crypto';
 import { addAbortSignal, type Readable } from 'node:stream';
+import type { BuildOptions } from '../../domain/runtimes/build-options.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -35,8 +37,16 @@ export type Download = (
  */
 export function downloadOf({ archive, content }: ImageSource) {
   // With the file's own hash as its id, any image name with that digest would select the file.
-  if (archive) return { id: hashOf('archive', archive.sha256), download: downloadArchive(archive) };
+  if (archive) return { id: archiveId(archive.sha256), download: downloadArchive(archive) };
   return content && { id: contentId(content), download: downloadContent(content) };
+}
+
+export function archiveId(sha256: string): string {
+  return hashOf('archive', sha256);
+}
+
+export function buildId(contextSha256: string, options: BuildOptions): string {
+  return hashOf(JSON.stringify([contextSha256, options]));
 }
 
 export function contentId({ digest, scope }: ImageContent): string {

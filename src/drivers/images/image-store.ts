@@ -148,6 +148,16 @@ export class ImageStore {
     }
   }
 
+  /** Deletes every image that is not listed and that no attempt uses. */
+  async prune(keptIds: readonly string[]): Promise<void> {
+    using store = Directory.find(this.#directory);
+    if (store === undefined) return;
+    for (const id of await store.list('')) {
+      const isKept = id.endsWith('.new') || keptIds.includes(basename(id, containerSuffix));
+      if (!isKept && !(await isUsed(store, id))) await removeImage(store, id);
+    }
+  }
+
   /** Deletes unused images. */
   async #sweep(store: Directory): Promise<void> {
     const before =

@@ -16,6 +16,7 @@ import { runtimeFor } from '../model/runtimes.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
+import { createContainerNetwork } from '../oci/prepare-container.ts';
 import type {
   AttemptKey,
   Driver,
@@ -71,7 +72,6 @@ import {
   writeLease,
 } from './runner.ts';
 import { RunnerHomeSweep } from './runner-homes.ts';
-import { createContainerNetwork } from '../oci/prepare-container.ts';
 import { type NetworkSource, RunnerPool } from './runner-pool.ts';
 import type { Runtime } from './runtime.ts';
 import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
@@ -440,6 +440,11 @@ export class ExecDriver implements Driver {
     const id = await (runtime.images ?? this.#parts.host.images).pullImage(...image);
     await runtime.ready?.();
     return id;
+  }
+
+  async pruneImages(keptIds: readonly string[]): Promise<void> {
+    const { host, runtimes } = this.#parts;
+    for (const { images } of [host, ...runtimes]) await images?.prune(keptIds);
   }
 
   async launch(launch: Launch): Promise<void> {

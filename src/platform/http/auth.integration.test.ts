@@ -91,6 +91,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/blobs', 'submitter+node'],
   ['POST', '/api/v1/blobs/batch', 'submitter'],
   ['POST', '/api/v1/blobs/lookup', 'submitter', { hashes: [hash] }],
+  ['GET', '/api/v1/nodes/none/disk', 'operator'],
+  ['POST', '/api/v1/nodes/none/prune', 'operator', {}],
   ['GET', '/api/v1/files/prunable', 'operator'],
   ['POST', '/api/v1/files/prune', 'operator', {}],
   ['GET', '/api/v1/arrays', 'viewer'],

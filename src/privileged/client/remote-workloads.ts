@@ -22,6 +22,10 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     driver: new RemoteDriver(connection, clock, summaries),
     terminals,
     terminalNames: () => terminals.names,
+    diskUsage: {
+      measure: () => connection.call('files.measure', {}),
+      pruneImages: (kept) => connection.call('files.pruneImages', kept),
+    },
     volumeJobs: {
       run: async (job, body) => (await connection.call('driver.runVolumeJob', { job, body })).body,
     },

@@ -8,7 +8,7 @@ import { assertAttemptDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
-  const { directories, driver } = context.workloads;
+  const { directories, driver, diskUsage } = context.workloads;
   /** Kills an attempt that still has a reservation, so that removing its directory cannot hide it. */
   const endReservation = async (key: AttemptKey) => {
     if (!(await context.admission.isReserved(key))) return;
@@ -68,6 +68,8 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
         await directories.retire(key, keep);
       }
     },
+    'files.measure': () => diskUsage.measure(),
+    'files.pruneImages': (kept) => diskUsage.pruneImages(kept),
     'files.findRetained': ({ key }) => directories.findRetained(key),
     'files.delete': ({ key }) => directories.delete(key),
   };

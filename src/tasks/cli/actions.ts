@@ -10,6 +10,7 @@ import { columnsOf, viewOf, yesNo } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { retryWhileUnavailable } from '../../client/reconnecting.ts';
 import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
+import { formatDuration } from '../../lib/duration.ts';
 import { type ErrorCode, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';

@@ -119,6 +119,19 @@ export class CacheFiles {
     await this.remove([...expired].filter((file) => !needed.has(file)));
   }
 
+  /** Deletes the records and downloads of all other images. */
+  async prune(keptIds: readonly string[]): Promise<void> {
+    const needed = new Set<string>();
+    for (const id of keptIds) {
+      const image = await this.read('image', id);
+      if (image) for (const file of [`image-${id}`, ...filesOf(image.downloaded)]) needed.add(file);
+    }
+    const files = await readdir(this.directory).catch(() => []);
+    await this.remove(
+      files.filter((file) => /^(?!name-|manifests-)\w+-[\w-]+$/.test(file) && !needed.has(file)),
+    );
+  }
+
   async #newestFirst() {
     const entries: { file: string; mtimeMs: number }[] = [];
     for (const file of await readdir(this.directory)) {

@@ -10,8 +10,16 @@ import { MusterError, reworded, succeeds, toMusterError } from '../../../lib/err
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { HeldImage } from '../../../platform/link/ports.ts';
 import { runtimeFor } from '../../model/runtimes.ts';
-import type { Driver, ImageContent, ImageRequest, ImageSource, NodeImages } from '../../ports.ts';
-import { contentId, hashOf } from '../download.ts';
+import type {
+  Driver,
+  ImageContent,
+  ImageRequest,
+  ImageSource,
+  KeptImages,
+  NeededImage,
+  NodeImages,
+} from '../../ports.ts';
+import { archiveId, buildId, contentId, hashOf } from '../download.ts';
 import { throwImageNotFound, unusableImageError } from '../model/image-errors.ts';
 import { archiveOf, entriesOf } from '../write-archive.ts';
 import { CacheFiles, type Downloaded, filesOf } from './cache-files.ts';
@@ -21,6 +29,7 @@ import { SharedPulls, type Waiter } from './shared-pulls.ts';
 
 /** Stands in place of an account for images that a registry serves without credentials. */
 const publicHolder = 'public';
+const loginHolder = (account: string | undefined) => `login of ${account}`;
 /** Manifests for other nodes are fetched in the background, where no caller can cancel the request. */
 const manifestTimeoutMs = 60_000;
 const publicOnlyHint =
@@ -49,6 +58,7 @@ export class ImageCache implements NodeImages {
   readonly #files: CacheFiles;
   readonly #downloads: Downloads;
   readonly #pulls = new SharedPulls();
+  #pruning: Promise<unknown> | undefined;
 
   constructor(deps: ImageCacheDeps) {
     this.#deps = deps;
@@ -57,6 +67,7 @@ export class ImageCache implements NodeImages {
   }
 
   async pull(request: ImageRequest, onProgress: Waiter['onProgress']): Promise<string> {
+    if (this.#pruning) await this.#pruning;
     const { driver, transferCap, plainHttpRegistries } = this.#deps;
     const { name, isolationLevel, archive, build } = request;
     if (build) return await driver.pullImage(request, onProgress);
@@ -224,6 +235,45 @@ export class ImageCache implements NodeImages {
     return await this.#deps.driver.pullImage(source, () => {}).catch(() => undefined);
   }
 
+  async nameOf(id: string): Promise<string | undefined> {
+    return (await this.#files.read('image', id))?.name;
+  }
+
+  prune(
+    needed: readonly NeededImage[],
+    remove: (kept: KeptImages) => Promise<void>,
+  ): Promise<void> {
+    const pruning = (async () => {
+      const ids: string[] = [];
+      for (const image of needed) ids.push(...(await this.#possibleIds(image)));
+      const names = needed.flatMap(({ name }) => (parseImageName(name) ? name : []));
+      await remove({ ids: [...new Set(ids)], names: [...new Set(names)] });
+      await this.#files.prune(ids);
+    })();
+    this.#pruning = succeeds(pruning);
+    return pruning;
+  }
+
+  /** Every id that `pull` may have given the image, whichever credentials it used. */
+  async #possibleIds({ name, account, archive, build }: NeededImage): Promise<readonly string[]> {
+    if (archive !== undefined) return [build ? buildId(archive, build) : archiveId(archive)];
+    const reference = parseImageName(name);
+    if (!reference) return [];
+    const holders = [publicHolder, loginHolder(account), account];
+    const resolved = await Promise.all(
+      [undefined, ...holders].map((holder) => this.#files.read('name', nameKey(reference, holder))),
+    );
+    const repository = repositoryName(reference);
+    return [reference.digest, ...resolved].flatMap((digest) =>
+      digest
+        ? [
+            contentId({ digest }),
+            ...holders.map((holder) => contentId({ digest, scope: { repository, holder } })),
+          ]
+        : [],
+    );
+  }
+
   async find(name: string): Promise<HeldImage | null> {
     const found = await this.#locate(name);
     return found ? { digest: found.digest, sizeBytes: found.sizeBytes } : null;
@@ -310,7 +360,7 @@ function isScoped({ isPublicOnly, login }: ImageRequest): boolean {
 function credentialsOf({ isPublicOnly, login, account }: ImageRequest) {
   if (login === undefined)
     return isPublicOnly ? { login: null, holder: publicHolder } : { login, holder: 'machine' };
-  if (login.includes(':')) return { login, holder: `login of ${account}` };
+  if (login.includes(':')) return { login, holder: loginHolder(account) };
   throw new MusterError(
     'INVALID_ARGUMENT',
     'the secret for the registry must have the form USER:PASSWORD',

@@ -1,0 +1,115 @@
+/** Controller module that names what fills a node's disk, and decides what a prune must keep. */
+import { publicTitle } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { inputOfImage } from '../../domain/tasks/spec.ts';
+import type { NeededImage } from '../../drivers/ports.ts';
+import { succeeds } from '../../lib/errors.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
+import type { ControllerModule } from '../../platform/controller/module.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
+import { commitWith } from '../../platform/store/controller/collection.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
+import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
+import type { Volumes } from '../../services/volumes/controller.ts';
+import { cacheOf } from '../../worker/model/cache-id.ts';
+import { disks, type NodeDiskView } from './api.ts';
+import { bytesOf, classify, type DiskKind } from './model/kinds.ts';
+
+interface Deps extends TaskCreators {
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Pick<Links, 'request'>;
+  readonly tasks: DispatcherView;
+  readonly volumes: Volumes;
+  accountOf(this: void, owner: string): string;
+}
+
+export function disksModule(deps: Deps): ControllerModule {
+  const { nodeDirectory, links, tasks, volumes, services, arrays, schedules, accountOf } = deps;
+
+  /** All work that may yet start, on any node. A restart, a rollback or a failover then needs no registry. */
+  function* storedWork(): Iterable<{ readonly spec: TaskSpec; readonly owner: string }> {
+    for (const service of services.all)
+      for (const { spec, image } of [service, ...service.earlier.slice(0, 1)])
+        yield { spec: { ...spec, ...(image && { image }) }, owner: service.owner };
+    yield* arrays.unfinished();
+    yield* schedules.all;
+    yield* tasks.activeTasks();
+  }
+
+  function neededImages(): NeededImage[] {
+    const needed = new Map<string, NeededImage>();
+    for (const { spec, owner } of storedWork()) {
+      const { image: name, build } = spec;
+      if (name === undefined) continue;
+      const archive = spec.inputs?.findLast(({ path }) => path === inputOfImage(name))?.sha256;
+      const image = {
+        name,
+        account: accountOf(owner),
+        ...(archive && { archive }),
+        ...(build && { build }),
+      };
+      needed.set(JSON.stringify(image), image);
+    }
+    return [...needed.values()];
+  }
+
+  async function pruneCaches(nodeId: string): Promise<void> {
+    const needed = new Set<string>();
+    for (const { spec, owner } of storedWork())
+      for (const name of spec.caches ?? []) needed.add(`${accountOf(owner)}/${name}`);
+    for (const cache of volumes.caches) {
+      const { account, name } = cache;
+      if (cache.nodeId !== nodeId || needed.has(`${account}/${name}`)) continue;
+      // The node refuses if an attempt has just started with the cache.
+      if (await succeeds(links.request(nodeId, 'cache_deleted', { account, name })))
+        await volumes.removeCache(cache, commitWith());
+    }
+  }
+
+  function nameOf(kind: DiskKind, id: string): string | null {
+    const cache =
+      kind === 'cache' && volumes.caches.find(({ account, name }) => cacheOf(account, name) === id);
+    if (cache) return `${cache.owner}/${cache.name}`;
+    const task = kind === 'running task' && tasks.task(id);
+    if (task) return publicTitle(task.spec);
+    return (kind === 'image' ? id.slice(0, 12) : id) || null;
+  }
+
+  async function request(nameOrId: string, isPrune: boolean): Promise<NodeDiskView> {
+    const node = nodeDirectory.find(nameOrId);
+    if (isPrune) await pruneCaches(node.id);
+    const { usage } = await links.request(
+      node.id,
+      'disk_request',
+      isPrune ? { prune_except: neededImages() } : {},
+    );
+    if (usage === null) return { node: node.name, usage };
+    const groups = Map.groupBy(usage.entries, ({ path }) => JSON.stringify(classify(path)));
+    const items = [...groups.values()].map((entries) => {
+      const { kind, id } = classify(entries[0]?.path ?? '');
+      const isUnused =
+        kind === 'volume' &&
+        volumes.find(id)?.nodeId === node.id &&
+        specUsers(deps, 'volumes', id).next().done === true;
+      return {
+        kind,
+        name: entries[0]?.name ?? nameOf(kind, id),
+        bytes: bytesOf(entries),
+        is_unused: isUnused,
+      };
+    });
+    const { total_bytes, free_bytes } = usage;
+    return {
+      node: node.name,
+      usage: { total_bytes, free_bytes, items: items.toSorted((a, b) => b.bytes - a.bytes) },
+    };
+  }
+
+  return {
+    addEndpoints: (endpoints) =>
+      endpoints.add(disks, {
+        disk: ({ id }) => request(id, false),
+        prune: ({ id }) => request(id, true),
+      }),
+  };
+}
