@@ -69,6 +69,7 @@ const groups: readonly (readonly [title: string, entries: readonly Entry[]])[] =
 /** Pages without a navigation entry: their title, and the entry that is highlighted for them. */
 const secondaryPages = new Map<string, readonly [title: string, parent: string]>([
   ['hardware', ['Hardware', 'nodes']],
+  ['compare', ['Compare nodes', 'nodes']],
   ['members', ['Members', 'nodes']],
   ['requests', ['Request logs', 'events']],
   ['trust', ['Trust this cluster', 'settings']],

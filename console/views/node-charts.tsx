@@ -70,37 +70,48 @@ const recentGapMs = 60_000;
 /** Downsampled history changes slowly. */
 const downsampledPollMs = 30_000;
 
-export function NodeCharts({ nodeId }: { readonly nodeId: string }) {
+/** The time range in the URL. Without one, the charts show the recent samples. */
+export function selectedRange() {
   const range = historyRangeNames.find((name) => name === query.value.get('range'));
+  return range
+    ? { range, spanMs: historyRanges[range], gapMs: 1.5 * storedStepMs }
+    : { range, spanMs: recentMs, gapMs: recentGapMs };
+}
+
+export function RangeHeading({ as: Heading = 'h3' }: { readonly as?: 'h2' | 'h3' }) {
+  const { range } = selectedRange();
+  return (
+    <div class="chart-heading">
+      <Heading>{rangeLabels[range ?? '15m']}</Heading>
+      <select
+        aria-label="Time range"
+        value={range ?? '15m'}
+        onChange={({ currentTarget: { value } }) =>
+          setQuery({ range: value === '15m' ? null : value })
+        }
+      >
+        {Object.entries(rangeLabels).map(([name, label]) => (
+          <option key={name} value={name}>
+            {label}
+          </option>
+        ))}
+      </select>
+    </div>
+  );
+}
+
+export function NodeCharts({ nodeId }: { readonly nodeId: string }) {
+  const { range, spanMs, gapMs } = selectedRange();
   const input = { id: nodeId, ...(range && { range }) };
   const { data, error } = useEndpoint('GET /nodes/:id/metrics', input, range && downsampledPollMs);
   const history = data.value?.downsampled?.mean ?? data.value?.recent;
   return (
     <>
-      <div class="chart-heading">
-        <h3>{rangeLabels[range ?? '15m']}</h3>
-        <select
-          aria-label="Time range"
-          value={range ?? '15m'}
-          onChange={({ currentTarget: { value } }) =>
-            setQuery({ range: value === '15m' ? null : value })
-          }
-        >
-          {Object.entries(rangeLabels).map(([name, label]) => (
-            <option key={name} value={name}>
-              {label}
-            </option>
-          ))}
-        </select>
-      </div>
+      <RangeHeading />
       {history === undefined ? (
         <LoadingOrError error={error.value} />
       ) : (
-        <HistoryCharts
-          history={history}
-          spanMs={range ? historyRanges[range] : recentMs}
-          gapMs={range ? 1.5 * storedStepMs : recentGapMs}
-        />
+        <HistoryCharts history={history} spanMs={spanMs} gapMs={gapMs} />
       )}
     </>
   );

@@ -26,6 +26,7 @@ import {
 import { arrayHref } from './arrays.tsx';
 import { userText } from './hardware-row.ts';
 import { NodeCharts } from './node-charts.tsx';
+import { NodeDisk } from './node-disk.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
 import { ChangeTrust, GatewayButton, MapLocalUser } from './node-trust.tsx';
@@ -51,6 +52,7 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
       {node.gpus.length === 0 ? null : <NodeGpus nodeId={node.id} gpus={node.gpus} />}
       <NodeTasks nodeId={node.id} loads={node.loads} />
       <NodeFailure nodeId={node.id} />
+      <NodeDisk nodeId={node.id} />
       <NodeCharts nodeId={nodeId} />
       {node.lending === null ? null : (
         <NodeLending node={node} lending={node.lending} onChanged={refresh} />

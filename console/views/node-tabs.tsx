@@ -4,6 +4,7 @@ import { segments } from '../api/location.ts';
 const tabs = [
   ['nodes', 'Allocation'],
   ['hardware', 'Hardware'],
+  ['compare', 'Compare'],
   ['members', 'Gossip'],
 ] as const;
 

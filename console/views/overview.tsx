@@ -1,10 +1,10 @@
-/** The Overview page: health, free capacity, GPU users, running work and the cluster map. */
+/** The Overview page: health, usage, applications, GPU users, running work and the cluster map. */
 import { CircleCheck, TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import type { NodeView } from '../../src/client/client.ts';
 import { gpuStatusOf, isDiskFull, isDown } from '../../src/nodes/inventory/model/node-columns.ts';
 import { request } from '../api/api.ts';
-import { useLive } from '../api/live.ts';
+import { useEndpoint, useLive } from '../api/live.ts';
 import {
   type HardwareRow,
   type LiveNodePage,
@@ -51,10 +51,11 @@ export function Overview() {
       <div class="cards">
         <Attention totals={data.totals} />
         <RunningNow rowsMax={listRowsMax} />
+        <Applications />
       </div>
       {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
-      <Survival />
       <ClusterMap {...data} />
+      <Survival />
     </main>
   );
 }
@@ -62,24 +63,63 @@ export function Overview() {
 type Totals = Pick<LiveNodePage, 'totals'>;
 
 function Capacity({ totals }: Totals) {
+  const { nodes, cpus, gpus, memory_bytes: memory } = totals;
   const figures = [
-    ['Nodes online', totals.nodes_online, totals.nodes, count],
-    ['Free CPUs', totals.cpus_free, totals.cpus, count],
-    ['Free RAM', totals.memory_free_bytes, totals.memory_bytes, size],
-    ['Free GPUs', totals.gpus_free, totals.gpus, count],
+    ['Nodes online', totals.nodes_online, nodes, count(totals.nodes_online), `/ ${count(nodes)}`],
+    [
+      'CPU usage',
+      totals.cpus_used,
+      cpus,
+      percent((100 * totals.cpus_used) / (cpus || 1)),
+      `${count(totals.cpus_free)} of ${count(cpus)} unreserved`,
+    ],
+    [
+      'RAM usage',
+      totals.memory_used_bytes,
+      memory,
+      size(totals.memory_used_bytes),
+      `/ ${size(memory)}`,
+    ],
+    ['Fullest disk', totals.disk_usage_max, 100, percent(totals.disk_usage_max), 'used'],
+    ['Free GPUs', totals.gpus_free, gpus, count(totals.gpus_free), `/ ${count(gpus)}`],
   ] as const;
   return (
     <section class="figures" aria-label="Capacity">
-      {figures.map(([label, value, total, format]) => (
-        <div key={label} class="card">
-          <span class="muted">{label}</span>
-          <p>
-            <b>{format(value)}</b> <span class="muted">/ {format(total)}</span>
-          </p>
-          <meter value={value} max={total || 1} aria-label={label} />
-        </div>
-      ))}
+      {figures.map(([label, value, total, figure, note]) =>
+        total === 0 ? null : (
+          <div key={label} class="card">
+            <span class="muted">{label}</span>
+            <p>
+              <b>{figure}</b> <span class="muted">{note}</span>
+            </p>
+            <meter value={value} max={total} aria-label={label} />
+          </div>
+        ),
+      )}
     </section>
+  );
+}
+
+/** Links to the services that have a URL. */
+function Applications() {
+  const services = useEndpoint('GET /services').data.value?.items ?? [];
+  const linked = services.filter(({ url }) => url !== null);
+  if (linked.length === 0) return null;
+  return (
+    <Card title="Applications">
+      <ul class="plain applications">
+        {linked.slice(0, listRowsMax).map(({ name, url, state }) => (
+          <li key={name}>
+            <a href={`/services/${name}`}>{name}</a>
+            <a href={url ?? ''} target="_blank" rel="noreferrer">
+              {url?.replace('https://', '')}
+            </a>
+            <State state={state} />
+          </li>
+        ))}
+      </ul>
+      <More total={linked.length} shown={listRowsMax} href="/services" />
+    </Card>
   );
 }
 
@@ -196,14 +236,15 @@ function Gpus({ totals }: Totals) {
   );
 }
 
-/** One tile per node, with its reserved resources and its tasks. The busiest nodes come first. */
+/** One tile per node, with its usage and its tasks. The busiest nodes come first. */
 function ClusterMap({ nodes, totals }: LiveNodePage) {
   const { data } = useTaskPage({ state: 'assigned,running' }, { page: 1, pageSize: mapTasksMax });
   const tasksByNode = Map.groupBy(data?.items ?? [], ({ node }) => node);
   return (
     <section aria-label="Cluster map">
       <h2>
-        Cluster map <small class="muted">Bars show reserved resources.</small>
+        Cluster map{' '}
+        <small class="muted">Bars show measured usage, and marks show reservations.</small>
       </h2>
       <ul class="plain tiles">
         {nodes.map((node) => {
@@ -216,9 +257,17 @@ function ClusterMap({ nodes, totals }: LiveNodePage) {
                 </a>
                 <NodeState node={node} />
               </div>
-              <Reserved label="CPU" value={node.cpus_reserved} total={node.cpus} />
-              <Reserved label="RAM" value={node.memory_reserved_bytes} total={node.memory_bytes} />
-              <Reserved label="GPU" value={node.gpus_reserved} total={node.gpu_count} />
+              <Usage
+                label="CPU"
+                used={node.cpu_usage}
+                reserved={(100 * node.cpus_reserved) / node.cpus}
+              />
+              <Usage
+                label="RAM"
+                used={node.memory_usage}
+                reserved={(100 * node.memory_reserved_bytes) / node.memory_bytes}
+              />
+              <Usage label="Disk" used={node.disk_usage} />
               <div class="chips">
                 {tasks.map((task) => (
                   <a key={task.id} href={`/tasks/${task.id}`}>
@@ -239,20 +288,29 @@ function ClusterMap({ nodes, totals }: LiveNodePage) {
   );
 }
 
-function Reserved({
+/** Both values are percentages. */
+function Usage({
   label,
-  value,
-  total,
+  used,
+  reserved = 0,
 }: {
   readonly label: string;
-  readonly value: number;
-  readonly total: number;
+  readonly used: number | null;
+  readonly reserved?: number;
 }) {
-  if (total === 0) return null;
+  const mark = `${Math.min(reserved, 100)}%`;
   return (
-    <div class="reserved muted">
-      {label} <meter value={value} max={total} aria-label={`${label} reserved`} />
-      <span>{percent((100 * value) / total)}</span>
+    <div class="usage-bar muted">
+      {label}
+      <div>
+        <meter value={used ?? 0} max={100} aria-label={`${label} usage`} />
+        {reserved > 0 ? (
+          <svg role="img" aria-label={`${percent(reserved)} reserved`}>
+            <line x1={mark} x2={mark} y1="0" y2="100%" />
+          </svg>
+        ) : null}
+      </div>
+      <span>{percent(used)}</span>
     </div>
   );
 }

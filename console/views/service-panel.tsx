@@ -1,4 +1,5 @@
 /** The detail panel of a service. */
+
 import { useSignal } from '@preact/signals';
 import type { ServiceView } from '../../src/client/client.ts';
 import { describeAccess } from '../../src/gateway/model/access-text.ts';
@@ -17,6 +18,7 @@ import { duration, sanitise, size, timestamp } from '../model/format.ts';
 import { emptyForm, specOf } from '../model/task-form.ts';
 import { GatewaySettingsForm } from './gateway-fields.tsx';
 import { GrantsButton } from './grants.tsx';
+import { ServiceCharts } from './service-charts.tsx';
 import { TaskLog } from './task-log.tsx';
 
 /** A service's actions and properties, with tabs for replicas, logs, requests and updates. */
@@ -103,6 +105,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
         ))}
       </nav>
       {tab === 'replicas' ? <Replicas tasks={tasks} /> : null}
+      {tab === 'charts' ? <ServiceCharts service={service} /> : null}
       {tab === 'log' ? <ServiceLog service={service} /> : null}
       {tab === 'requests' ? <AccessLog service={name} /> : null}
       {tab === 'gateway' ? (
@@ -131,6 +134,7 @@ export function ServiceLink({ url }: { readonly url: string | null }) {
 const tabs = [
   ['replicas', 'Replicas'],
   ['log', 'Logs'],
+  ['charts', 'Charts'],
   ['requests', 'Requests'],
   ['gateway', 'Gateway'],
   ['change', 'Update'],

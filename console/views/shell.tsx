@@ -31,6 +31,7 @@ import { Tasks } from './tasks.tsx';
 const Controllers = lazy(async () => (await import('./controllers.tsx')).Controllers);
 const Schedules = lazy(async () => (await import('./schedules.tsx')).Schedules);
 const Volumes = lazy(async () => (await import('./volumes.tsx')).Volumes);
+const CompareNodes = lazy(async () => (await import('./compare-nodes.tsx')).CompareNodes);
 const Members = lazy(async () => (await import('./members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
 const Policies = lazy(async () => (await import('./policies.tsx')).Policies);
@@ -115,6 +116,7 @@ const plainPages = new Map<string, ComponentType>([
   ['pools', Pools],
   ['policies', Policies],
   ['members', Members],
+  ['compare', CompareNodes],
 ]);
 
 function View({ view, id }: { readonly view: string; readonly id: string | undefined }) {

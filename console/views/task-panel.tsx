@@ -1,15 +1,18 @@
 /** The detail panel of a task. */
+import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
+import { parseDuration } from '../../src/lib/duration.ts';
 import { checkpointText } from '../../src/tasks/checkpoints/model/checkpoint-text.ts';
 import { estimateText } from '../../src/tasks/model/estimate-text.ts';
 import { call, request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
 import { useAction } from '../api/use-action.ts';
-import { ConfirmButton } from '../components/dialog.tsx';
+import { ConfirmButton, Dialog, DialogButton } from '../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { Form, TextField } from '../components/form.tsx';
 import { Panel, PropertyList } from '../components/panel.tsx';
 import { State, Verdict } from '../components/state.tsx';
 import { Summary } from '../components/summary.tsx';
@@ -113,6 +116,34 @@ function tabsOf({
   return tabs.filter(([key]) => (key !== 'files' || hasFiles) && (key !== 'receipt' || hasReceipt));
 }
 
+function ExtendTimeout({
+  task,
+  onClose,
+}: {
+  readonly task: TaskView;
+  readonly onClose: () => void;
+}) {
+  const timeout = useSignal('');
+  const submit = async () => {
+    await request('POST /tasks/:id/timeout', {
+      id: task.id,
+      timeout_ms: parseDuration(timeout.value.trim()),
+    });
+    onClose();
+  };
+  return (
+    <Dialog title="Extend the timeout" onClose={onClose}>
+      <Form action="Extend" cancel="Cancel" onSubmit={submit} onCancel={onClose}>
+        <TextField
+          label="New timeout"
+          value={timeout}
+          hint={`In total, such as 12h. It is now ${duration(task.timeout_ms ?? 0)}.`}
+        />
+      </Form>
+    </Dialog>
+  );
+}
+
 function TaskActions({
   task,
   onChanged,
@@ -137,6 +168,11 @@ function TaskActions({
           {task.checkpoint?.saved_at && task.state !== 'completed' ? 'Resume' : 'Run again'}
         </button>
       ) : null}
+      {task.timeout_ms === undefined ? null : (
+        <DialogButton label="Extend timeout…" onClosed={onChanged}>
+          {(onClose) => <ExtendTimeout task={task} onClose={onClose} />}
+        </DialogButton>
+      )}
       {task.spec === undefined ? null : (
         <button type="button" onClick={() => task.spec && editAndRun(task.spec)}>
           Edit and run…

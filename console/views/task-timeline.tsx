@@ -67,7 +67,7 @@ function currentAttempt(task: TaskView): readonly TaskView[] {
   return task.state === 'assigned' ? [{ ...task, started_at: null }] : [];
 }
 
-const charts = [
+export const usageCharts = [
   ['CPU (100 % is one core)', 'cpu_percent', chartUnits.cores],
   ['Memory', 'memory_bytes', chartUnits.bytes],
   ['GPU memory', 'gpu_memory_bytes', chartUnits.bytes],
@@ -105,7 +105,7 @@ function UsageCharts({ taskId }: { readonly taskId: string }) {
     }));
   return (
     <div class="charts">
-      {charts
+      {usageCharts
         .filter(([, field]) => samples.some((sample) => sample[field] !== null))
         .map(([title, field, unit]) => (
           <Chart key={title} {...{ title, times, unit }} lines={linesOf(field)} />

@@ -60,7 +60,7 @@ test('every page in the navigation is accessible and fits the screen', async () 
 
 test('tabs with wide tables are accessible and fit the screen', async () => {
   assert.deepEqual(
-    await scanPaths('#content', ['/hardware', '/settings/keys', '/settings/audit']),
+    await scanPaths('#content', ['/hardware', '/compare', '/settings/keys', '/settings/audit']),
     [],
   );
 });

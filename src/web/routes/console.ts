@@ -13,6 +13,7 @@ const consolePaths = [
   '/',
   '/overview',
   '/hardware',
+  '/compare',
   '/arrays',
   '/schedules',
   '/volumes',

@@ -68,6 +68,11 @@ export const noTotals = {
   nodes_available: 0,
   cpus: 0,
   cpus_free: 0,
+  /** Measured on the online nodes, including programs outside Muster. So is `memory_used_bytes`. */
+  cpus_used: 0,
+  memory_used_bytes: 0,
+  /** The percentage used of the fullest disk. */
+  disk_usage_max: 0,
   memory_bytes: 0,
   memory_free_bytes: 0,
   gpus: 0,
@@ -89,6 +94,9 @@ export function nodeTotals(nodes: readonly ListedNodeWithGpus[]): NodeTotals {
     const free = freeCapacityOf(node) ?? { cpus: 0, bytes: 0 };
     if (node.state === 'online') {
       totals.nodes_online += 1;
+      totals.cpus_used += (node.cpus * (node.cpu_usage ?? 0)) / 100;
+      totals.memory_used_bytes += (node.memory_bytes * (node.memory_usage ?? 0)) / 100;
+      totals.disk_usage_max = Math.max(totals.disk_usage_max, node.disk_usage ?? 0);
       totals.network_bytes_per_s += node.muster_network_bytes_per_s ?? 0;
     }
     totals.nodes_available += Number(free.cpus > 0);
