@@ -110,4 +110,6 @@ export type {
 export type { BatchOperation } from './remote-memory.ts';
 export { type SyncOptions, type SyncResult, syncDirectory } from './sync/sync-directory.ts';
 export { TableMirror } from './table-mirror.ts';
+export { type TaskOptions, taskSpec } from './task-options.ts';
 export type { ListPage } from './transport.ts';
+export { findConnectableTask } from './workloads.ts';

@@ -31,6 +31,7 @@ _FAILOVER_PAUSE_SECONDS = 0.25
 _RATE_LIMIT_SECONDS = 600.0
 #: How long a client keeps waiting for work while the node or the controller is unreachable.
 UNREACHABLE_SECONDS = 600.0
+_RECONNECT_SECONDS = 1.0
 #: The longest long-poll timeout that a node accepts.
 _WAIT_MS_MAX = 60_000
 #: After one of these errors, the server may or may not have processed the request.
@@ -58,6 +59,10 @@ class MusterError(Exception):
         self.details = details
         self.suggestion = suggestion
 
+    @classmethod
+    def from_json(cls, fields: Mapping[str, Any]) -> "MusterError":
+        return cls(fields["error_code"], fields["message"], fields.get("details"), fields.get("suggestion"))
+
     @property
     def is_transient(self) -> bool:
         """Whether the node was unreachable or slow, so that the same request may succeed later."""
@@ -70,7 +75,15 @@ class MusterError(Exception):
 class Api:
     """Calls one node's API. The connection pool grows to the peak number of concurrent calls."""
 
-    def __init__(self, server: Optional[str], api_key: Optional[str], home: Optional[str], timeout: float) -> None:
+    def __init__(
+        self,
+        timeout: float,
+        *,
+        socket_path: str = "",
+        server: Optional[str] = None,
+        api_key: Optional[str] = None,
+        ca_file: Optional[str] = None,
+    ) -> None:
         self._timeout = timeout
         self._headers: dict[str, str] = {}
         # Tasks join the W3C trace of this process. The server validates the values.
@@ -81,8 +94,8 @@ class Api:
         self._context: Optional[ssl.SSLContext] = None
         self._idle: list[http.client.HTTPConnection] = []
         self._pid = os.getpid()
+        self._socket_path = socket_path
         if server is None:
-            self._socket_path = os.path.join(home or _default_home(), "muster.sock")
             return
         if not api_key:
             raise MusterError(
@@ -90,13 +103,12 @@ class Api:
                 "a remote server requires an API key",
                 suggestion="create a key with `muster keys create` and set MUSTER_API_KEY",
             )
-        self._socket_path = ""
         parts = urlsplit(server if "://" in server else "https://" + server)
         if parts.scheme != "https" or not parts.hostname:
             raise MusterError("INVALID_CONFIG", "invalid server address", server, "use https://HOST:PORT")
         self._host, self._port = parts.hostname, parts.port or _DEFAULT_PORT
         self._headers["authorization"] = "Bearer " + api_key.strip()
-        self._context = self._fetch_ca(api_key)
+        self._context = _read_ca(ca_file, api_key) if ca_file else self._fetch_ca(api_key)
 
     def json(
         self,
@@ -213,6 +225,38 @@ class Api:
         finally:
             connection.close()
 
+    def events(
+        self, path: str, query: Mapping[str, Any], after: Optional[str], prefix: str = "/api/v1"
+    ) -> Iterator[dict[str, str]]:
+        """Yields the fields of each server-sent event of one connection, including heartbeats."""
+        headers = {"accept": "text/event-stream", **({} if after is None else {"last-event-id": after})}
+        with self.open(path, query, headers, prefix) as response:
+            message: dict[str, str] = {}
+            for line in response:
+                name, _, value = line.decode(errors="replace").rstrip("\r\n").partition(":")
+                if line in (b"\n", b"\r\n"):
+                    yield message
+                    message = {}
+                else:
+                    message[name] = value.removeprefix(" ")
+        raise MusterError("UNAVAILABLE", "the event stream has ended")
+
+    def follow(
+        self, path: str, query: Mapping[str, Any], after: Optional[str], prefix: str = "/api/v1"
+    ) -> Iterator[dict[str, str]]:
+        """Like ``events``, but resumes after a lost connection, and therefore never ends."""
+        last_response = time.monotonic()
+        while True:
+            try:
+                for message in self.events(path, query, after, prefix):
+                    after = message.get("id", after)
+                    yield message
+                    last_response = time.monotonic()
+            except MusterError as error:
+                if not error.is_transient or time.monotonic() - last_response > UNREACHABLE_SECONDS:
+                    raise
+            time.sleep(_RECONNECT_SECONDS)
+
     def submit(self, task: Mapping[str, Any]) -> Any:
         """Submits a task with a new idempotency key, so that a retry creates no duplicate."""
         return self.json("POST", "/tasks", task, headers={"idempotency-key": str(uuid.uuid4())})
@@ -251,7 +295,7 @@ class Api:
             self._idle.pop().close()
 
     def stream(self, path: str, query: Mapping[str, Any]) -> Stream:
-        """Opens a stream to a task's port. Raises MusterError."""
+        """Opens a WebSocket. Raises MusterError."""
         connection = self._connect(self._timeout)
         try:
             status, payload = upgrade(connection, f"/api/v1{path}?{urlencode(query)}", self._headers)
@@ -273,7 +317,7 @@ class Api:
             return MusterError("TIMEOUT", "the request to the node timed out", self._address)
         suggestion = None
         if self._socket_path:
-            suggestion = "start a node with `muster up`, or set MUSTER_SERVER and MUSTER_API_KEY"
+            suggestion = "start a node with `muster up`, run `muster login`, or set MUSTER_SERVER and MUSTER_API_KEY"
         return MusterError("UNAVAILABLE", "the node cannot be reached", f"{self._address}: {error}", suggestion)
 
     @property
@@ -294,16 +338,30 @@ class Api:
             raise self._unreachable(error) from error
         finally:
             connection.close()
-        for pem in re.findall(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", text, re.S):
-            digest = hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).digest()
-            if digest[:_FINGERPRINT_BYTES] == expected:
-                return tls_context_for(pem)
+        if context := _pinned_context(text, expected):
+            return context
         raise MusterError(
             "UNAUTHENTICATED",
             "the API key belongs to a different cluster",
             f"{self._address} has a different CA",
             "check MUSTER_SERVER, or create a new key with `muster keys create`",
         )
+
+
+def _pinned_context(certificates: str, fingerprint: bytes) -> Optional[ssl.SSLContext]:
+    for pem in re.findall(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", certificates, re.S):
+        if hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).digest()[:_FINGERPRINT_BYTES] == fingerprint:
+            return tls_context_for(pem)
+    return None
+
+
+def _read_ca(path: str, api_key: str) -> ssl.SSLContext:
+    """With any CA but the cluster's own, the server's host name is also checked."""
+    try:
+        with open(path, encoding="ascii", errors="replace") as file:
+            return _pinned_context(file.read(), _fingerprint_of(api_key)) or ssl.create_default_context(cafile=path)
+    except (OSError, ValueError) as error:
+        raise MusterError("INVALID_CONFIG", "cannot read the CA file", str(error), "check MUSTER_CA_FILE") from None
 
 
 class _Body:
@@ -367,16 +425,6 @@ def segment(text: str) -> str:
     return quote(text, safe="")
 
 
-def _default_home() -> str:
-    home = os.environ.get("MUSTER_HOME")
-    if home:
-        return home
-    if hasattr(os, "getuid") and os.getuid() == 0:
-        return "/var/lib/muster"
-    data = os.environ.get("XDG_DATA_HOME", "")
-    return (data if data.startswith("/") else os.path.expanduser("~/.local/share")) + "/muster"
-
-
 def _fingerprint_of(api_key: str) -> bytes:
     """Extracts the CA fingerprint from ``mk1_<fingerprint>_<id>_<secret>``, whose parts are base32."""
     parts = api_key.strip().lower().split("_")
@@ -396,8 +444,7 @@ def _fingerprint_of(api_key: str) -> bytes:
 
 def _decode_error(status: int, payload: bytes) -> MusterError:
     try:
-        fields = json.loads(payload)
-        return MusterError(fields["error_code"], fields["message"], fields.get("details"), fields.get("suggestion"))
+        return MusterError.from_json(json.loads(payload))
     except (ValueError, KeyError, TypeError):
         return MusterError(
             "INTERNAL", f"unexpected HTTP status {status}", suggestion="check that the server is a Muster node"

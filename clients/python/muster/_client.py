@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from functools import partial
 from types import TracebackType
 from typing import (
@@ -23,6 +22,7 @@ from typing import (
 from ._api import Api, MusterError
 from ._arrays import JobArrays
 from ._cluster import Events, Nodes
+from ._credentials import find_api
 from ._executor import Executor
 from ._functions import Calls, Functions
 from ._memory import Memory, MemoryNode, Region
@@ -41,16 +41,16 @@ def connect(
     server: Optional[str] = None,
     api_key: Optional[str] = None,
     *,
+    cluster: Optional[str] = None,
     home: Optional[str] = None,
     timeout: float = 60.0,
 ) -> "Client":
-    """Creates a client for a remote ``server``, or for the local node if no server is set.
+    """Creates a client. Without arguments, it uses the same cluster and credentials as the ``muster`` command.
 
-    ``server`` and ``api_key`` default to MUSTER_SERVER and MUSTER_API_KEY. ``home`` overrides the local node's
-    data directory. ``timeout`` is the response timeout in seconds. Raises MusterError.
+    ``cluster`` names a cluster that ``muster login`` has saved. ``home`` overrides the local node's data directory.
+    ``timeout`` is the response timeout in seconds. Raises MusterError.
     """
-    server = server or (None if home else os.environ.get("MUSTER_SERVER"))
-    return Client(Api(server, api_key or os.environ.get("MUSTER_API_KEY"), home, timeout), timeout)
+    return Client(find_api(server, api_key, home, cluster, timeout), timeout)
 
 
 class Client:
@@ -206,9 +206,18 @@ class Client:
         return calls.results()
 
     def run(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> _Result:
-        """Calls a function on a cluster node and returns its result. Use ``map`` or ``executor`` for options."""
+        """Calls a function on a cluster node and returns its result. Use ``remote`` for options."""
         call = partial(function, *arguments, **named)
         return Calls(self._functions, call, [()], {}, workers=1).result()
+
+    def remote(self, function: Callable[..., _Result], /, **options: Unpack[NamedTaskOptions]) -> Callable[..., _Result]:
+        """Returns a function that is like ``run``, with options: ``cluster.remote(train, gpus=1)(epochs=3)``."""
+
+        def call(*arguments: Any, **named: Any) -> _Result:
+            bound = partial(function, *arguments, **named)
+            return Calls(self._functions, bound, [()], spec_of(self._api, options), workers=1).result()
+
+        return call
 
     def executor(
         self,

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import json
-import time
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import Any, Iterator, Literal, Optional
 
-from ._api import UNREACHABLE_SECONDS, Api, MusterError, segment
+from ._api import Api, segment
 
 EventKind = Literal["node", "task", "alert", "cluster"]
-_RECONNECT_SECONDS = 1.0
 
 
 @dataclass(frozen=True)
@@ -87,34 +85,13 @@ class Events:
         """
         if after is None:
             # The iterator connects only at its first use, so record the current position now.
-            after = next(self._messages(kind, None))["id"]
+            after = next(self._api.events("/stream/events", {"kind": kind}, None, prefix=""))["id"]
         return self._follow(kind, after)
 
     def _follow(self, kind: Optional[str], after: str) -> Iterator[Event]:
-        last_response = time.monotonic()
-        while True:
-            try:
-                for message in self._messages(kind, after):
-                    last_response, after = time.monotonic(), message.get("id", after)
-                    if message.get("event") == "event":
-                        yield _event_of(json.loads(message["data"]))
-                    elif message.get("event") == "gap":
-                        yield Event(after, datetime.now().astimezone(), "gap")
-            except MusterError as error:
-                if not error.is_transient or time.monotonic() - last_response > UNREACHABLE_SECONDS:
-                    raise
-            time.sleep(_RECONNECT_SECONDS)
-
-    def _messages(self, kind: Optional[str], after: Optional[str]) -> Iterator[dict[str, str]]:
-        """Yields the fields of each server-sent event, including heartbeats."""
-        headers = {"accept": "text/event-stream", **({} if after is None else {"last-event-id": after})}
-        with self._api.open("/stream/events", {"kind": kind}, headers, prefix="") as response:
-            message: dict[str, str] = {}
-            for line in response:
-                name, _, value = line.decode(errors="replace").rstrip("\r\n").partition(":")
-                if line in (b"\n", b"\r\n"):
-                    yield message
-                    message = {}
-                else:
-                    message[name] = value.removeprefix(" ")
-        raise MusterError("UNAVAILABLE", "the event stream has ended")
+        for message in self._api.follow("/stream/events", {"kind": kind}, after, prefix=""):
+            after = message.get("id", after)
+            if message.get("event") == "event":
+                yield _event_of(json.loads(message["data"]))
+            elif message.get("event") == "gap":
+                yield Event(after, datetime.now().astimezone(), "gap")

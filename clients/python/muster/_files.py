@@ -45,7 +45,7 @@ def upload(api: Api, inputs: Any) -> list[dict[str, Any]]:
             if files.setdefault(path, source) != source:
                 raise MusterError("INVALID_ARGUMENT", f"two inputs have the path {path}", f"{files[path]} and {source}")
             if len(files) > _FILES_MAX:
-                suggestion = "pack them into an archive, or use `muster run --sync`"
+                suggestion = "pack them into an archive, or use sync=True"
                 raise MusterError("INVALID_ARGUMENT", f"the inputs have more than {_FILES_MAX} files", None, suggestion)
     if len(files) + len(layout) > _FILES_MAX:
         # At the limit, list only the directories that no other entry implies.
@@ -96,14 +96,19 @@ def _upload_file(api: Api, local: Path) -> dict[str, Any]:
     if not stat.S_ISREG(mode):
         raise MusterError("INVALID_ARGUMENT", f"the input {local} is not a regular file")
     with open(local, "rb") as file:
-        digest, size = _hash(file)
-        try:
-            api.call("HEAD", "/blobs/" + digest)
-        except MusterError:
-            # If the failure has another cause than a missing file, the upload reports it.
-            headers = {"content-length": str(size), "content-type": "application/octet-stream"}
-            api.call("PUT", "/blobs/" + digest, _Content(file, size), headers=headers, timeout=_UPLOAD_SECONDS)
-    return {"sha256": digest, "size_bytes": size, "mode": mode & 0o777, "modified_at_ms": status.st_mtime_ns // 10**6}
+        return {**upload_blob(api, file), "mode": mode & 0o777, "modified_at_ms": status.st_mtime_ns // 10**6}
+
+
+def upload_blob(api: Api, file: IO[bytes]) -> dict[str, Any]:
+    """Sends the content unless the cluster has it, and returns its hash and size."""
+    digest, size = hash_of(file)
+    try:
+        api.call("HEAD", "/blobs/" + digest)
+    except MusterError:
+        # If the failure has another cause than a missing file, the upload reports it.
+        headers = {"content-length": str(size), "content-type": "application/octet-stream"}
+        api.call("PUT", "/blobs/" + digest, _Content(file, size), headers=headers, timeout=_UPLOAD_SECONDS)
+    return {"sha256": digest, "size_bytes": size}
 
 
 class _Content:
@@ -122,7 +127,7 @@ class _Content:
             yield chunk
 
 
-def _hash(file: IO[bytes]) -> tuple[str, int]:
+def hash_of(file: IO[bytes]) -> tuple[str, int]:
     digest = hashlib.sha256()
     file.seek(0)
     while chunk := file.read(_CHUNK_BYTES):
@@ -235,7 +240,7 @@ def _outputs(api: Api, task: Mapping[str, Any], patterns: Sequence[str], scratch
             with api.open(route) as response:
                 while file.tell() <= output["size_bytes"] and (chunk := response.read(_CHUNK_BYTES)):
                     file.write(chunk)
-            if _hash(file) != (output["sha256"], output["size_bytes"]):
+            if hash_of(file) != (output["sha256"], output["size_bytes"]):
                 raise MusterError("INTERNAL", f"the output {path} was corrupted in transit", None, "download it again")
             file.seek(0)
             if not is_archive:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Any, Iterable, Literal, Mapping, Optional, Sequence, TypedDict, Union
+import re
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Literal, Mapping, Optional, Sequence, TypedDict, Union
 
-from . import _files
+from . import _files, _sync
 from ._api import Api, MusterError
 
 if TYPE_CHECKING:
@@ -22,12 +23,19 @@ class TaskOptions(TypedDict, total=False):
 
     #: CPUs to reserve. Fractions are allowed.
     cpus: float
-    memory_mb: int
-    gpu_count: int
+    #: A size as on the command line, such as ``"512m"``.
+    memory: str
+    disk: str
+    gpus: int
     #: Reserves this much memory on each GPU, and shares the GPU with other tasks.
-    gpu_memory_mb: int
-    #: A node name, or a selector such as ``"vram>8g"``.
+    gpu_memory: str
+    #: A node name, or a selector such as ``"vram>8g"``. ``node`` is the same option.
+    on: str
     node: str
+    #: Sends a directory, or the current one if True. It honours ``.gitignore`` and ``.musterignore``.
+    sync: Union[bool, LocalPath]
+    #: The names of directories in ``~/.cache`` that the node keeps between tasks.
+    cache: Sequence[str]
     env: Mapping[str, str]
     #: Maps the name of a secret to the environment variable that receives it.
     secrets: Mapping[str, str]
@@ -43,12 +51,12 @@ class TaskOptions(TypedDict, total=False):
     isolation: Literal["none", "limits", "sandbox", "container", "microvm"]
     network: bool
     priority: Literal["low", "normal", "high", "urgent"]
-    #: The limit on the run time of each attempt.
-    timeout_seconds: float
+    #: The limit on the run time of each attempt, in seconds or as on the command line: ``"1h30m"``.
+    timeout: Union[float, str]
     #: How many times a failed attempt is repeated.
     retries: int
     #: The time between SIGTERM and SIGKILL.
-    grace_seconds: float
+    grace: Union[float, str]
     #: A directory in the working directory that is saved regularly and restored for the next attempt.
     checkpoint: str
     #: Lets urgent tasks stop the task, which is then queued again.
@@ -60,29 +68,49 @@ class TaskOptions(TypedDict, total=False):
     after: Union[Iterable[Any], Mapping[Any, Literal["ok", "any", "failed"]]]
     #: Further fields of the API's task specification. See ``TaskSpec`` at ``https://NODE:7443/docs/api/``.
     spec: Mapping[str, Any]
+    # The names in Ether's API and in earlier releases.
+    gpu_count: int
+    memory_mb: int
+    gpu_memory_mb: int
+    timeout_seconds: float
+    grace_seconds: float
 
 
 class NamedTaskOptions(TaskOptions, total=False):
     name: str
 
 
-#: The options that the API has inside another field, with their scale.
-_NESTED = {
-    "cpus": ("resources", "cpus", None),
-    "gpu_count": ("resources", "gpus", None),
-    "memory_mb": ("resources", "memory_bytes", 1 << 20),
-    "gpu_memory_mb": ("resources", "gpu_memory_bytes", 1 << 20),
-    "node": ("requirements", "node", None),
-}
+def _bytes_of(size: str) -> int:
+    match = re.fullmatch(r"(\d+(?:\.\d+)?)([kmgtp])(i?b)?", str(size).lower())
+    if match is None:
+        raise MusterError("INVALID_ARGUMENT", f"invalid size {size!r}", None, 'give a number and a unit, as in "512m"')
+    return round(float(match[1]) * (1000 if match[3] == "b" else 1024) ** ("kmgtp".index(match[2]) + 1))
 
-#: The options whose names differ from the flags of ``muster run``.
-_OPTION_FOR_FLAG = {
-    "gpus": "gpu_count",
-    "gpu_memory": "gpu_memory_mb",
-    "grace": "grace_seconds",
-    "memory": "memory_mb",
-    "on": "node",
-    "timeout": "timeout_seconds",
+
+_UNIT_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
+
+
+def _ms_of(duration: Union[float, str]) -> int:
+    if not isinstance(duration, str):
+        return round(duration * 1000)
+    match = re.fullmatch("".join(rf"(?:(\d+(?:\.\d+)?){unit})?" for unit in _UNIT_MS), duration)
+    if not duration or match is None:
+        raise MusterError("INVALID_ARGUMENT", f"invalid duration {duration!r}", None, 'write it as in "1h30m"')
+    return round(sum(float(count or 0) * ms for count, ms in zip(match.groups(), _UNIT_MS.values())))
+
+
+#: The options that the API has inside another field, with their conversion.
+_NESTED: dict[str, tuple[str, str, Optional[Callable[[Any], int]]]] = {
+    "cpus": ("resources", "cpus", None),
+    "gpus": ("resources", "gpus", None),
+    "memory": ("resources", "memory_bytes", _bytes_of),
+    "disk": ("resources", "disk_bytes", _bytes_of),
+    "gpu_memory": ("resources", "gpu_memory_bytes", _bytes_of),
+    "on": ("requirements", "node", None),
+    "node": ("requirements", "node", None),
+    "gpu_count": ("resources", "gpus", None),
+    "memory_mb": ("resources", "memory_bytes", lambda size: int(size * 2**20)),
+    "gpu_memory_mb": ("resources", "gpu_memory_bytes", lambda size: int(size * 2**20)),
 }
 
 
@@ -95,24 +123,22 @@ def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in options.items():
         if value is None or name == "spec":
             continue
-        if name in _OPTION_FOR_FLAG:
-            raise MusterError("INVALID_ARGUMENT", f"unknown option {name}", None, f"use {_OPTION_FOR_FLAG[name]}")
         if name in _NESTED:
-            parent, field, scale = _NESTED[name]
-            spec[parent] = {**spec.get(parent, {}), field: value if scale is None else int(value * scale)}
+            parent, field, convert = _NESTED[name]
+            spec[parent] = {**spec.get(parent, {}), field: convert(value) if convert else value}
         elif name == "inputs":
             spec[name] = _files.upload(api, value if isinstance(value, Mapping) else list_of(name, value))
         elif name == "outputs":
             spec[name] = [os.fspath(each) for each in list_of(name, value)]
-        elif name == "timeout_seconds":
-            spec["timeout_ms"] = round(value * 1000)
-        elif name == "grace_seconds":
-            spec["grace_ms"] = round(value * 1000)
+        elif name in ("timeout", "grace", "timeout_seconds", "grace_seconds"):
+            spec[name.removesuffix("_seconds") + "_ms"] = _ms_of(value)
+        elif name == "cache":
+            spec["caches"] = list_of(name, value)
         elif name == "checkpoint" and isinstance(value, (str, os.PathLike)):
             spec[name] = {**spec.get(name, {}), "path": os.fspath(value)}
         elif name == "sync" and not isinstance(value, Mapping):
-            suggestion = "upload up to 1,000 files with inputs=[...], or use: muster run --sync"
-            raise MusterError("INVALID_ARGUMENT", "the Python client cannot sync a directory", None, suggestion)
+            if value is not False:
+                spec[name] = _sync.upload(api, "." if value is True else os.fspath(value))
         elif name == "after":
             pairs = value.items() if isinstance(value, Mapping) else [(each, "ok") for each in list_of(name, value)]
             spec[name] = {getattr(each, "id", each): outcome for each, outcome in pairs}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from subprocess import CompletedProcess
 from typing import Any, Iterator, Literal, Mapping, Optional, Sequence, Union
 
 from ._api import Api, MusterError, segment
@@ -69,6 +70,15 @@ class Service:
         """Returns the current replicas. Each is a task, which has logs."""
         self.poll()
         return [Task(self._api, self._api.json("GET", "/tasks/" + segment(each["id"]))) for each in self.info["tasks"]]
+
+    def exec(
+        self, command: Sequence[LocalPath], *, input: bytes = b"", timeout: Optional[float] = None
+    ) -> CompletedProcess[bytes]:
+        """Like ``Task.exec``, in one running replica."""
+        for task in self.replicas():
+            if task.state == "running":
+                return task.exec(command, input=input, timeout=timeout)
+        raise MusterError("CONFLICT", f"no replica of {self.name} is running", self.info["reason"])
 
     def scale(self, replicas: int, *, per_replica_volumes: bool = False) -> "Service":
         """Sets the replica count. ``per_replica_volumes`` allows each replica to get separate volumes."""

@@ -9,6 +9,7 @@ import http.client
 import json
 import os
 import re
+import selectors
 import socket
 import ssl
 import struct
@@ -18,6 +19,8 @@ from typing import Callable, Optional, Union
 _CHUNK_BYTES = 256 << 10
 #: Fits a frame's header together with a small response.
 _HEADER_READ_BYTES = 4096
+_MESSAGE_BYTES = 64 << 10
+_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 #: A node that does not accept a TCP connection within this time counts as unreachable.
 _DIRECT_CONNECT_SECONDS = 1.0
 _DIRECT_HANDSHAKE_SECONDS = 5.0
@@ -43,6 +46,8 @@ class Stream:
         self._raw = bytearray()
         self._content = bytearray()
         self._frame_bytes_left = 0
+        #: The frames that ``converse`` has yet to send.
+        self._queued: Optional[bytearray] = None
         #: The node's offer of a direct connection, as JSON. It arrives before any data.
         self.offer: Optional[bytes] = None
 
@@ -65,6 +70,36 @@ class Stream:
     def close(self) -> None:
         self._socket.close()
 
+    def converse(self, data: bytes, last: bytes, timeout: Optional[float]) -> tuple[bytearray, bytes]:
+        """Sends ``data`` and the text message ``last``. Returns the peer's data and its first JSON message.
+
+        It reads while it sends, because the peer may stop reading until its output is taken.
+        """
+        deadline = None if timeout is None else time.monotonic() + timeout
+        self._queued = queued = bytearray()
+        for start in range(0, len(data), _MESSAGE_BYTES):
+            self._frame(_BINARY, data[start : start + _MESSAGE_BYTES])
+        self._frame(_TEXT, last)
+        self._socket.setblocking(False)
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._socket, selectors.EVENT_READ)
+            while self.offer is None:
+                if deadline is not None and time.monotonic() > deadline:
+                    raise ReadTimeout
+                try:
+                    self._next()
+                    is_idle = False
+                except _WOULD_BLOCK:
+                    is_idle = True
+                if is_idle:
+                    selector.modify(self._socket, selectors.EVENT_READ | (selectors.EVENT_WRITE if queued else 0))
+                    selector.select(None if deadline is None else deadline - time.monotonic())
+                if queued:
+                    # After a failure, the next read returns the peer's last message or reports the loss.
+                    with contextlib.suppress(OSError):
+                        del queued[: self._socket.send(queued[:_MESSAGE_BYTES])]
+        return self._content, self.offer
+
     def _frame(self, kind: int, content: Union[bytes, memoryview]) -> None:
         size = len(content)
         head = bytearray((0x80 | kind,))
@@ -76,6 +111,9 @@ class Stream:
             head += struct.pack(">BQ", 0x80 | 127, size)
         # An all-zero mask leaves the payload unchanged. Masking only protects proxies from browser scripts.
         head += bytes(4)
+        if self._queued is not None:
+            self._queued += head + content
+            return
         self._socket.settimeout(60)
         self._socket.sendall(head + content if size < 65536 else head)
         if size >= 65536:

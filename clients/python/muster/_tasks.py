@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import base64
+import json
 import signal
+import struct
 from pathlib import Path
+from subprocess import CompletedProcess
 from typing import Any, Iterator, Literal, Optional, Sequence
 
 from . import _files
 from ._api import Api, MusterError, segment
 from ._options import LocalPath, NamedTaskOptions, Unpack, command_of, list_of, spec_of
+from ._stream import ReadTimeout
 
 TaskState = Literal["pending", "queued", "assigned", "running", "completed", "failed", "cancelled", "timeout"]
 ENDED = frozenset({"completed", "failed", "cancelled", "timeout"})
@@ -97,6 +102,47 @@ class Task:
     def stderr(self) -> bytes:
         """Returns everything written to standard error so far."""
         return self._log("stderr")
+
+    def logs(self, stream: Literal["stdout", "stderr", "both"] = "both") -> Iterator[bytes]:
+        """Yields the output as it is written, until the task has ended. It resumes after a lost connection."""
+        for message in self._api.follow(self._path("logs"), {"follow": True, "stream": stream}, None):
+            kind, data = message.get("event"), json.loads(message.get("data") or "{}")
+            if kind == "log":
+                yield base64.b64decode(data["base64"]) if "base64" in data else data["text"].encode()
+            elif kind == "failure":
+                raise MusterError.from_json(data)
+            elif kind == "end":
+                self.info = data
+                return
+
+    def exec(
+        self, command: Sequence[LocalPath], *, input: bytes = b"", timeout: Optional[float] = None
+    ) -> CompletedProcess[bytes]:
+        """Runs a command in the running task, like ``subprocess.run`` with ``capture_output``.
+
+        After ``timeout`` seconds, it terminates the command and raises TimeoutError.
+        """
+        words = command_of(command)
+        stream = self._api.stream("/attach", {"task": self.id, "pipes": "true", "command": json.dumps(words)})
+        try:
+            frames, last = stream.converse(input, b'{"type":"eof"}', timeout)
+        except ReadTimeout:
+            raise TimeoutError(f"the command has not ended after {timeout} s") from None
+        except OSError as error:
+            raise MusterError("UNAVAILABLE", "the connection to the command was lost", str(error)) from error
+        finally:
+            stream.close()
+        end = json.loads(last)
+        if end["type"] != "exit":
+            raise MusterError.from_json(end)
+        # The output has the multiplexed format of Docker's attach API.
+        output = {1: bytearray(), 2: bytearray()}
+        while frames:
+            descriptor, size = struct.unpack_from(">B3xI", frames)
+            output[descriptor] += frames[8 : 8 + size]
+            del frames[: 8 + size]
+        code = -int(getattr(signal, end["signal"] or "", 1)) if end["exit_code"] is None else end["exit_code"]
+        return CompletedProcess(words, code, bytes(output[1]), bytes(output[2]))
 
     def read_output(self, path: str) -> bytes:
         """Waits for the task to end, and returns the content of one output file."""

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import io
+import json
 import os
 import tarfile
 import threading
@@ -10,6 +11,7 @@ import unittest
 from hashlib import sha256
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import joblib
 
@@ -67,9 +69,42 @@ class Tasks(unittest.TestCase):
         submit = cluster.tasks.submit
         self.assertRaises(FileNotFoundError, submit, ["true"], inputs=["missing"])
         self.assertRaisesRegex(muster.MusterError, "must be a list", submit, ["true"], outputs="out")
-        self.assertRaisesRegex(muster.MusterError, "use gpu_count", submit, ["true"], gpus=1)
-        self.assertRaisesRegex(muster.MusterError, "muster run --sync", submit, ["true"], sync=True)
+        self.assertRaisesRegex(muster.MusterError, "a number and a unit", submit, ["true"], memory=512)
+        self.assertRaisesRegex(muster.MusterError, "invalid duration", submit, ["true"], timeout="90")
         self.assertRaisesRegex(muster.MusterError, "missing", submit(["true"], outputs=["out"]).download)
+
+    def test_sync_sends_what_git_does_not_ignore(self):
+        os.makedirs("project/" + "deep/" * 30)
+        for name, text in {".gitignore": "*.log", "a.log": "", "deep/" * 30 + "é": "sent", ".env": "KEY=1"}.items():
+            Path("project", name).write_text(text)
+        os.utime("project/.gitignore", (1, 1000))
+        os.symlink("deep/" * 30 + "é", "project/link")
+        command = ["sh", "-c", "ls; stat -c %Y .gitignore; cat link .env"]
+        self.assertRaisesRegex(muster.MusterError, ".env may contain", cluster.tasks.submit, command, sync="project")
+        Path("project/.musterignore").write_text(".env")
+        task = cluster.tasks.submit(command, sync="project", memory="64m", timeout="1m30s")
+        self.assertEqual(b"".join(task.logs("stdout")), b"deep\nlink\n1000\nsent")
+        self.assertEqual((task.poll(), task.info["spec"]["timeout_ms"]), (1, 90_000))
+
+    def test_logs_and_exec_reach_a_running_task(self):
+        task = cluster.tasks.submit(["sh", "-c", "printf '\\377'; exec sleep 600"])
+        self.addCleanup(task.cancel)
+        self.assertEqual(next(task.logs()), b"\xff")
+        while task.poll() is None and task.state != "running":
+            time.sleep(0.1)
+        data = os.urandom(30 << 20)
+        result = task.exec(["sh", "-c", "cat; echo warning >&2; exit 3"], input=data)
+        self.assertEqual((result.returncode, result.stdout == data, result.stderr), (3, True, b"warning\n"))
+        self.assertEqual(task.exec(["head", "-c1"], input=data).stdout, data[:1])
+        self.assertRaises(TimeoutError, task.exec, ["sleep", "600"], timeout=0.5)
+
+    def test_a_saved_login_is_used(self):
+        login = {"server": "127.0.0.1:1", "controllers": [os.environ["MUSTER_SERVER"]]}
+        logins = {"current": "lab", "clusters": {"lab": {**login, "apiKey": os.environ["MUSTER_API_KEY"]}}}
+        os.makedirs("home/.config/muster")
+        Path("home/.config/muster/clusters.json").write_text(json.dumps(logins))
+        with mock.patch.dict(os.environ, {"HOME": os.path.abspath("home")}, clear=True), muster.connect() as saved:
+            self.assertEqual(saved.remote(os.getenv, env={"A": "1"})("A"), "1")
 
     def test_dependencies_are_given_as_objects(self):
         failed = cluster.tasks.submit(["false"])
