@@ -6,6 +6,7 @@
 import { signal } from '@preact/signals';
 import type { ErrorEnvelope, OutputOf, Route, SuccessEnvelope } from '../../src/client/client.ts';
 import { type Arguments, buildApiRequest } from '../../src/client/request-builder.ts';
+import { MusterError } from '../../src/lib/errors.ts';
 import { rateLimitedHeader, rateLimitPauseMs } from '../../src/platform/http/model/rate-limit.ts';
 import type { FormError } from '../model/task-form.ts';
 
@@ -175,6 +176,10 @@ function onConnectionLost(details: string, method = 'GET'): ApiError {
 /** Converts any thrown value to an ApiError for display. */
 export function toApiError(error: unknown): ApiError {
   if (error instanceof ApiError) return error;
+  if (error instanceof MusterError) {
+    const { code, message, details = null, suggestion = null } = error;
+    return new ApiError({ error_code: code, message, details, suggestion });
+  }
   return new ApiError({
     error_code: 'INTERNAL',
     message: 'unexpected error in the console',
