@@ -11,7 +11,7 @@ import { musterCommand } from '../support/muster-program.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
-import { useTestBed } from './support/test-bed.ts';
+import { untilOnline, useTestBed } from './support/test-bed.ts';
 
 const missing = missingPackages(['busybox', 'openssh-client', 'openssh-sftp-server', 'rsync']);
 const skip =
@@ -260,6 +260,64 @@ describe('debugging', { skip }, () => {
     await node.expect('stop', 'dev');
     assert.equal(await stateOf('dev'), 'stopped');
     assert.equal((await node.muster(['wait', 'service/dev'])).exitCode, 1);
+  });
+
+  test('MCP runs a command in a task', async () => {
+    const id = await node.submit([], 'sleep', '600');
+    await node.untilTask(id, 'runs', ({ state }) => state === 'running');
+    const params = {
+      name: 'exec_command',
+      arguments: { name: id, command: ['sh', '-c', 'cat; echo inside; exit 3'] },
+    };
+    const result = await (await node.client()).mcp.request('tools/call', params, {
+      role: 'operator',
+      signal: new AbortController().signal,
+    });
+    assert.match(JSON.stringify(result), /exit_code\\":3.*inside/);
+    await node.expect('stop', id);
+  });
+
+  test('an extended timeout survives a restart of the daemon, and applies to the next attempt', async () => {
+    // The first attempt fails on purpose. Each attempt outlasts the original timeout.
+    const script =
+      'sleep 7; test $MUSTER_ATTEMPT_NUMBER = 2 && exit; until test -e end; do sleep 0.2; done; false';
+    const id = await node.submit(
+      ['--on', 'engine', '--timeout', '6s', '--retries', '1'],
+      'sh',
+      '-c',
+      script,
+    );
+    const client = await node.client();
+    await until(
+      'the task runs',
+      async () => (await client.request('GET /tasks/:id', { id })).state === 'running',
+    );
+    await client.request('POST /tasks/:id/timeout', { id, timeout_ms: 600_000 });
+    assert.match(
+      (await node.muster(['tasks', 'update', id, '--timeout', '1m'])).stderr,
+      /already 10m/,
+    );
+    await sh('muster restart');
+    await until(
+      'the task is reachable',
+      async () =>
+        (await node.muster(['exec', id, 'sh', '-c', '(sleep 1; touch end) >&- 2>&- &']))
+          .exitCode === 0,
+    );
+    const { attempts = [] } = await (await node.client()).waitTask(id);
+    assert.deepEqual(
+      attempts.map(({ state }) => state),
+      ['failed', 'completed'],
+    );
+    await untilOnline(node, 3);
+  });
+
+  test('a retry of a task or a job array can have other resources', async () => {
+    await sh(`id=$(muster run --detach --timeout 100ms -- sleep 1); array=$(muster run --detach --array 1-2 --timeout 100ms -- sleep 1)
+      for name in $id $array; do
+        if muster wait $name || muster retry $name --memory 900t; then exit 1; fi
+        muster wait $(muster retry $name --timeout 5m --memory 100m)
+      done`);
   });
 
   for (const on of ['main', 'engine', 'rootless']) {

@@ -108,7 +108,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addVolumeRoutes(context, modules.volumeTransfers);
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);
-  addMcpRoutes(context, modules.tasks.operations);
+  addMcpRoutes(context, { ...modules.tasks.operations, ...modules.terminals.operations });
   addHypercoreRoutes(context, {
     logs: modules.tasks.operations.logs,
     policies: modules.policy.policies,

@@ -5,6 +5,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { cappedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
+import { inProcessConnector } from '../../platform/http/authenticate.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { requestAbortSignal } from '../../platform/http/streams.ts';
 import type { ToolContext } from './tool.ts';
@@ -26,6 +27,7 @@ const Query = Type.Object(
 /** Registers `/mcp` for AI assistants. */
 export function addMcpRoutes(server: RouteContext, operations: ToolContext['operations']): void {
   const { app, endpoints, version, log, stopping } = server;
+  const connectAs = inProcessConnector(app);
   app.post(
     path,
     // API key scopes are checked per tool: each tool requires the scope of its equivalent REST
@@ -51,6 +53,8 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
         caller,
         log,
         signal,
+        connect: async () =>
+          (await import('../../client/connect.ts')).connectOver(() => connectAs(caller)),
         callEndpoint: (at, input) =>
           endpoints.invoke(at, input, { caller, abortSignal: () => signal }),
       };

@@ -73,6 +73,34 @@ const call = async (client: Client, name: string, args: Record<string, unknown> 
   };
 };
 
+test('the endpoint tools keep to the role, the scopes and the schemas, and return no variables', async () => {
+  const client = await connectAs('admin');
+  const text = async (tool: string, route: string, input = {}, by = client) =>
+    (await call(by, tool, { route, input })).text;
+  assert.match((await call(client, 'list_endpoints')).text, /^GET \/volumes: /m);
+  const body = {
+    command: ['true'],
+    env: { TOKEN: 'hunter2' },
+    start_at: new Date(Date.now() + 3_600_000),
+  };
+  const { id } = (
+    await http.call('POST', '/api/v1/tasks', { key: await cluster.key('admin'), json: body })
+  ).json.data;
+  assert.match(await text('read_endpoint', 'GET /tasks/:id', { id }), /"env":\["TOKEN"]/);
+  assert.match(await text('read_endpoint', 'POST /tasks/:id/cancel', { id }), /^NOT_FOUND/);
+  assert.match(
+    await text('call_endpoint', 'POST /tasks/:id/cancel', { id, signal: 1 }),
+    /^INVALID_ARGUMENT/,
+  );
+  assert.match(await text('call_endpoint', 'POST /tasks/:id/cancel', { id }), /"cancelled"/);
+  assert.match(await text('call_endpoint', 'POST /keys', { name: 'mine' }), /^NOT_FOUND/);
+  const reader = await assistant(await cluster.key('admin'), 'auto', '?role=viewer');
+  assert.match(
+    await text('read_endpoint', 'GET /files/prunable', {}, reader),
+    /^PERMISSION_DENIED/,
+  );
+});
+
 for (const mode of ['auto', 'legacy'] as const) {
   test(`the official client (${mode}) lists the tools, with read-only tools marked`, async () => {
     const client = await connectAs('operator', mode);
@@ -184,8 +212,16 @@ test('a scoped API key lists only the tools in its scopes', async () => {
     { ...keySpec, scopes: ['nodes'] },
     contextForCaller(admin),
   );
-  const names = (await (await assistant(key)).listTools()).tools.map(({ name }) => name);
-  assert.deepEqual(names, ['list_nodes', 'show_node', 'list_gpus', 'node_metrics']);
+  const client = await assistant(key);
+  assert.match(
+    (await call(client, 'read_endpoint', { route: 'GET /tasks' })).text,
+    /^PERMISSION_DENIED/,
+  );
+  const names = (await client.listTools()).tools.map(({ name }) => name);
+  assert.deepEqual(
+    names.filter((name) => !name.includes('endpoint')),
+    ['list_nodes', 'show_node', 'list_gpus', 'node_metrics'],
+  );
 });
 
 test('a non-controller node forwards MCP requests and applies its local role', async () => {

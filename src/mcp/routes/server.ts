@@ -1,4 +1,5 @@
 /** The stateless MCP server: registers the tools and resources that a caller may use. */
+
 import {
   type CallToolResult,
   createMcpHandler,
@@ -12,14 +13,24 @@ import {
 import { hasRole } from '../../domain/roles.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { hasScopeFor } from '../../platform/http/api/caller.ts';
+import { apiTools } from './api-tools.ts';
 import { arrayTools, scheduleTools } from './batch-tools.ts';
 import { clusterTools } from './cluster-tools.ts';
+import { execTool } from './exec-tool.ts';
 import { serviceTools } from './service-tools.ts';
 import { taskTools } from './task-tools.ts';
 import { errorLine, type Tool, type ToolContext } from './tool.ts';
 
 /** All tools, in the order in which they are listed to assistants. */
-const allTools = [...clusterTools, ...taskTools, ...arrayTools, ...scheduleTools, ...serviceTools];
+const allTools = [
+  ...clusterTools,
+  ...taskTools,
+  ...arrayTools,
+  ...scheduleTools,
+  ...serviceTools,
+  execTool,
+  ...apiTools,
+];
 
 const instructions =
   'This is a Muster cluster: a set of machines (nodes) that run tasks and services. Start with cluster_status. Names, ' +
@@ -38,7 +49,8 @@ function createServer(context: ToolContext, version: string): McpServer {
   const server = new McpServer({ name: 'muster', version }, { instructions });
   const { role } = context.caller.principal;
   const tools = compiledTools.filter(
-    (tool) => hasRole(role, tool.role) && hasScopeFor(context.caller, tool.tag),
+    (tool) =>
+      hasRole(role, tool.role) && (tool.tag === undefined || hasScopeFor(context.caller, tool.tag)),
   );
   for (const tool of tools) register(server, tool, context);
   const toolsByName = new Map(tools.map((tool) => [tool.name, tool]));

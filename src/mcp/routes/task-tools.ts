@@ -1,4 +1,5 @@
 /** The MCP tools that run tasks and read their results. */
+
 import { addAbortSignal } from 'node:stream';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { isTerminal, taskStates } from '../../domain/tasks/states.ts';
@@ -7,6 +8,7 @@ import { closed } from '../../platform/http/api/endpoint.ts';
 import type { OutputStreamName } from '../../tasks/api/logs.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { withoutSecrets } from '../../tasks/controller/task-views.ts';
+import { retryFields } from '../../tasks/model/retry-changes.ts';
 import { idempotencyKeyField, jobFields, specOf } from './spec-fields.ts';
 import {
   json,
@@ -160,13 +162,14 @@ const cancelTask = tool({
 const retryTask = tool({
   name: 'retry_task',
   title: 'Retry a task',
-  description: 'Submits a new task with the same spec as an earlier task.',
+  description:
+    'Submits a new task with the same spec as an earlier task, optionally with other resources.',
   role: 'submitter',
   tag: 'tasks',
   effect: 'adds',
-  input: Type.Object({ task: taskField, wait_seconds: waitField }, closed),
-  run: async (context, { task, wait_seconds: seconds }) => {
-    const { id } = await context.operations.tasks.retry(context.caller, task);
+  input: Type.Object({ task: taskField, wait_seconds: waitField, ...retryFields }, closed),
+  run: async (context, { task, wait_seconds: seconds, ...changes }) => {
+    const { id } = await context.operations.tasks.retry(context.caller, task, undefined, changes);
     return await waitAndReport(context, id, seconds);
   },
 });

@@ -1,5 +1,7 @@
 /** The definition of an MCP tool, the arguments that tools share, and the formatting of results. */
+
 import type { InputOf, OutputOf, Route } from '../../api.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
@@ -9,6 +11,7 @@ import { closed } from '../../platform/http/api/endpoint.ts';
 import type { FileOperations } from '../../tasks/controller/files.ts';
 import type { LogOperations } from '../../tasks/controller/logs/logs.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
+import type { TerminalOperations } from '../../tasks/terminals/controller.ts';
 import { mcpLimits } from '../limits.ts';
 
 export const NoToolArguments = Type.Object({}, closed);
@@ -52,10 +55,13 @@ export interface ToolContext {
     readonly tasks: TaskOperations;
     readonly logs: LogOperations;
     readonly files: FileOperations;
+    readonly terminals: TerminalOperations;
   };
   readonly caller: AuthenticatedCaller;
   /** Calls an API endpoint with the caller's permissions. */
   callEndpoint<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
+  /** Returns a client with the caller's permissions, whose requests are validated. Close it after use. */
+  connect(this: void): Promise<MusterClient>;
   readonly log: Log;
   /** Aborts when the client disconnects. */
   readonly signal: AbortSignal;
@@ -71,8 +77,9 @@ export interface Tool {
   readonly role: 'viewer' | 'submitter';
   /**
    * The OpenAPI tag of the equivalent REST routes. It determines the scope that an API key needs.
+   * Absent if the tool uses only `connect`, where each request is checked.
    */
-  readonly tag: string;
+  readonly tag?: string;
   readonly effect: 'reads' | 'adds' | 'destroys';
   readonly input: TSchema;
   /** Returns the text blocks of the result, sanitised and truncated. Rejects with MusterError. */
