@@ -101,7 +101,7 @@ export const memory = defineEndpoints('memory', {
     route: 'POST /memory/access',
     summary: 'Get access to the node that holds a region, or to one with free memory',
     description:
-      'The client then connects directly to that node. For the protocol, see docs/guides/remote-memory.md.',
+      'The client then connects directly to that node. For the protocol, see docs/reference/memory-protocol.md.',
     role: 'submitter',
     input: {
       ...optional({

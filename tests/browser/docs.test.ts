@@ -21,6 +21,16 @@ test('the Help link opens the site, and a search finds a page', async () => {
   // The page is rendered in advance, so the button works only after Vue has mounted.
   await page.waitForFunction('document.querySelector("#app").__vue_app__');
   await page.getByRole('button', { name: 'Search' }).click();
+  for (const [words, section] of [
+    ['VS Code', 'vs-code'],
+    ['TensorBoard', 'tensorboard'],
+    ['crash loop', 'crash-loop'],
+  ] as const) {
+    await page.locator('#localsearch-input').fill(words);
+    await page
+      .locator(`li:first-child > a.result[href*="debugging"][href*="${section}"]`)
+      .waitFor();
+  }
   await page.locator('#localsearch-input').fill('benchmarks');
   await page.locator('a.result[href$="benchmarks.html#benchmarks"]').click();
   await page.locator('.figure svg').first().waitFor();

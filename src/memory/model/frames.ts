@@ -1,5 +1,5 @@
 /**
- * Wire format of the remote memory protocol, as specified in docs/guides/remote-memory.md. A frame
+ * Wire format of the remote memory protocol, as specified in docs/reference/memory-protocol.md. A frame
  * is a 24-byte header followed by the payload, and all numbers are big-endian. Version 1 is the
  * protocol of Ether, a separate remote memory project whose clients Muster supports. Version 2
  * moves arguments into the payload and allows many requests in flight.

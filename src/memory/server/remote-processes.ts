@@ -43,7 +43,7 @@ interface KeyClients {
 }
 
 /**
- * Executes the commands that need the cluster, as described in docs/guides/remote-memory.md. A
+ * Executes the commands that need the cluster, as described in docs/reference/memory-protocol.md. A
  * process is an ordinary task. Its handle is a prefix of the task id, so no mapping has to be
  * stored.
  */
