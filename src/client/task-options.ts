@@ -50,6 +50,7 @@ export async function taskSpec(
     ...spec
   } = options;
   const onSkipped = (paths: readonly string[]) =>
+    // oxlint-disable-next-line eslint/no-restricted-properties -- the program decides how warnings appear
     process.emitWarning(`not synced: ${paths.join(', ')}`);
   return {
     ...spec,

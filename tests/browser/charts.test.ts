@@ -52,3 +52,56 @@ test('a task shows its attempts, its resource usage and its dependencies', async
   await muster.muster('cancel', train);
   assert.deepEqual(pageErrors, []);
 });
+
+test('the overview links to a service, which has charts, and a tab compares nodes', async () => {
+  await muster.muster(
+    'deploy',
+    'web',
+    '--port',
+    'http',
+    '--volume',
+    'pages:/data',
+    '--',
+    'python3',
+    '-m',
+    'http.server',
+    '$PORT',
+  );
+  await page.goto(`${muster.origin}/overview`);
+  await page.getByRole('meter', { name: 'Disk usage' }).waitFor();
+  await page
+    .getByRole('region', { name: 'Applications' })
+    .getByRole('link', { name: 'web', exact: true })
+    .click();
+  await page.getByRole('link', { name: 'Charts' }).click();
+  await page
+    .getByRole('figure', { name: 'Memory' })
+    .getByText(/ on .*iB$/)
+    .waitFor();
+  await page.goto(`${muster.origin}/compare`);
+  await page
+    .getByRole('figure', { name: 'Memory' })
+    .getByText(/^\d+ %$/)
+    .waitFor();
+});
+
+test('the console extends a timeout, and shows and frees disk space', async () => {
+  const id = await submit(
+    'later',
+    ['--timeout', '1h', '--after', await submit('first', [], 'sleep 600')],
+    'true',
+  );
+  await page.goto(`${muster.origin}/tasks/${id}`);
+  await page.getByRole('button', { name: 'Extend timeout…' }).click();
+  await page.getByLabel('New timeout').fill('12h');
+  await page.getByRole('button', { name: 'Extend', exact: true }).click();
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  assert.match(await muster.muster('show', id), /timeout:? +12h/i);
+  await page.goto(`${muster.origin}/nodes/${(await muster.muster('nodes', 'list', '-q')).trim()}`);
+  await page.getByText('Disk space').click();
+  await page.getByRole('button', { name: 'Prune…' }).click();
+  await page.getByRole('button', { name: 'Prune', exact: true }).click();
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  await page.getByRole('row', { name: /volume pages/ }).waitFor();
+  assert.deepEqual(pageErrors, []);
+});

@@ -60,6 +60,11 @@ export const backEdges: readonly BackEdge[] = [
     ],
   },
   {
+    from: 'mcp',
+    reason: 'Some tools are clients of the API, which validates their input.',
+    imports: ['client/connect.ts', 'client/muster-client.ts', 'client/workloads.ts'],
+  },
+  {
     from: 'compat',
     reason: 'The compatibility APIs call the declared endpoints.',
     imports: ['api.ts'],

@@ -69,6 +69,7 @@ import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
 import { timeoutsModule } from '../../tasks/timeouts/controller-module.ts';
 import { usageModule } from '../../tasks/usage/controller-module.ts';
 import { type WebAdapters, webModule } from '../../web/controller-module.ts';
+import { cacheOf } from '../../worker/node/launch-spec.ts';
 import { createAdmission } from './admission.ts';
 
 /** The adapters that the modules need from the machine. */
@@ -457,7 +458,14 @@ export function createControllerModules(
     inventory,
     cluster,
     nodeLogs,
-    disks: disksModule({ ...resources, nodeDirectory, links, tasks: dispatcher, accountOf }),
+    disks: disksModule({
+      ...resources,
+      nodeDirectory,
+      links,
+      tasks: dispatcher,
+      accountOf,
+      cacheOf,
+    }),
     requests: requestsModule(context, {
       access,
       nodeDirectory,

@@ -74,7 +74,7 @@ async function call(context: ToolContext, isRead: boolean, route: string, input:
   );
   const client = await context.connect();
   // The route exists, and the API server validates the input.
-  const result = await client.request(route as Route, input).finally(() => client.close());
+  const result = await client.request(route as Route, input);
   const withoutValues = JSON.stringify(result, (key, value: unknown) =>
     key === 'env' && value ? Object.keys(value) : value,
   );

@@ -1,6 +1,6 @@
 /** The `/mcp` route, which serves the Model Context Protocol over Streamable HTTP. */
 
-import { Readable } from 'node:stream';
+import { finished, Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { cappedCaller, requireRole } from '../../platform/http/api/caller.ts';
@@ -53,8 +53,13 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
         caller,
         log,
         signal,
-        connect: async () =>
-          (await import('../../client/connect.ts')).connectOver(() => connectAs(caller)),
+        async connect() {
+          const client = (await import('../../client/connect.ts')).connectOver(() =>
+            connectAs(caller),
+          );
+          finished(reply.raw, () => void client.close().catch(() => {}));
+          return client;
+        },
         callEndpoint: (at, input) =>
           endpoints.invoke(at, input, { caller, abortSignal: () => signal }),
       };

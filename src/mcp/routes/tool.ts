@@ -60,7 +60,7 @@ export interface ToolContext {
   readonly caller: AuthenticatedCaller;
   /** Calls an API endpoint with the caller's permissions. */
   callEndpoint<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
-  /** Returns a client with the caller's permissions, whose requests are validated. Close it after use. */
+  /** Returns a client with the caller's permissions, whose requests are validated. */
   connect(this: void): Promise<MusterClient>;
   readonly log: Log;
   /** Aborts when the client disconnects. */

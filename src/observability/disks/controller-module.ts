@@ -11,7 +11,6 @@ import { commitWith } from '../../platform/store/controller/collection.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
 import type { Volumes } from '../../services/volumes/controller.ts';
-import { cacheOf } from '../../worker/model/cache-id.ts';
 import { disks, type NodeDiskView } from './api.ts';
 import { bytesOf, classify, type DiskKind } from './model/kinds.ts';
 
@@ -20,6 +19,8 @@ interface Deps extends TaskCreators {
   readonly links: Pick<Links, 'request'>;
   readonly tasks: DispatcherView;
   readonly volumes: Volumes;
+  /** The name of a cache's directory on a node. */
+  cacheOf(account: string, name: string): string;
   accountOf(this: void, owner: string): string;
 }
 
@@ -68,7 +69,8 @@ export function disksModule(deps: Deps): ControllerModule {
 
   function nameOf(kind: DiskKind, id: string): string | null {
     const cache =
-      kind === 'cache' && volumes.caches.find(({ account, name }) => cacheOf(account, name) === id);
+      kind === 'cache' &&
+      volumes.caches.find(({ account, name }) => deps.cacheOf(account, name) === id);
     if (cache) return `${cache.owner}/${cache.name}`;
     const task = kind === 'running task' && tasks.task(id);
     if (task) return publicTitle(task.spec);

@@ -7,7 +7,7 @@ import type { AttemptKey } from '../../drivers/ports.ts';
 import type { Ending } from '../../scheduler/attempt-result.ts';
 import type { EvictionPressure } from '../model/trees.ts';
 
-/** What has moved an attempt's deadline: pauses because the machine's owner reclaimed it, and an extension. */
+/** What has moved an attempt's deadline: pauses for the machine's owner, and an extension. */
 export interface Pauses {
   readonly extendedTimeoutMs?: number;
   /** The total duration of completed pauses. */

@@ -1,5 +1,6 @@
 /** Translates an assignment into the launch that a driver executes. */
 
+import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import { gpuRuntimeOf } from '../../domain/runtimes/gpu-runtimes.ts';
 import { type IsolationLevel, isSandboxed } from '../../domain/runtimes/isolation.ts';
@@ -14,7 +15,6 @@ import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { traceHeaders } from '../../lib/request-context.ts';
-import { cacheOf } from '../model/cache-id.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { mountsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
@@ -51,6 +51,14 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
 }
 
 const cacheDirectory = '/work/.cache';
+
+/**
+ * The driver's name for a cache. The account is hashed, because it may not be a valid directory
+ * name.
+ */
+export function cacheOf(account: string, name: string): string {
+  return `${createHash('sha256').update(account).digest('hex').slice(0, 32)}.${name}`;
+}
 
 /** Cache names by mount path. */
 function cachesOf({ account = '', spec }: Assignment): Readonly<Record<string, string>> {

@@ -87,9 +87,9 @@ class Tasks(unittest.TestCase):
         self.assertEqual((task.poll(), task.info["spec"]["timeout_ms"]), (1, 90_000))
 
     def test_logs_and_exec_reach_a_running_task(self):
-        task = cluster.tasks.submit(["sh", "-c", "printf '\\377'; exec sleep 600"])
+        task = cluster.tasks.submit(["sh", "-c", "printf '\\200'; exec sleep 600"])
         self.addCleanup(task.cancel)
-        self.assertEqual(next(task.logs()), b"\xff")
+        self.assertEqual(next(task.logs()), b"\x80")
         while task.poll() is None and task.state != "running":
             time.sleep(0.1)
         data = os.urandom(30 << 20)
