@@ -69,7 +69,6 @@ import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
 import { timeoutsModule } from '../../tasks/timeouts/controller-module.ts';
 import { usageModule } from '../../tasks/usage/controller-module.ts';
 import { type WebAdapters, webModule } from '../../web/controller-module.ts';
-import { cacheOf } from '../../worker/node/launch-spec.ts';
 import { createAdmission } from './admission.ts';
 
 /** The adapters that the modules need from the machine. */
@@ -464,7 +463,6 @@ export function createControllerModules(
       links,
       tasks: dispatcher,
       accountOf,
-      cacheOf,
     }),
     requests: requestsModule(context, {
       access,

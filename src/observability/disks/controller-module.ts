@@ -19,8 +19,6 @@ interface Deps extends TaskCreators {
   readonly links: Pick<Links, 'request'>;
   readonly tasks: DispatcherView;
   readonly volumes: Volumes;
-  /** The name of a cache's directory on a node. */
-  cacheOf(account: string, name: string): string;
   accountOf(this: void, owner: string): string;
 }
 
@@ -68,10 +66,8 @@ export function disksModule(deps: Deps): ControllerModule {
   }
 
   function nameOf(kind: DiskKind, id: string): string | null {
-    const cache =
-      kind === 'cache' &&
-      volumes.caches.find(({ account, name }) => deps.cacheOf(account, name) === id);
-    if (cache) return `${cache.owner}/${cache.name}`;
+    // The id of a cache starts with a hash of its account.
+    if (kind === 'cache') return id.slice(id.indexOf('.') + 1);
     const task = kind === 'running task' && tasks.task(id);
     if (task) return publicTitle(task.spec);
     return (kind === 'image' ? id.slice(0, 12) : id) || null;
