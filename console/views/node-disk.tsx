@@ -40,7 +40,7 @@ function DiskUsage({ id }: { readonly id: string }) {
   const { free_bytes: free, total_bytes: total, items } = data.value;
   return (
     <>
-      <div class="line-of">
+      <div class="chart-heading">
         <span>
           {size(free)} of {size(total)} free
         </span>

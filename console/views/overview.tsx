@@ -51,8 +51,8 @@ export function Overview() {
       <div class="cards">
         <Attention totals={data.totals} />
         <RunningNow rowsMax={listRowsMax} />
-        <Applications />
       </div>
+      <Applications />
       {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
       <ClusterMap {...data} />
       <Survival />
@@ -77,8 +77,8 @@ function Capacity({ totals }: Totals) {
       'RAM usage',
       totals.memory_used_bytes,
       memory,
-      size(totals.memory_used_bytes),
-      `/ ${size(memory)}`,
+      percent((100 * totals.memory_used_bytes) / (memory || 1)),
+      `${size(totals.memory_free_bytes)} unreserved`,
     ],
     ['Fullest disk', totals.disk_usage_max, 100, percent(totals.disk_usage_max), 'used'],
     ['Free GPUs', totals.gpus_free, gpus, count(totals.gpus_free), `/ ${count(gpus)}`],
@@ -300,7 +300,7 @@ function Usage({
 }) {
   const mark = `${Math.min(reserved, 100)}%`;
   return (
-    <div class="usage-bar muted">
+    <div class="gauge muted">
       {label}
       <div>
         <meter value={used ?? 0} max={100} aria-label={`${label} usage`} />
