@@ -113,7 +113,8 @@ export function localFailure(error: unknown, socketPath: string): unknown {
     }
     return new MusterError('UNAVAILABLE', 'no Muster node is running here', {
       details: `nothing listens on ${socketPath}`,
-      suggestion: 'start one with: muster up',
+      suggestion:
+        'start one with: muster up; to add this machine to an existing cluster instead, run: muster join',
       cause: error,
     });
   }
