@@ -1,7 +1,7 @@
 /** Tests the container driver against real Docker and Podman engines. */
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { chmod, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, before, describe, type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
 import { driverLimits } from '../../src/domain/runtimes/limits.ts';
 import { ContainerDriver } from '../../src/drivers/container/container-driver.ts';
 import { ImageStore } from '../../src/drivers/images/image-store.ts';
@@ -770,4 +771,40 @@ test('Podman gives a container no variable of the node', {
   };
   assert.deepEqual((await variablesIn(defaultImage)).match(/^PATH|hunter2/gm), ['PATH']);
   await assert.rejects(variablesIn({ config: { Env: ['PATH=/bin', 'ftp*'] } }), /without a value/);
+});
+
+test('a prune deletes an image that Muster pulled, unless it is needed or the owner has it too', {
+  skip: missing ?? noPodman,
+}, async (t) => {
+  const env = await podmanIn(t);
+  const podman = (...args: string[]) =>
+    execFileSync('podman', args, { env, encoding: 'utf8', stdio: 'pipe' });
+  const { driver } = await makeWorld(
+    t,
+    subjectWith(() => env),
+  );
+  assert.ok(driver instanceof ContainerDriver);
+  const pull = async (file: string, isOwners = false) => {
+    const registry = await startRegistry(
+      t,
+      await makeImage(t, { isOci: true, files: { [file]: '' } }),
+    );
+    const name = registry.name.replace(/1$/, 'flat');
+    if (isOwners)
+      await promisify(execFile)('podman', ['pull', '--tls-verify=false', name], { env });
+    return { name, id: await driver.pullImage({ name, isolationLevel: 'container' }, silent) };
+  };
+  const [unused, needed, tagged, owners] = [
+    await pull('a'),
+    await pull('b'),
+    await pull('c'),
+    await pull('d', true),
+  ];
+  podman('tag', tagged.id, 'localhost/mine');
+  await driver.images?.prune({ ids: [], names: [needed.name] });
+  const left = podman('images', '--quiet', '--no-trunc');
+  assert.deepEqual(
+    [unused, needed, tagged, owners].map(({ id }) => left.includes(id)),
+    [false, true, true, true],
+  );
 });

@@ -114,16 +114,33 @@ async function writeSaved(
  */
 async function writeOci(directory: string, config: string): Promise<readonly string[]> {
   await mkdir(join(directory, 'blobs', 'sha256'), { recursive: true });
-  const put = async (content: Uint8Array | string) => {
+  const put = async (type: string, content: Uint8Array | string) => {
     const sha256 = createHash('sha256').update(content).digest('hex');
     await writeFile(join(directory, 'blobs', 'sha256', sha256), content);
-    return { digest: `sha256:${sha256}`, size: content.length };
+    return {
+      mediaType: `application/vnd.oci.image.${type}`,
+      digest: `sha256:${sha256}`,
+      size: content.length,
+    };
   };
-  const layer = await put(gzipSync(readFileSync(join(directory, 'layer.tar'))));
-  const manifest = await put(JSON.stringify({ config: await put(config), layers: [layer] }));
+  const layer = await put(
+    'layer.v1.tar+gzip',
+    gzipSync(readFileSync(join(directory, 'layer.tar'))),
+  );
+  const manifest = await put(
+    'manifest.v1+json',
+    JSON.stringify({
+      schemaVersion: 2,
+      config: await put('config.v1+json', config),
+      layers: [layer],
+    }),
+  );
   const platform = { os: 'linux', architecture: architectures[process.arch] ?? process.arch };
   const other = { ...layer, platform: { os: 'linux', architecture: 's390x' } };
-  const index = await put(JSON.stringify({ manifests: [other, { ...manifest, platform }] }));
+  const index = await put(
+    'index.v1+json',
+    JSON.stringify({ schemaVersion: 2, manifests: [other, { ...manifest, platform }] }),
+  );
   await writeFile(join(directory, 'index.json'), JSON.stringify({ manifests: [index] }));
   return ['blobs', 'index.json'];
 }

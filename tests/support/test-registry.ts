@@ -46,7 +46,9 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
     const isDenied = registry.login && headers.authorization !== `Basic ${btoa(registry.login)}`;
     if (isTokenRequest && isDenied) return respond(401, {});
     if (isTokenRequest) return respond(200, {}, '{"token":"t"}');
-    const [, sha256 = ''] = /sha256:([0-9a-f]{64})$/.exec(url) ?? [];
+    // Engines do not support the nested index of the tag `1`, so the tag `flat` names the inner one.
+    const [, sha256 = ''] =
+      /sha256:([0-9a-f]{64})/.exec(url.endsWith('/flat') ? String(index) : url) ?? [];
     const content = () => {
       if (`sha256:${sha256}` === digest) return index;
       const bytes = readFileSync(join(directory, 'blobs', 'sha256', sha256));
@@ -73,7 +75,14 @@ export async function startRegistry(t: TestContext, archive: string): Promise<Te
       return respond(200, { 'docker-content-digest': digest }, index);
     }
     if (sha256 === '') return respond(404, {});
-    if (url.includes('/manifests/')) return respond(200, {}, content());
+    if (url.includes('/manifests/')) {
+      const kind = content().includes('"manifests"') ? 'index' : 'manifest';
+      return respond(
+        200,
+        { 'content-type': `application/vnd.oci.image.${kind}.v1+json` },
+        content(),
+      );
+    }
     const other = origin.replace('127.0.0.1', 'localhost');
     return respond(307, { location: `${other}/elsewhere/sha256:${sha256}` });
   });

@@ -157,6 +157,7 @@ test('every message type with required fields rejects empty data', () => {
     'upgrade_status_request',
     'ping_request',
     'software_request',
+    'disk_request',
   ];
   for (const type of Object.keys(linkMessages)) {
     if (withoutRequiredFields.includes(type)) continue;
