@@ -76,7 +76,7 @@ interface TransfersModuleDeps
 export function volumeTransfersModule(context: ControllerContext, given: TransfersModuleDeps) {
   const { store, clock, log, cluster } = context;
   const stopped = new AbortController();
-  const jobs = new NodeJobs(given.logs, clock);
+  const jobs = new NodeJobs(given.logs, given.nodeDirectory, clock);
   const staleCopies = new StaleCopies({ ...given, jobs, stopping: stopped.signal });
   const copier = new Copier({ ...given, jobs, staleCopies, clock });
   const deps = { ...given, store, clock, log, jobs, staleCopies, copier, stopping: stopped.signal };

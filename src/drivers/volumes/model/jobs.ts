@@ -194,9 +194,9 @@ export class JobOutputDecoder {
   }
 
   /** Throws UNAVAILABLE unless the job has reported success. */
-  end(): void {
+  end(nodeName = 'the node'): void {
     if (!this.#isDone)
-      throw new MusterError('UNAVAILABLE', 'the node did not finish the operation');
+      throw new MusterError('UNAVAILABLE', `${nodeName} did not finish the operation`);
   }
 }
 

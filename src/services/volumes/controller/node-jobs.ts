@@ -8,7 +8,9 @@ import {
 } from '../../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import type { NodeDirectory } from '../../../nodes/controller/directory.ts';
 import { unexpectedCallbackError } from '../../../platform/link/controller/links.ts';
+import { gossipSuspicionMs } from '../../../domain/nodes/liveness.ts';
 import type { Logs } from '../../../tasks/controller/logs/logs.ts';
 
 export interface PlacedJob {
@@ -23,15 +25,18 @@ export interface JobStreams {
 
 /** A node that sends nothing for this long has failed. */
 const silenceMsMax = 12 * keepAliveMs;
+const nodeCheckMs = 1000;
 const textBytesMax = 8 << 20;
 
 export class NodeJobs {
   readonly #logs: Pick<Logs, 'receive'>;
+  readonly #nodes: Pick<NodeDirectory, 'live'>;
   readonly #clock: Clock;
   /** The inputs that nodes have yet to open, by stream id. */
   readonly #inputs = new Map<string, { readonly nodeId: string; readonly input: Readable }>();
 
-  constructor(logs: Pick<Logs, 'receive'>, clock: Clock) {
+  constructor(logs: Pick<Logs, 'receive'>, nodes: Pick<NodeDirectory, 'live'>, clock: Clock) {
+    this.#nodes = nodes;
     this.#logs = logs;
     this.#clock = clock;
   }
@@ -42,6 +47,13 @@ export class NodeJobs {
     const silent = new AbortController();
     const watch = () => this.#clock.after(silenceMsMax, () => silent.abort());
     let cancel = watch();
+    // A service may be stopped for this job, so do not wait for the connection to time out.
+    const check = () => {
+      const node = this.#nodes.live(nodeId);
+      if (node && gossipSuspicionMs(node) <= this.#clock.now()) silent.abort();
+      else cancelCheck = this.#clock.after(nodeCheckMs, check);
+    };
+    let cancelCheck = this.#clock.after(nodeCheckMs, check);
     let streamId = '';
     const request = (id: string) => {
       streamId = id;
@@ -61,12 +73,13 @@ export class NodeJobs {
       );
     } catch (error) {
       // Any other error is that of an interrupted connection, which `end` reports.
-      if (error instanceof MusterError) throw error;
+      if (error instanceof MusterError && !silent.signal.aborted) throw error;
     } finally {
       cancel();
+      cancelCheck();
       this.#inputs.delete(streamId);
     }
-    decoder.end();
+    decoder.end(this.#nodes.live(nodeId)?.name);
     return decoder.warnings;
   }
 
