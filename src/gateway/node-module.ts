@@ -13,6 +13,7 @@ import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import { servingPort } from '../worker/node/hooks/host-ports.ts';
 import type { Worker } from '../worker/node/worker.ts';
+import { controllerAbsentMs } from './model/sleeping.ts';
 import { CertificatePrefetch } from './node/certificate-prefetch.ts';
 import { watchVirtualIp } from './node/virtual-ip.ts';
 import { NodeGateway, serviceCertificate } from './node.ts';
@@ -95,7 +96,11 @@ export function gatewayModule(
     },
     certify: (service) => prefetch.get(service),
     authFailed: (listener, address) => authFailures[listener](address),
-    serviceUsed: (name) => link.send({ message_type: 'service_used', data: { name } }),
+    serviceUsed(name) {
+      if (gateway.isAlone) worker.wake(name);
+      else link.send({ message_type: 'service_used', data: { name } });
+    },
+    idleChanged: (services) => worker.setIdleServices(services),
     projectsChanged: (routes) =>
       void driver
         .setProjectRoutes?.({ nodeId: identity.nodeId, routes })
@@ -109,14 +114,23 @@ export function gatewayModule(
     if (leader && !isPortable) gateway.setRelay({ leader, isOutbound: isOutbound() });
   }
 
+  let cancelAbsence: (() => void) | undefined;
+  function onDisconnected(): void {
+    cancelAbsence ??= clock.after(controllerAbsentMs, () => gateway.setAlone(true));
+  }
+
   let virtualIp: ReturnType<typeof watchVirtualIp>;
   const module: NodeModule = {
     async start() {
       if (isPortable) return;
       await gateway.start();
+      onDisconnected();
       virtualIp = watchVirtualIp(context, gateway, offerVirtualIp, () => link.renew());
     },
     async stop() {
+      cancelAbsence?.();
+      // The link may close later, which must not start the timer again.
+      cancelAbsence = () => {};
       await virtualIp?.stop();
       gateway.stop();
     },
@@ -143,7 +157,11 @@ export function gatewayModule(
         return { ...report, lines: lines.slice(Math.max(0, lines.length - count)) };
       },
     },
+    onDisconnected,
     onConnected() {
+      cancelAbsence?.();
+      cancelAbsence = undefined;
+      gateway.setAlone(false);
       updateRelay();
       prefetch.invalidate();
     },

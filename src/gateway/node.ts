@@ -22,6 +22,7 @@ import {
   type ServingPort,
   withLocalReplicas,
 } from './model/routes.ts';
+import { sleepersOf, withoutController, withoutSleepers } from './model/sleeping.ts';
 import type {
   ConsoleRedirect,
   FromGateway,
@@ -58,6 +59,8 @@ export interface NodeGatewayDeps {
   certify(service: string): Promise<ServiceCertificate>;
   /** Called with the project routes of each new table. */
   projectsChanged?(routes: readonly ProjectRoute[]): void;
+  /** Called with the services of each new table that scale to zero, and the tasks that may wake them. */
+  idleChanged?(taskIds: ReadonlyMap<string, readonly string[]>): void;
   /** Called when the gateway listens on a different port than before. */
   portChanged(): void;
   /** Called when the gateway rejects a credential from this address. */
@@ -84,6 +87,7 @@ export class NodeGateway {
   readonly #all = new Set<GatewayProcess>();
   #port = 0;
   #isStopped = false;
+  #isAlone = false;
   #cancelRetry: () => void = () => {};
   #onPong: () => void = () => {};
   #reports: ((report: GatewayReport) => void)[] = [];
@@ -108,6 +112,10 @@ export class NodeGateway {
   /** Whether the node has the gateway role, and so serves every service. */
   get hasRole(): boolean {
     return !this.#routes?.is_tunnel_only && !this.#routes?.gateway_only;
+  }
+
+  get isAlone(): boolean {
+    return this.#isAlone;
   }
 
   /** The gateway's HTTPS port, or 0 if there is no gateway. */
@@ -194,8 +202,19 @@ export class NodeGateway {
     );
   }
 
+  /** Sets whether the node has been without a controller for so long that it wakes services itself. */
+  setAlone(isAlone: boolean): void {
+    if (isAlone === this.#isAlone) return;
+    this.#isAlone = isAlone;
+    this.servingChanged();
+  }
+
   #applyRoutes(): void {
     if (this.#routes === null) return;
+    const taskIds = [...sleepersOf(this.#routes)].map(
+      ([name, replicas]) => [name, replicas.map(({ id }) => id.replace(/\/.*/, ''))] as const,
+    );
+    this.#deps.idleChanged?.(new Map(taskIds));
     this.#deps.projectsChanged?.(this.#routes.projects ?? []);
     void this.#enqueue(async () => {
       const routes = this.#currentRoutes();
@@ -210,7 +229,9 @@ export class NodeGateway {
   /** The controller's table, corrected for the current state of the local replicas. */
   #currentRoutes(): ServiceRoutes {
     const { nodeId, servingPort } = this.#deps;
-    return withLocalReplicas(this.#routes ?? { services: [] }, nodeId, servingPort);
+    const table = this.#routes ?? { services: [] };
+    const routes = this.#isAlone ? withoutController(table, nodeId) : withoutSleepers(table);
+    return withLocalReplicas(routes, nodeId, servingPort);
   }
 
   /** Writes the latest value of a part of the configuration, unless it is already on disk. */

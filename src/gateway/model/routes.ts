@@ -37,6 +37,10 @@ export const ServiceRoute = Type.Object({
   /** The only address on which the port is published. Absent: the gateway's address. */
   address: Type.Optional(Type.String({ maxLength: 45 })),
   replicas: Type.Array(ServiceReplica, { maxItems: gatewayLimits.serviceReplicasMax }),
+  /** The last replicas of a sleeping service, which their nodes start again if they have no controller. */
+  sleeping: Type.Optional(
+    Type.Array(ServiceReplica, { maxItems: gatewayLimits.serviceReplicasMax }),
+  ),
   /**
    * True if a user stopped the service. The gateway then does not suggest that clients retry soon.
    */
@@ -76,6 +80,7 @@ const LinkRoute = Type.Object({
    */
   port: ServiceRoute.properties.port,
   replicas: ServiceRoute.properties.replicas,
+  sleeping: ServiceRoute.properties.sleeping,
 });
 export type LinkRoute = Static<typeof LinkRoute>;
 
@@ -170,7 +175,7 @@ export function withoutProtectedRoutes(routes: ServiceRoutes): ServiceRoutes {
   const hidden = routes.services
     .filter(({ auth }) => auth !== undefined)
     .filter(({ name }) => !links.some((link) => link.name === name && link.port === undefined))
-    .map(({ name, replicas }) => ({ name, replicas }));
+    .map(({ name, replicas, sleeping }) => ({ name, replicas, ...(sleeping && { sleeping }) }));
   const services = routes.services.filter(({ auth }) => auth === undefined);
   return { ...routes, services, ...(hidden.length > 0 && { links: [...links, ...hidden] }) };
 }

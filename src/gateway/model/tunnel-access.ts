@@ -3,6 +3,7 @@
  * assert any user to a service with `--auth`.
  */
 import type { ServiceRoutes, TunnelAccess } from './routes.ts';
+import { withWoken } from './sleeping.ts';
 
 /** A `--link` of a workload that is placed on a node. */
 export interface PlacedLink {
@@ -14,9 +15,10 @@ export interface PlacedLink {
 /** Lists the nodes that may reach each replica on `nodeId`, apart from the gateways. */
 export function replicaAccessOn(
   nodeId: string,
-  routes: ServiceRoutes,
+  table: ServiceRoutes,
   placedLinks: readonly PlacedLink[],
 ): TunnelAccess['replicas'] {
+  const routes = table.idle ? withWoken(table, () => true) : table;
   const local = [...routes.services, ...(routes.links ?? [])].flatMap(({ name, replicas }) =>
     replicas.flatMap(({ id, node_id: host }) => (host === nodeId ? [[id, name] as const] : [])),
   );

@@ -68,6 +68,12 @@ export class IdleServices {
     return new Promise((release) => void this.#held.add({ service, deadlineMs, isOver, release }));
   }
 
+  /** Stops holding the current clients of a service that cannot be woken. */
+  release(service: string): void {
+    for (const client of this.#held)
+      if (client.service === service && this.#held.delete(client)) client.release();
+  }
+
   /** Releases clients, and counts open streams and held clients as use. */
   sweep(isBusy: (replicaId: string) => boolean): void {
     const now = this.#clock.now();

@@ -10,6 +10,7 @@ import {
   type ServiceRoutes,
   serviceOfHost,
 } from '../model/routes.ts';
+import { sleepersOf, withWoken } from '../model/sleeping.ts';
 import type { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
 import { IdleServices } from './idle-services.ts';
@@ -31,6 +32,9 @@ const probeIntervalMs = 5000;
  * minutes.
  */
 const responseTimeoutMs = 10 * 60_000;
+
+/** The gateway of the replica's node has responded, but the replica is not ready. */
+export class ReplicaRefused extends Error {}
 
 interface MutableReplicaLoad extends ReplicaLoad {
   outstanding: number;
@@ -78,6 +82,13 @@ export class LoadBalancer {
   /** When each replica was last probed, in monotonic ms. */
   readonly #probedAt = new Map<string, number>();
   #roundRobinIndex = 0;
+  /** The table as the daemon sent it. It has sleeping replicas only while there is no controller. */
+  #table: ServiceRoutes = { services: [] };
+  #sleepers: ReadonlyMap<string, readonly ServiceReplica[]> = new Map();
+  /** The ids of the sleeping replicas on other nodes that have since accepted a connection. */
+  #woken = new Set<string>();
+  /** The services for which `#wakeRemotely` is in progress. */
+  readonly #waking = new Set<string>();
 
   constructor(deps: {
     readonly clock: Clock;
@@ -86,7 +97,10 @@ export class LoadBalancer {
     /** Called at intervals while a service that scales to zero is in use. */
     readonly serviceUsed: (service: string) => void;
   }) {
-    this.#idle = new IdleServices(deps.clock, deps.serviceUsed);
+    this.#idle = new IdleServices(deps.clock, (service) => {
+      deps.serviceUsed(service);
+      void this.#wakeRemotely(service);
+    });
     this.connections = deps.connections;
     this.#clock = deps.clock;
     this.#ownNodeId = deps.ownNodeId;
@@ -142,6 +156,8 @@ export class LoadBalancer {
    * different times, so another gateway can use a new replica before this one has its route.
    */
   async awaitLocalReplica(replicaId: string): Promise<ServiceReplica | undefined> {
+    for (const [name, replicas] of this.#sleepers)
+      if (replicas.some(({ id }) => id === replicaId)) this.#idle.markUsed(name);
     if (!this.#ids.has(replicaId) && !this.#previousIds.has(replicaId)) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const cancelTimer = this.#clock.after(routeWaitMs, resolve);
@@ -155,7 +171,32 @@ export class LoadBalancer {
     return this.localReplica(replicaId);
   }
 
-  setRoutes(routes: ServiceRoutes): void {
+  /** Opens tunnels to the sleeping replicas on other nodes, which wakes them. Never rejects. */
+  async #wakeRemotely(service: string): Promise<void> {
+    const all = this.#sleepers.get(service) ?? [];
+    const remote = all.filter((it) => it.node_id !== this.#ownNodeId && !this.#woken.has(it.id));
+    if (remote.length === 0 || this.#waking.has(service)) return;
+    this.#waking.add(service);
+    const results = await Promise.allSettled(
+      remote.map(async (replica) => {
+        (await this.connections.openSocket(replica)).destroy();
+        this.#woken.add(replica.id);
+        this.setRoutes(this.#table);
+      }),
+    );
+    this.#waking.delete(service);
+    const lost = results.filter(
+      (it) => it.status === 'rejected' && !(it.reason instanceof ReplicaRefused),
+    );
+    if (lost.length === all.length) this.#idle.release(service);
+  }
+
+  setRoutes(table: ServiceRoutes): void {
+    this.#table = table;
+    this.#sleepers = sleepersOf(table);
+    const asleep = [...this.#sleepers.values()].flat().map(({ id }) => id);
+    this.#woken = this.#woken.intersection(new Set(asleep));
+    const routes = withWoken(table, ({ id }) => this.#woken.has(id));
     const { services, links = [] } = routes;
     this.#idle.setRoutes(routes);
     this.#links = new Map(

@@ -26,7 +26,7 @@ import { mayReach } from '../model/tunnel-access.ts';
 import type { RelayRoute } from '../ports.ts';
 import { dialRelay } from '../relay-client.ts';
 import { opened } from './connection-pool.ts';
-import { type LoadBalancer, routeWaitMs } from './load-balancer.ts';
+import { type LoadBalancer, ReplicaRefused, routeWaitMs } from './load-balancer.ts';
 
 /**
  * ALPN name of the tunnel protocol, which shares the HTTPS port. The initiator sends a replica id
@@ -215,7 +215,7 @@ async function openTunnel(
   const reply = await readHead(socket, '\n', lineBytesMax, timeoutMs);
   if (reply?.text !== connectedLine) {
     socket.destroy();
-    throw new Error('the remote gateway cannot reach the replica');
+    throw new ReplicaRefused('the remote gateway cannot reach the replica');
   }
   // Put back any bytes after the confirmation line. An HTTP/2 server sends data first, so some may
   // already have arrived.

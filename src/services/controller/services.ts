@@ -47,7 +47,7 @@ import {
   observeService,
   serviceNodes,
 } from '../model/replicas.ts';
-import { buildRoutes, hasModels } from '../model/routes.ts';
+import { buildRoutes, hasModels, withSleepers } from '../model/routes.ts';
 import { gatewaySettingsOf, keptContainersOf, type ServiceRecord } from '../model/service.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
@@ -289,7 +289,10 @@ export class Services implements Reconciler {
         mayCreateVolumes: () => this.#deps.mayCreateVolumes(owner),
         randomHex: () => this.newId(),
       };
-      this.#apply(state, planService(state), changed.slotBudget, result);
+      const plan = planService(state);
+      const fallsAsleep = plan.service.isAsleep && !service.isAsleep;
+      const next = fallsAsleep ? withSleepers(plan.service, tasks) : plan.service;
+      this.#apply(state, { ...plan, service: next }, changed.slotBudget, result);
     }
     this.#evictForGpus(tasks, at);
     this.#publishRoutes(tasks, at);
@@ -418,6 +421,7 @@ export class Services implements Reconciler {
       services: this.all,
       tasks,
       addressOf: (nodeId) => this.#deps.addressOf(nodeId),
+      isFenced: (service) => this.#deps.replicaRule?.(service, this.all) !== undefined,
       awaitsReports: (id) => this.#awaitsReports(id, tasks, at),
     });
     if (isDeepStrictEqual(routes, this.#routes)) return;

@@ -16,10 +16,11 @@ import { addressText } from '../../lib/ip-address.ts';
 import type { ActiveTask } from '../../scheduler/active-task.ts';
 import { isTrustedFor } from '../../scheduler/placement/trust.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
+import { canRestartLocally } from '../../worker/model/local-restart.ts';
 import { serviceLimits } from '../limits.ts';
 import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
 import { isRoutedPort, publishedPortsOf } from './published-ports.ts';
-import { gatewaySettingsOf, type ServiceRecord } from './service.ts';
+import { gatewaySettingsOf, lacksIsolation, type ServiceRecord } from './service.ts';
 
 /** Everything on which the routing table depends. */
 export interface RoutingState {
@@ -29,6 +30,43 @@ export interface RoutingState {
   addressOf(nodeId: string): string | undefined;
   /** Whether nodes have yet to report the service's replicas. Gateways then keep its previous routes. */
   awaitsReports(serviceId: string): boolean;
+  /** Whether only the controller may start a replica, because another node could take over its data. */
+  isFenced?(service: ServiceRecord): boolean;
+}
+
+/** What a route needs to know about a replica. */
+interface RoutedTask {
+  readonly record: Pick<
+    ActiveTask['record'],
+    'id' | 'attempt' | 'nodeId' | 'cancelReason' | 'spec'
+  >;
+  readonly readiness: { readonly ports: Readonly<Record<string, number>> } | null;
+}
+
+const sleepVersionOf = (service: ServiceRecord) =>
+  `${service.generation} ${lacksIsolation(service, service.spec)}`;
+
+/** Records the replicas of a service that goes to sleep, if their nodes could restart them. */
+export function withSleepers(service: ServiceRecord, tasks: RoutingState['tasks']): ServiceRecord {
+  const replicas = tasks.tasksInGroup(service.id).flatMap(({ record, readiness }) => {
+    const { id, attempt, nodeId, spec, cancelReason } = record;
+    const isKept = readiness && cancelReason === null && canRestartLocally(spec);
+    return isKept ? { id, attempt, nodeId, ports: readiness.ports } : [];
+  });
+  return { ...service, sleepers: { version: sleepVersionOf(service), replicas } };
+}
+
+/** The replicas that their nodes may start again without the controller. */
+function sleepersOf(state: RoutingState, service: ServiceRecord): readonly RoutedTask[] {
+  const { isAsleep, sleepers, spec } = service;
+  if (!isAsleep || sleepers?.version !== sleepVersionOf(service) || state.isFenced?.(service))
+    return [];
+  return sleepers.replicas
+    .filter(({ nodeId }) => state.tasks.node(nodeId ?? '')?.isUntrusted === false)
+    .map(({ ports, ...task }) => ({
+      record: { ...task, spec, cancelReason: null },
+      readiness: { ports },
+    }));
 }
 
 /** The number of replicas that still fit in the table, which must fit in one message. */
@@ -51,7 +89,13 @@ export function buildRoutes(state: RoutingState): ServiceRoutes {
   const budget = {
     left: serviceLimits.routedReplicasMax - replicaEquivalents([...projects, ...settings]),
   };
-  const entries = services.map((service) => entriesOf(state, service, budget));
+  const entries = services.map((service) => {
+    const sleepers = sleepersOf(state, service);
+    if (sleepers.length === 0)
+      return entriesOf(state, service, routableReplicas(state, service.id), budget);
+    const asleep = entriesOf(state, service, sleepers, budget);
+    return { routes: asleep.routes.map(asSleeping), links: asleep.links.map(asSleeping) };
+  });
   const routes = entries.flatMap((one) => one.routes);
   if (hasModels(all))
     routes.push({ name: modelEndpointName, replicas: [], is_model_endpoint: true });
@@ -84,12 +128,20 @@ function protectionOf(id: string, { exempt_paths: paths, ...rule }: SignIn) {
   return { service_id: id, rule, ...(paths && { exempt_paths: paths }) };
 }
 
-function entriesOf(state: RoutingState, service: ServiceRecord, budget: Budget) {
+function asSleeping<Route extends LinkRoute>(route: Route): Route {
+  return { ...route, replicas: [], sleeping: route.replicas };
+}
+
+function entriesOf(
+  state: RoutingState,
+  service: ServiceRecord,
+  serving: readonly RoutedTask[],
+  budget: Budget,
+) {
   const { id, name, spec } = service;
   const routes: ServiceRoute[] = [];
   const links: LinkRoute[] = [];
   const { sticky, auth, domains, models } = gatewaySettingsOf(service);
-  const serving = routableReplicas(state, id);
   // Look up the port name in each replica's own spec. During a rolling update, that spec can
   // differ from the current spec of the service.
   const replicasAt = (portOf: (replica: TaskSpec) => string | undefined) => {
@@ -174,7 +226,7 @@ function gatewayPortName(service: TaskSpec, replica: TaskSpec): string | undefin
  */
 function replicaRoute(
   state: RoutingState,
-  task: Readonly<ActiveTask>,
+  task: RoutedTask,
   portName: string | undefined,
 ): ServiceReplica[] {
   const { id, attempt, nodeId, cancelReason } = task.record;

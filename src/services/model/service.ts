@@ -60,6 +60,17 @@ export interface ReplicaExit {
   readonly problem: string | null;
 }
 
+export interface Sleepers {
+  /** Identifies the version and the isolation with which the replicas ran. */
+  readonly version: string;
+  readonly replicas: readonly {
+    readonly id: string;
+    readonly attempt: number;
+    readonly nodeId: string | null;
+    readonly ports: Readonly<Record<string, number>>;
+  }[];
+}
+
 /** A stored service. Times are wall-clock milliseconds since 1970. */
 export interface ServiceRecord extends ServiceVersion, Owned {
   /**
@@ -88,6 +99,8 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   readonly gateway?: GatewaySettings;
   /** The service has reached its idle timeout, and runs no replicas until a client arrives. */
   readonly isAsleep?: boolean;
+  /** The replicas that ran when the service last went to sleep. See `sleepersOf`. */
+  readonly sleepers?: Sleepers;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
   /**

@@ -130,7 +130,7 @@ test('a superseded attempt gets one SIGTERM and its grace period, unless it is e
   assert.deepEqual(worker.done(), ['SIGKILL t/1']);
 });
 
-test('a volume gets no second user while a superseded attempt is stopping', () => {
+test('an attempt waits for a volume whose user is stopping, and is otherwise rejected', () => {
   const worker = new TestWorker();
   const spec = { volumes: { data: '/data' }, isolation: 'limits' } as const;
   worker.assign('old', 1, spec);
@@ -138,10 +138,11 @@ test('a volume gets no second user while a superseded attempt is stopping', () =
   worker.cancel('old', 1, 'SIGTERM', true);
   worker.done();
   worker.assign('new', 1, spec);
-  assert.deepEqual(worker.done(), ['rejected new/1: volume data is still in use on the node']);
+  assert.deepEqual(worker.done(), []);
   worker.fail('old');
-  worker.assign('new', 2, spec);
-  assert.deepEqual(worker.done(), ['retire old/1', 'launch new/2']);
+  assert.deepEqual(worker.done(), ['launch new/1', 'retire old/1']);
+  worker.assign('third', 1, spec);
+  assert.deepEqual(worker.done(), ['rejected third/1: volume data is still in use on the node']);
 });
 
 test('the late start of a stale attempt is not reported', () => {

@@ -129,7 +129,7 @@ export class Executor {
   readonly #timing: Timing;
   #lending: Lending;
   readonly #tracked = new Map<string, TrackedAttempt>();
-  /** Newer attempts that wait for an older attempt of the same task to end, by task id. */
+  /** Attempts that wait for an older one of their task, or for a stopping user of a volume, by task id. */
   readonly #waiting = new Map<string, Assignment>();
   /**
    * Rejections that the controller has not acknowledged, by task id. If the assignment is resent,
@@ -287,6 +287,8 @@ export class Executor {
       case 'disconnected':
         this.#offlineSinceMs = Math.min(this.#offlineSinceMs, nowMs);
         return;
+      case 'wake':
+        return this.#wake(nowMs, input.assignment);
       case 'shutdown':
         for (const tracked of this.#tracked.values()) this.#keepStopped(tracked);
         return;
@@ -388,6 +390,7 @@ export class Executor {
     };
     const rejected = this.#rejected.get(assignment.taskId);
     if (rejected?.attempt === assignment.attempt) return this.#sendRejection(rejected);
+    if ((this.#waiting.get(assignment.taskId)?.attempt ?? 0) > assignment.attempt) return;
     const older = this.#tracked.get(assignment.taskId);
     if (older && older.assignment.attempt > assignment.attempt) return;
     if (older?.assignment.attempt === assignment.attempt) return this.#accept(nowMs, older);
@@ -402,6 +405,11 @@ export class Executor {
 
   #admit(nowMs: number, assignment: Assignment): void {
     const demand = demandOfAssignment(assignment);
+    const users = demand.volumes.flatMap((name) => this.#usersOf(name, demand));
+    // Rejections would count as failures of a new version, although the volume is about to be free.
+    if (users.length > 0 && users.every(({ ending }) => ending !== null))
+      return void this.#waiting.set(assignment.taskId, assignment);
+    this.#waiting.delete(assignment.taskId);
     const rejectionReason = this.#rejectionReason(nowMs, demand, assignment);
     if (rejectionReason !== null) return this.#reject(assignment, rejectionReason);
     this.#track(assignment, demand).acceptAtMs = nowMs + this.#timing.resendMs * acceptDelayShare;
@@ -421,6 +429,15 @@ export class Executor {
     tracked.restarts = ended.restarts + 1;
     tracked.recentRestarts = ended.recentRestarts + 1;
     this.#commands.push({ type: 'launch', assignment, restarts: tracked.restarts });
+  }
+
+  #wake(nowMs: number, assignment: Assignment): void {
+    const { phase = 'ended', isRestartable = false } = this.#tracked.get(assignment.taskId) ?? {};
+    if (!Number.isFinite(this.#offlineSinceMs) || phase !== 'ended' || isRestartable) return;
+    const demand = demandOfAssignment(assignment);
+    if (this.#rejectionReason(nowMs, demand, assignment) !== null) return;
+    this.#track(assignment, demand).restarts = 1;
+    this.#commands.push({ type: 'launch', assignment, restarts: 1 });
   }
 
   /** Prevents any further restart of the attempt, also by a later daemon. */
@@ -506,7 +523,7 @@ export class Executor {
     if (gpus.length < (demand.gpus?.count ?? 0)) return 'too few GPUs were assigned';
     if (this.#gpus.conflictsWith(gpuReservation(assignment, demand)))
       return 'the assigned GPUs are in use';
-    const busyVolume = demand.volumes.find((name) => this.#isVolumeInUse(name, demand));
+    const busyVolume = demand.volumes.find((name) => this.#usersOf(name, demand).length > 0);
     if (busyVolume !== undefined) return `volume ${busyVolume} is still in use on the node`;
     if (!drivers.has(driver)) return `driver ${driver} is not available`;
     if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
@@ -526,15 +543,13 @@ export class Executor {
   }
 
   /** The controller does not track the volumes of orphans, or of superseded attempts that are stopping. */
-  #isVolumeInUse(name: string, { volumeAccess }: Demand): boolean {
-    return this.#tracked
-      .values()
-      .some(
-        (one) =>
-          mayRun(one) &&
-          one.demand.volumes.includes(name) &&
-          accessConflicts(one.demand.volumeAccess, volumeAccess),
-      );
+  #usersOf(name: string, { volumeAccess }: Demand): readonly TrackedAttempt[] {
+    return [...this.#tracked.values()].filter(
+      (one) =>
+        mayRun(one) &&
+        one.demand.volumes.includes(name) &&
+        accessConflicts(one.demand.volumeAccess, volumeAccess),
+    );
   }
 
   /**
@@ -649,6 +664,8 @@ export class Executor {
     tracked.phase = 'ended';
     this.#reserved = subtractResources(this.#reserved, tracked.demand.resources);
     this.#gpus.release(tracked.assignment.taskId);
+    for (const next of [...this.#waiting.values()])
+      if (!this.#tracked.has(next.taskId)) this.#admit(nowMs, next);
     if (tracked.stale) return this.#retire(nowMs, tracked);
     const { assignment, ending } = tracked;
     tracked.result = attemptResult(
@@ -944,6 +961,8 @@ export type ExecutorInput =
   | { readonly type: 'connected' }
   /** The control link has closed, or the daemon has started and has not connected yet. */
   | { readonly type: 'disconnected' }
+  /** A client needs the last replica of a sleeping service. It starts only while there is no controller. */
+  | { readonly type: 'wake'; readonly assignment: Assignment }
   /** The node is being stopped together with its workloads. */
   | { readonly type: 'shutdown' }
   /** Stops the next attempts before the machine shuts down. Repeat it until `awaited` is null. */

@@ -42,6 +42,8 @@ export interface SavedReplica extends Fetched {
   readonly assignment: Assignment;
   readonly isolationLevel: IsolationLevel;
   readonly restarts: number;
+  /** The replica has been stopped, and starts again only to wake its service. */
+  readonly isAsleep?: boolean;
   /** The host ports of earlier launches, to which gateways may still have routes. */
   readonly earlierPorts: readonly NonNullable<Assignment['ports']>[];
 }

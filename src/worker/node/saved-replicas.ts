@@ -59,6 +59,12 @@ export class SavedReplicas {
     );
   }
 
+  /** Keeps the record of a stopped replica only for waking its service. */
+  putToSleep(key: AttemptKey): void {
+    const saved = this.find(key);
+    if (saved && !saved.isAsleep) this.save({ ...saved, isAsleep: true });
+  }
+
   remove(key: AttemptKey): void {
     if (!this.#replicas.delete(nameOf(key))) return;
     this.#enqueue('failed to delete a saved replica', () => this.#store.remove(key));

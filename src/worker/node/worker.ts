@@ -113,6 +113,8 @@ export class Worker {
   #lastActivityAt: number | null = null;
   #isStopped = true;
   #isHandingBack = false;
+  /** See `setIdleServices`. */
+  #idleServices: ReadonlyMap<string, readonly string[]> = new Map();
   /** Aborted by `stop`. */
   #stopping = new AbortController();
 
@@ -146,7 +148,8 @@ export class Worker {
     for (const unfinished of await directories.unfinished()) {
       await this.#logErrors(unfinished.assignment, this.#adopt(unfinished));
     }
-    for (const replica of this.#saved.all) this.#adoptWithoutDirectory(replica);
+    for (const replica of this.#saved.all)
+      if (!replica.isAsleep) this.#adoptWithoutDirectory(replica);
     this.disconnected();
   }
 
@@ -297,6 +300,26 @@ export class Worker {
   /** The replicas that this node restarts while it has no controller. */
   get savedReplicas(): Pick<SavedReplicas, 'all' | 'find'> {
     return this.#saved;
+  }
+
+  /** @param services The services that scale to zero, with the ids of the tasks that may wake them. */
+  setIdleServices(services: ReadonlyMap<string, readonly string[]>): void {
+    this.#idleServices = services;
+    for (const { assignment, isAsleep } of this.#saved.all) {
+      const isListed = services.get(assignment.spec.name ?? '')?.includes(assignment.taskId);
+      if (isAsleep && !isListed && !this.#find(assignment)) this.#saved.remove(assignment);
+    }
+  }
+
+  /** Starts the last replicas of a sleeping service and of its dependencies, if there is no controller. */
+  wake(service: string): void {
+    const sleepersOf = (name: string) =>
+      this.#saved.all.flatMap(({ assignment, isAsleep }) =>
+        isAsleep && this.#idleServices.get(name)?.includes(assignment.taskId) ? assignment : [],
+      );
+    for (const own of sleepersOf(service))
+      for (const assignment of [...(own.spec.stop_before ?? []).flatMap(sleepersOf), own])
+        this.#handle({ type: 'wake', assignment });
   }
 
   connected(): void {
@@ -453,6 +476,8 @@ export class Worker {
       const others = () =>
         [...this.#attempts.values()].filter((it) => it !== attempt).map((it) => it.assignment);
       attempt.assignment = await this.#hooks.reserve(attempt.assignment, { network, others });
+      // The files of the run before the sleep would be in the way when this one is retired.
+      if (saved?.isAsleep && earlierDirectory === null) await directories.delete(keyOf(assigned));
       attempt.directory = await directories.create(attempt.assignment);
       const prepared = await this.#prepareAndLaunch(
         attempt,
@@ -531,7 +556,8 @@ export class Worker {
   #keepStopped(key: AttemptKey): void {
     const attempt = this.#find(key);
     if (attempt) attempt.isRestartable = false;
-    this.#saved.remove(key);
+    if (this.#idleServices.has(attempt?.assignment.spec.name ?? '')) this.#saved.putToSleep(key);
+    else this.#saved.remove(key);
   }
 
   #setServing(attempt: ActiveAttempt, isServing: boolean): void {
@@ -673,7 +699,7 @@ export class Worker {
     this.#handle({
       type: 'adopted',
       assignment,
-      ...(saved && { restarts: saved.restarts }),
+      ...(saved && !saved.isAsleep && { restarts: saved.restarts }),
       ...(ending && { ending }),
     });
     const refusal = await this.#hooks
