@@ -17,6 +17,7 @@ import { nodeLogMessages } from './observability/logs/model/link-messages.ts';
 import { coreMessages } from './platform/link/model/core-messages.ts';
 import { poolMessages } from './pools/model/link-messages.ts';
 import { taskMessages } from './scheduler/link-messages.ts';
+import { recoveryMessages } from './services/recovery/model/link-messages.ts';
 import { secretMessages } from './services/secrets/model/link-messages.ts';
 import { volumeMessages } from './services/volumes/model/link-messages.ts';
 import { sleepMessages } from './sleep/model/link-messages.ts';
@@ -41,6 +42,7 @@ export const messageGroups = [
   nodeLogMessages,
   pkiMessages,
   poolMessages,
+  recoveryMessages,
   secretMessages,
   sleepMessages,
   taskMessages,

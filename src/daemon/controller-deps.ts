@@ -28,6 +28,7 @@ import { isNodeAt } from '../platform/link/tls/connection.ts';
 import { TlsListener } from '../platform/link/tls/listener.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
+import { stateFileIn } from '../services/recovery/state-file.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { HandoverServer } from '../storage/handover-server.ts';
 import { Bucket, bucketOptions } from '../storage/s3/bucket.ts';
@@ -40,7 +41,7 @@ import type { Host } from './host.ts';
 /** The controller's callbacks into the node that it runs on. */
 type NodeCallbacks = Pick<
   ControllerDeps,
-  'gossipCounts' | 'useGossipKeys' | 'prune' | 'followCa' | 'onJoinRequest'
+  'gossipCounts' | 'useGossipKeys' | 'prune' | 'followCa' | 'restartController' | 'onJoinRequest'
 >;
 
 /** The controller's adapters, and the means to release them. */
@@ -100,6 +101,7 @@ export async function openControllerDeps(
     metricsDirectory: join(home, 'metrics'),
     alertChannels: await alertChannels(config, clock, env, host.readSecretSetting),
     alertWatcher: config['alerts.watcher'].text,
+    stateFile: stateFileIn(home, membership().cluster.id),
     archiver: createArchiver({
       home,
       clock,

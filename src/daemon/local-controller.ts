@@ -393,6 +393,10 @@ export class LocalController {
           const { facts, state } = controller.modules.pki.ca;
           return node.modules.pki.certificate.follow(facts, state.caPhase === 'handover');
         },
+        restartController: () => {
+          const restart = () => this.onSetChanged();
+          this.#exclusive.run(() => this.#stopRole()).then(restart, restart);
+        },
         prune: (name) => gossip.prune(name),
       },
     );

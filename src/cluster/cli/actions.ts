@@ -69,7 +69,7 @@ export async function restore(
     await noteStoreVariable(cli);
   }
   await cli.note(
-    `work that was started since then keeps running; list it with: ${commandName()} tasks orphans`,
+    `newer services, volumes and secrets are recovered from the trusted workers; other work that was started since then keeps running; list it with: ${commandName()} tasks orphans`,
   );
   await cli.note(
     isMoved

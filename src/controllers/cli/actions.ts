@@ -110,7 +110,8 @@ function backupPlan(
     ...(newerOn === null
       ? []
       : [`Node ${printable(newerOn)} has a newer backup, so promote that node instead.`]),
-    '  - Tasks that finished since then run again. Work that started since then keeps running as orphans.',
+    '  - Services, volumes and secrets are the exception: the trusted workers have their newer records.',
+    '  - Tasks that finished since then run again. Tasks that started since then keep running as orphans.',
     '  - Nodes that joined since then must join again. Removed nodes, users and keys are valid again.',
     '  - The output files of finished tasks, and the volumes on the old controller, are not in the backup.',
     'This node keeps its identity, settings, volumes and running work.',

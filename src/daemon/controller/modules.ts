@@ -56,6 +56,10 @@ import { type ServicesAdapters, servicesModule } from '../../services/controller
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
 import { GrantedAccess } from '../../services/grants/controller.ts';
 import { grantsModule } from '../../services/grants/controller-module.ts';
+import {
+  type RecoveryAdapters,
+  recoveryModule,
+} from '../../services/recovery/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { sleepModule } from '../../sleep/controller-module.ts';
@@ -84,6 +88,7 @@ export type ControllerAdapters = AccountsAdapters &
   MetricsAdapters &
   NodeLogsAdapters &
   NodesAdapters &
+  RecoveryAdapters &
   SecretsAdapters &
   ServicesAdapters &
   TasksAdapters &
@@ -399,6 +404,14 @@ export function createControllerModules(
     // starts.
     joining,
     pki,
+    // `recovery` comes before the modules that load the records that it replaces.
+    recovery: recoveryModule(context, {
+      links,
+      nodeDirectory,
+      trustedWorkers,
+      volumes: volumes.volumes,
+      caFingerprint: () => ca.fingerprint,
+    }),
     accounts,
     // `ownerIds` comes before the modules that load the records that it migrates.
     ownerIds: { start: () => migrateOwnerIds(context, identities) },

@@ -11,6 +11,7 @@ import type { LendingAdapters } from '../../nodes/lending/node-module.ts';
 import type { WatcherModuleAdapters } from '../../observability/alerts/node-module.ts';
 import type { DiskAdapters } from '../../observability/disks/node-module.ts';
 import type { LinkAdapters } from '../../platform/link/node-module.ts';
+import type { StateFileAdapters } from '../../services/recovery/node-module.ts';
 import type { VolumeAdapters } from '../../services/volumes/node-module.ts';
 import type { SleepModuleAdapters } from '../../sleep/node-module.ts';
 import type { ImageIds } from '../../tasks/receipts/ports.ts';
@@ -30,6 +31,7 @@ export interface NodeWorkerDeps
     MemoryAdapters,
     WatcherModuleAdapters,
     LinkAdapters,
+    StateFileAdapters,
     VolumeAdapters,
     SleepModuleAdapters,
     WorkerModuleAdapters,

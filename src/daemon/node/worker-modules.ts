@@ -17,6 +17,7 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { ephemeralModule } from '../../pools/node/ephemeral.ts';
 import { providersModule } from '../../pools/node/providers.ts';
 import type { Providers } from '../../pools/ports.ts';
+import { recoveryModule } from '../../services/recovery/node-module.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
@@ -57,7 +58,11 @@ export function createWorkerModules(
     httpsAddressesOf: (nodeId) => httpsAddressesOf(context.membership(), nodeId),
     modules: () => [...list, ...nodeModules()],
     later: () => ({
-      register: () => ({ ...status.register(), ...ephemeral.registration() }),
+      register: () => ({
+        ...status.register(),
+        ...ephemeral.registration(),
+        ...recovery.registration(),
+      }),
       heartbeat: status.heartbeat,
       message: (message) => worker.message(message),
       lease: (sentMs) => worker.lease(sentMs),
@@ -111,6 +116,7 @@ export function createWorkerModules(
     lendingState: lending.stateForRegistration,
   });
 
+  const recovery = recoveryModule(context, adapters, { link });
   const ephemeral = ephemeralModule(context, { link, worker, leave });
 
   // Modules start in this order and stop in reverse.
@@ -134,6 +140,7 @@ export function createWorkerModules(
     backups: backupsModule(context, adapters, { client }),
     watcher: watcherModule(context, adapters),
     providers: providersModule(context, adapters),
+    recovery,
     ephemeral,
     status,
     // `controlLink` starts after the modules whose state it reports when it registers with the controller.

@@ -91,6 +91,8 @@ export async function testControllerDeps(
     metricsDirectory: join(home, 'metrics'),
     alertChannels: [],
     alertWatcher: null,
+    stateFile: { read: async () => null },
+    restartController: () => assert.fail('no node has a newer state'),
     archiver: createArchiver({
       home,
       clock,

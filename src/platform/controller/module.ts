@@ -9,7 +9,8 @@ import type { RandomSource } from '../../lib/ports/random.ts';
 import type { AuthenticatedCaller } from '../http/api/caller.ts';
 import type { EndpointContext, EndpointHandlers } from '../http/api/handlers.ts';
 import type { LinkHandlers } from '../link/api.ts';
-import type { DataOf, OutgoingMessage } from '../link/model/messages.ts';
+import type { LinkSession } from '../link/controller/links.ts';
+import type { DataOf, LinkMessage, OutgoingMessage } from '../link/model/messages.ts';
 import type { AuditedCommit } from '../store/controller/collection.ts';
 import type { Store } from '../store/ports.ts';
 
@@ -44,6 +45,8 @@ export interface ControllerModule extends Lifecycle {
   addEndpoints?(endpoints: ControllerEndpoints): void;
   /** Handlers for control link messages. Their second argument is the id of the sending node. */
   readonly linkHandlers?: LinkHandlers<string>;
+  /** Receives the messages of a link until it is registered. True: the message is not processed further. */
+  beforeRegister?(nodeId: string, message: LinkMessage, session: LinkSession): boolean;
   /** Called when a node registers on its control link. Returns the messages to send to the node. */
   onRegister?(nodeId: string, registration: DataOf<'register'>): readonly OutgoingMessage[];
   /** Called after a node has been added, changed or removed in the store. */

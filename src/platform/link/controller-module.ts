@@ -56,6 +56,7 @@ export function linkModule(
     log,
     handlers,
     holdsLease: context.holdsLease,
+    beforeRegister: (...args) => modules().some((module) => module.beforeRegister?.(...args)),
     registered: (nodeId, registration) =>
       modules().flatMap((module) => module.onRegister?.(nodeId, registration) ?? []),
   });

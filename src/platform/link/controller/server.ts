@@ -78,6 +78,8 @@ export interface LinkServerDeps {
   readonly handlers: LinkHandlers<string>;
   /** Called with each heartbeat or metrics message from a registered node. */
   onMetrics(nodeId: string, data: DataOf<'metrics'>): void;
+  /** See `ControllerModule.beforeRegister`. */
+  beforeRegister?(nodeId: string, message: LinkMessage, session: LinkSession): boolean;
   /** Called when a node has registered. Returns the initial messages to send to it. */
   registered(nodeId: string, data: DataOf<'register'>): readonly OutgoingMessage[];
 }
@@ -131,6 +133,7 @@ export class LinkServer {
         const detail = 'sender_id does not match the node id in the certificate';
         return reject('wrong_sender', detail, message.message_id);
       }
+      if (!isRegistered && this.#deps.beforeRegister?.(peerNodeId, message, session)) return;
       if (message.message_type === 'register') {
         cancelDeadline();
         isRegistered =

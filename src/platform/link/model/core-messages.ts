@@ -90,6 +90,10 @@ export const coreMessages = defineMessages({
       /** Addresses and port of the node's API server. */
       addresses: Type.Array(text(64), { maxItems: 64 }),
       https_port: Type.Integer({ minimum: 0, maximum: 65_535 }),
+      /** The version of the service state that the node keeps. Absent if the node cannot keep one. */
+      service_state: Type.Optional(
+        Type.Object({ generation: Type.Number(), sequence: Type.Number() }),
+      ),
       /** Absent if the node runs no gateway. */
       gateway_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
     },

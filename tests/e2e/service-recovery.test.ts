@@ -1,0 +1,128 @@
+/** End-to-end tests of services whose controller is lost, and is replaced from an older backup. */
+import assert from 'node:assert/strict';
+import { readdir, rename } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import { until } from '../support/until.ts';
+import type { MusterNode } from './support/muster-node.ts';
+import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
+
+describe('services that are newer than the backup', () => {
+  let bed: TestBed;
+  let old: MusterNode;
+  let one: MusterNode;
+  let two: MusterNode;
+  let key: string;
+  let archive: string;
+
+  /** The service responds with the versions that have started on its volume. */
+  const deploy = (name: string, version: string, ...flags: readonly string[]) =>
+    old.expect(
+      ...[
+        'deploy',
+        name,
+        '--port=http',
+        '--cpus=0.05',
+        `--volume=${name}:/data`,
+        ...flags,
+        '--',
+        'sh',
+        '-c',
+      ],
+      `printf ${version} >>/data/index.html; exec busybox httpd -f -p $PORT -h /data`,
+    );
+  const get = (node: MusterNode, name: string) =>
+    node.machine.expect(
+      'curl',
+      '-sk',
+      '-m90',
+      '--connect-to',
+      '::127.0.0.1:',
+      `https://${name}.local`,
+    );
+  const untilAsleep = (node: MusterNode) =>
+    until('the idle service has no replica', async () => {
+      const { replicas } = await (await node.client()).request('GET /node/replicas');
+      return !replicas.some(({ service }) => service?.startsWith('idle'));
+    });
+
+  async function assertCurrent(controller: MusterNode): Promise<void> {
+    await until('the services are ready', async () => {
+      const { stdout } = await controller.muster(['services']);
+      return ['updated', 'moved', 'added'].every((it) => new RegExp(`${it}.*1/1`).test(stdout));
+    });
+    for (const [name, starts] of Object.entries({ updated: 'v1v2', moved: 'v1v1', added: 'v1' }))
+      assert.equal(await get(one, name), starts, name);
+    assert.match(await controller.expect('services'), /removed.*stopped/);
+    assert.match(await controller.expect('volumes'), /^added .* two [^]*^moved .* two /m);
+    assert.deepEqual(await controller.json('tasks', 'orphans'), []);
+  }
+
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [old, one, two] = await bed.cluster(['old', 'one', 'two']);
+    await deploy('updated', 'v1', '--on=two');
+    await deploy('removed', 'v1', '--on=two');
+    await old.expect('run', '--on=one', '--volume=moved:/data', '--', 'true');
+    await deploy('moved', 'v1');
+    key = await old.expect('recovery-key', 'show');
+    await old.expect('backup', join(bed.directory, 'backup'));
+    await old.expect('auto-backup', 'run');
+    const { newest } = await (await old.client()).request('GET /backups');
+    if (newest?.location === 'two') assert.fail('the first worker should keep the backups');
+    archive = join(one.home, 'backups', newest?.name ?? '');
+    await deploy('idle', 'v1', '--on=two', '--idle=10s');
+    await deploy('updated', 'v2', '--on=two');
+    await old.expect('services', 'remove', 'removed', '--yes');
+    await old.expect('volumes', 'move', 'moved', 'two', '--stop');
+    await deploy('added', 'v1', '--on=two');
+    await untilAsleep(two);
+  });
+
+  test('a restored controller adopts them without a restart', async () => {
+    await old.stop();
+    await rename(old.home, `${old.home}.lost`);
+    await old.expect('restore', join(bed.directory, 'backup'));
+    await old.up();
+    await assertCurrent(old);
+    await untilOnline(old, 3);
+  });
+
+  test('without a controller, a sleeping service wakes, or fails if its node is down', async () => {
+    await deploy('idle-lost', 'v1', '--on=old', '--idle=10s');
+    await untilAsleep(old);
+    await old.powerOff();
+    assert.equal(await get(one, 'idle'), 'v1v1');
+    assert.equal(await get(two, 'idle'), 'v1v1');
+    assert.match(await get(one, 'idle-lost'), /is not ready/);
+  });
+
+  test('a promoted worker adopts them, and takes over the woken service', async () => {
+    const promoted = await one.muster(['promote', '--yes', '--from', archive], { stdin: key });
+    assert.equal(promoted.exitCode, 0, promoted.stderr);
+    await assertCurrent(one);
+    assert.equal(await get(one, 'idle'), 'v1v1v1');
+    const saved = await readdir(join(two.home, 'replicas'));
+    assert.equal(saved.filter((name) => name !== 'key').length, 4);
+  });
+
+  test('a move to a machine that dies fails with its name', async () => {
+    const fill = 'head -c 20M /dev/urandom >/data/payload';
+    await one.expect('run', '--on=one', '--volume=big:/data', '--', 'sh', '-c', fill);
+    await one.machine.expect(
+      'sh',
+      '-c',
+      'tc qdisc add dev eth0 root tbf rate 2mbit burst 32k latency 50ms',
+    );
+    const move = one.muster(['volumes', 'move', 'big', 'two', '--stop']);
+    let early: string | undefined;
+    void move.then(({ stderr }) => (early = stderr), String);
+    await until('the transfer has started', async () => {
+      const files = await readdir(join(two.home, 'attempts', 'volumes'), { recursive: true });
+      return early !== undefined || files.some((path) => path.includes('payload'));
+    });
+    await bed.lan.cut(two.machine);
+    assert.match((await move).stderr, /two did not finish the operation/);
+    assert.match(await one.expect('volumes'), /^big .* one /m);
+  });
+});
