@@ -55,7 +55,10 @@ describe('services that are newer than the backup', () => {
       assert.equal(await get(one, name), starts, name);
     assert.match(await controller.expect('services'), /removed.*stopped/);
     assert.match(await controller.expect('volumes'), /^added .* two [^]*^moved .* two /m);
-    assert.deepEqual(await controller.json('tasks', 'orphans'), []);
+    await until(
+      'there is no orphan',
+      async () => (await controller.json<unknown[]>('tasks', 'orphans')).length === 0,
+    );
   }
 
   useTestBed(async (testBed) => {

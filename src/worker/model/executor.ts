@@ -287,6 +287,12 @@ export class Executor {
       case 'disconnected':
         this.#offlineSinceMs = Math.min(this.#offlineSinceMs, nowMs);
         return;
+      case 'sleep':
+        return this.#cancelled(nowMs, {
+          task_id: input.taskId,
+          attempt: input.attempt,
+          signal: 'SIGTERM',
+        });
       case 'wake':
         return this.#wake(nowMs, input.assignment);
       case 'shutdown':
@@ -963,6 +969,8 @@ export type ExecutorInput =
   | { readonly type: 'disconnected' }
   /** A client needs the last replica of a sleeping service. It starts only while there is no controller. */
   | { readonly type: 'wake'; readonly assignment: Assignment }
+  /** Stops a replica that the node has woken. */
+  | { readonly type: 'sleep'; readonly taskId: string; readonly attempt: number }
   /** The node is being stopped together with its workloads. */
   | { readonly type: 'shutdown' }
   /** Stops the next attempts before the machine shuts down. Repeat it until `awaited` is null. */

@@ -324,6 +324,11 @@ export class Worker {
 
   connected(): void {
     this.#handle({ type: 'connected' });
+    // The controller may have no record of a woken replica, and would keep it as an orphan.
+    const sleepers = new Set([...this.#idleServices.values()].flat());
+    for (const { assignment, restarts, state } of this.replicas())
+      if (restarts > 0 && state !== 'stopping' && sleepers.has(assignment.taskId))
+        this.#handle({ type: 'sleep', ...keyOf(assignment) });
   }
 
   disconnected(): void {

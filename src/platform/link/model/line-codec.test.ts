@@ -156,6 +156,7 @@ test('every message type with required fields rejects empty data', () => {
     'upgrade_request',
     'upgrade_status_request',
     'ping_request',
+    'service_state_wanted',
     'software_request',
     'disk_request',
   ];

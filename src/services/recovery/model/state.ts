@@ -29,10 +29,9 @@ export interface ServiceState {
 }
 
 function serviceAt({ documents }: ServiceState, key: string): ServiceRecord | undefined {
+  if (!key.startsWith('services/')) return undefined;
   // Only a controller writes this collection.
-  return key.startsWith('services/')
-    ? (documents.get(key) as ServiceRecord | undefined)
-    : undefined;
+  return documents.get(key) as ServiceRecord | undefined;
 }
 
 function claimsOf(service: ServiceRecord | undefined): readonly (string | number)[] {
