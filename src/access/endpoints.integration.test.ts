@@ -175,6 +175,8 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       bob.tries('POST services', { name, spec: plain }),
       bob.tries(`GET access-log?service=${name}`),
       bob.tries(`POST services/${name}/update`),
+      bob.tries(`POST services/${name}/plan`),
+      bob.tries(`GET services/${name}/history`),
       bob.tries(`POST services/${name}/rollback`),
       bob.tries(`DELETE services/${name}`),
     ];
@@ -189,6 +191,11 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   },
   'service.readSpec': async () => [
     operator.sees(`GET services/${await newService(confidential)}`, /s3cret/),
+    operator.tries(`GET services/${await newService()}/definition`),
+    operator.sees(`POST services/${await newService(confidential)}/plan`, /s3cret/, {
+      unset: ['env'],
+      show_values: true,
+    }),
   ],
   'service.readAllVisits': () => [bob.tries('GET access-log')],
   'service.publishPrivilegedPort': () => [
@@ -230,6 +237,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       bob.tries('POST projects/plan', { name: 'blog', files }),
       ...['stop', 'start', 'restart'].map((verb) => bob.tries(`POST projects/blog/${verb}`)),
       bob.tries('GET projects/blog/one-off?service=web'),
+      bob.tries('GET projects/blog/history'),
       bob.tries('DELETE projects/blog'),
     ];
   },

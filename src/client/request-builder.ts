@@ -30,6 +30,9 @@ const idempotentRoutes: ReadonlySet<Route> = new Set([
   'POST /secrets',
   'POST /services',
   'POST /projects/plan',
+  'POST /schedules/plan',
+  'POST /services/plan',
+  'POST /services/:id/plan',
   'POST /services/:id/scale',
   'POST /services/:id/update',
 ] as const);

@@ -1,5 +1,6 @@
 /** API schemas and endpoints for services and the access log. */
 
+import { ChangePlan, FieldChanges, planFields } from '../domain/changes/plan.ts';
 import { TaskSpec } from '../domain/tasks/spec.ts';
 import { AccessLogEntry } from '../gateway/api.ts';
 import { gatewayLimits } from '../gateway/limits.ts';
@@ -132,6 +133,56 @@ const storageConsent = optional({
 const { command, ...optionalFields } = TaskSpec.properties;
 const SpecChange = Type.Object({ ...optionalFields, command: Type.Optional(command) }, closed);
 
+/** The configuration of a service. */
+export const ServiceDefinition = Type.Object({
+  name,
+  ...optional({
+    replicas,
+    each_node: eachNode,
+    stopped: Type.Boolean({ description: 'store the service without running it' }),
+    ...GatewaySettings.properties,
+  }),
+  per_replica_volumes: storageConsent.per_replica_volumes,
+  spec: refTo(Spec),
+});
+
+const pull = Type.Boolean({
+  description:
+    'look up the tag of an unchanged image again; default: whether the request names an image',
+});
+const deployFields = {
+  ...ServiceDefinition.properties,
+  ...optional({ adopt, pull }),
+  ...storageConsent,
+  ...planFields,
+};
+const updateFields = {
+  id: Id,
+  ...optional({
+    change: SpecChange,
+    unset: Type.Array(Type.String({ maxLength: 4200 }), {
+      maxItems: 2000,
+      description:
+        'fields to remove before the change, named as in a plan: `health`, `env.LEVEL`, `volumes./data`',
+    }),
+    pull,
+    ...GatewaySettings.properties,
+  }),
+  ...storageConsent,
+  ...planFields,
+};
+
+export const History = Type.Array(
+  Type.Object({
+    at: Time,
+    by: nullable(Type.String({ description: 'null for an automatic rollback' })),
+    service: Type.String(),
+    action: Type.Enum(['create', 'update', 'remove']),
+    changes: FieldChanges,
+  }),
+);
+export type HistoryView = Wire<typeof History>;
+
 const change = actionEndpointsFor('service', refTo(Service));
 
 export const services = defineEndpoints('services', {
@@ -173,6 +224,35 @@ export const services = defineEndpoints('services', {
     input: { id: Id },
     output: refTo(Spec),
   }),
+  definition: endpoint({
+    route: 'GET /services/:id/definition',
+    summary: 'Get the request that deploys a service as it is',
+    description: 'Only for callers who may read its spec and deploy it again.',
+    role: 'owner',
+    input: { id: Id },
+    output: ServiceDefinition,
+  }),
+  history: endpoint({
+    route: 'GET /services/:id/history',
+    summary: 'List the changes to a service, newest first',
+    role: 'owner',
+    input: { id: Id, show_values: planFields.show_values },
+    output: History,
+  }),
+  plan: endpoint({
+    route: 'POST /services/plan',
+    summary: 'Plan the deployment of a service, without changing anything',
+    role: 'owner',
+    input: deployFields,
+    output: ChangePlan,
+  }),
+  planUpdate: endpoint({
+    route: 'POST /services/:id/plan',
+    summary: 'Plan a partial update of a service, without changing anything',
+    role: 'owner',
+    input: updateFields,
+    output: ChangePlan,
+  }),
   deploy: endpoint({
     route: 'POST /services',
     summary: 'Create or update a service',
@@ -181,13 +261,7 @@ export const services = defineEndpoints('services', {
       'become ready. An unchanged spec has no effect. Omitted gateway settings, such as `auth`, keep their values.',
     role: 'owner',
     input: {
-      name,
-      replicas: Type.Optional(replicas),
-      each_node: Type.Optional(eachNode),
-      ...optional(GatewaySettings.properties),
-      spec: refTo(Spec),
-      adopt: Type.Optional(adopt),
-      ...storageConsent,
+      ...deployFields,
       dry_run: Type.Optional(
         Type.Boolean({
           description: 'validate the request without starting or changing anything',
@@ -207,11 +281,7 @@ export const services = defineEndpoints('services', {
     description:
       'Omitted fields keep their values. Environment variables, resources and requirements are merged by key.',
     role: 'owner',
-    input: {
-      id: Id,
-      ...optional({ change: SpecChange, ...GatewaySettings.properties }),
-      ...storageConsent,
-    },
+    input: updateFields,
     output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.update', subject: id }),
   }),

@@ -148,6 +148,7 @@ export function servicesModule(
         clock,
         imageByDigest,
         openSecret: (name) => later().secrets.open(name),
+        digestOf: (text) => later().secrets.digestOf(text),
         stableName: context.stableName,
       });
       endpoints.add(serviceEndpoints, operations.endpoints);

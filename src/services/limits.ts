@@ -7,6 +7,8 @@ export const serviceLimits = {
    * The oldest are deleted first.
    */
   serviceVersionsMax: 10,
+  /** Size of the history of changes to one service or project. The oldest entries are deleted first. */
+  changeHistoryBytesMax: 32 << 10,
   /** Services per Compose project. */
   projectServicesMax: 100,
   /**

@@ -270,7 +270,7 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
     };
     assert.deepEqual(await planned(), ['keep', { role: 'viewer' }, []]);
     assert.deepEqual(await planned('--auth'), ['update', {}, []]);
-    assert.deepEqual(await planned('--no-auth'), ['update', null, ['8080:80']]);
+    assert.deepEqual(await planned('--no-auth', '--yes'), ['update', null, ['8080:80']]);
     await controller.expect('projects', 'remove', 'notes', '--yes');
   });
 

@@ -98,7 +98,7 @@ describe('models that share GPUs', () => {
   });
 
   test('a model requires sign-in, and its name belongs to one owner', async () => {
-    const open = await node.muster(['services', 'update', 'a', '--no-auth']);
+    const open = await node.muster(['services', 'update', 'a', '--no-auth', '--yes']);
     assert.match(open.stderr, /a serves models, so it requires sign-in/);
     const key = await node.expect('keys', 'create', '--name', 'other', '--role', 'submitter', '-q');
     const args = ['deploy', 'copy', '--model', 'a', '--port', 'http', '--', 'true'];

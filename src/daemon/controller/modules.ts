@@ -207,7 +207,9 @@ export function createControllerModules(
     }),
   });
   const arrays = arraysModule(context, { notifications, later: scheduling });
-  const schedules = schedulesModule(context, { later: scheduling });
+  const schedules = schedulesModule(context, {
+    later: () => ({ ...scheduling(), secrets: secrets.secrets }),
+  });
   const taskCreators = {
     services: services.services,
     arrays: arrays.arrays,

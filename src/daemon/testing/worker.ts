@@ -43,6 +43,11 @@ export const registration: DataOf<'register'> = {
   https_port: 7443,
 };
 
+/** The registration of a worker on which services and Compose projects can be placed. */
+export const forServices: Partial<DataOf<'register'>> = {
+  features: [...features],
+};
+
 let sessions = 0;
 
 /**

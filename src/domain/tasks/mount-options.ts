@@ -52,6 +52,22 @@ export function parseMount(value: string): HostMount {
   };
 }
 
+/** The inverse of `parseVolume`. */
+export function volumeText(mount: Omit<VolumeMount, 'seed' | 'seed_attributes'>): string {
+  const { name, subpath, target, read_only: ro, no_copy: nocopy } = mount;
+  return `${name}${subpath ? `/${subpath}` : ''}:${target}${optionsText({ ro, nocopy })}`;
+}
+
+/** The inverse of `parseMount`. */
+export function mountText({ source, target, writable: rw, create }: HostMount): string {
+  return `${source}:${target}${optionsText({ rw, create })}`;
+}
+
+function optionsText(options: Readonly<Record<string, boolean | undefined>>): string {
+  const names = Object.keys(options).filter((name) => options[name]);
+  return names.length === 0 ? '' : `:${names.join(',')}`;
+}
+
 function optionsOf(kind: Kind, value: string, text: string | undefined, known: readonly string[]) {
   const options = text?.split(',') ?? [];
   const unknown = options.find((option) => !known.includes(option));

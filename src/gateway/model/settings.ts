@@ -1,4 +1,5 @@
 /** The settings of a service that concern the gateway. Only turning on `auth` can restart replicas. */
+import { canonicalJson } from '../../lib/canonical-json.ts';
 import { nullable, type Static, Type } from '../../lib/schema.ts';
 import { gatewayLimits } from '../limits.ts';
 import { SignIn } from './access.ts';
@@ -34,3 +35,16 @@ export const defaultGatewaySettings: GatewaySettings = {
   models: [],
   idle_ms: null,
 };
+
+/** The settings that differ from the declared ones, or else from the defaults. */
+export function settingsOtherThan(
+  settings: GatewaySettings,
+  declared: Partial<GatewaySettings> = {},
+): Partial<GatewaySettings> {
+  const base = new Map(Object.entries({ ...defaultGatewaySettings, ...declared }));
+  return Object.fromEntries(
+    Object.entries(settings).filter(
+      ([key, it]) => canonicalJson(it) !== canonicalJson(base.get(key)),
+    ),
+  );
+}

@@ -3,6 +3,7 @@ import { Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import { arrays, type JobArrayResultView } from '../../tasks/arrays/api.ts';
 import { schedules } from '../../tasks/schedules/api.ts';
+import { applyPlan, planArguments } from './planned.ts';
 import { idempotencyKeyField, jobFields, specOf } from './spec-fields.ts';
 import {
   json,
@@ -153,20 +154,28 @@ const listSchedules = readOnlyTool({
 const createSchedule = tool({
   name: 'create_schedule',
   title: 'Create a schedule',
-  description: 'Runs a command as a task at the times of a cron expression, until it is removed.',
+  description:
+    'Runs a command as a task at the times of a cron expression, until it is removed. Replaces a schedule with the same name.',
   role: 'submitter',
   tag: 'tasks',
-  effect: 'adds',
+  effect: 'destroys',
   input: Type.Object(
     {
       ...jobFields,
       schedule: Type.Object({ cron, zone, overlap, missed }, closed),
+      ...planArguments,
     },
     closed,
   ),
-  run: async (context, { schedule, ...job }) => {
-    const spec = await specOf(context, job);
-    return [json(await context.callEndpoint('POST /schedules', { ...schedule, spec }))];
+  run: async (context, { schedule, dry_run: isDryRun, ...fields }) => {
+    const { plan_id: planId, confirmed_losses: losses = [], ...job } = fields;
+    const request = { ...schedule, spec: await specOf(context, job), confirmed_losses: losses };
+    return await applyPlan(
+      await context.callEndpoint('POST /schedules/plan', request),
+      isDryRun,
+      (id) =>
+        context.callEndpoint('POST /schedules', { ...request, plan_id: planId ?? id.plan_id }),
+    );
   },
 });
 

@@ -12,7 +12,7 @@ import {
   testCluster,
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
-import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import { forServices, outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import type { ApiRole } from '../../domain/roles.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
@@ -31,7 +31,7 @@ const clients: Client[] = [];
 
 before(async () => {
   cluster = await testCluster();
-  worker = new TestWorker(cluster, await cluster.join('nas'));
+  worker = new TestWorker(cluster, await cluster.join('nas'), forServices);
   http = new TestClient(cluster.apiServer);
 });
 after(async () => {
@@ -394,6 +394,13 @@ test('an assistant manages its own schedules and services, and no others', async
   const shown = await call(owner, 'show_service', { service: 'web' });
   assert.match(shown.text, /"TOKEN"/);
   assert.doesNotMatch(deployed.text + shown.text, /s3cret/);
+  const change = { service: 'web', change: { env: { LEVEL: 'debug' } } };
+  const plan = JSON.parse((await call(owner, 'update_service', { ...change, dry_run: true })).text);
+  assert.deepEqual(plan.changes[0], { field: 'env.LEVEL', after: '(hidden)' });
+  await call(owner, 'deploy_service', { ...web, volumes: { data: '/data' } });
+  const stale = await call(owner, 'update_service', { ...change, plan_id: plan.plan_id });
+  assert.match(stale.text, /out of date/);
+  assert.match((await call(owner, 'deploy_service', web)).text, /^CONFLICT.*drops the volume data/);
   const remove = { service: 'web', action: 'remove' };
   assert.match((await call(other, 'control_service', remove)).text, /^PERMISSION_DENIED/);
   assert.equal(
@@ -402,4 +409,19 @@ test('an assistant manages its own schedules and services, and no others', async
   );
   await call(owner, 'control_service', remove);
   assert.equal(JSON.parse((await call(owner, 'list_services')).text).total, 0);
+});
+
+test('an assistant edits one file of a project, and does not see its environment file', async () => {
+  const owner = await connectAs('submitter');
+  const compose = 'services: {app: {command: [serve], scale: 0, environment: [TOKEN]}}';
+  const files = { 'compose.yaml': compose, '.env': 'TOKEN=s3cret' };
+  const created = await call(owner, 'deploy_project', { project: 'shop', files });
+  assert.match(created.text, /"action":"create"/);
+  const source = await call(owner, 'project_source', { project: 'shop' });
+  assert.equal(source.text, `compose.yaml:\n${compose}`);
+  const edit = { project: 'shop', files: { 'compose.yaml': compose.replace('serve', 'other') } };
+  const { text } = await call(owner, 'deploy_project', edit);
+  assert.match(text, /"field":"command"/);
+  assert.doesNotMatch(text, /TOKEN/);
+  assert.doesNotMatch(created.text, /s3cret/);
 });

@@ -3,11 +3,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { invalidFlagValue } from '../../cli/command.ts';
+import { reviewPlan, valueFields } from '../../cli/plan.ts';
 import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, sparseViewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { deleteService } from '../../client/services.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { mountText, volumeText } from '../../domain/tasks/mount-options.ts';
+import { hostMountsOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AccessLogEntryView } from '../../gateway/api.ts';
 import { describeAccess } from '../../gateway/model/access-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -27,7 +30,7 @@ import {
   rejectComposeFlags,
   rejectFileAsName,
 } from '../compose/cli/commands.ts';
-import { withPublishedPorts } from '../model/publish-option.ts';
+import { publishedPortTexts, withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady, withInterruptNote } from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
@@ -49,6 +52,7 @@ interface DeployOptions extends RunOptions, StorageFlags, ComposeOptions, Gatewa
   readonly replicas?: number | 'each';
   readonly health?: string;
   readonly publish?: readonly string[];
+  readonly unset?: readonly string[];
   readonly expose?: readonly string[];
   readonly healthStart?: number;
   readonly healthInterval?: number;
@@ -84,16 +88,20 @@ export async function deploy(
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
-  const { replicas, adopt } = options;
+  const { replicas, adopt, pull } = options;
   const input = {
     name,
     spec,
     ...replicaCountFields(replicas),
     ...(adopt && { adopt }),
+    ...(pull && { pull }),
     ...gatewayFields(options),
     ...storageFields(options),
   };
-  const service = await client.request('POST /services', input);
+  const plan = await client.request('POST /services/plan', { ...input, ...valueFields(cli) });
+  const consent = await reviewPlan(cli, `service ${name}`, plan, options);
+  if (typeof consent === 'number') return consent;
+  const service = await client.request('POST /services', { ...input, ...consent });
   await printPolicyWarnings(cli, service);
   return await showDeployed(cli, client, service, options);
 }
@@ -103,26 +111,44 @@ export async function updateService(
   [id = '', ...words]: Arguments,
   options: DeployOptions,
 ): Promise<number> {
-  const { command, ...others } = await serviceSpec(cli, words, options);
+  const { unset, pull } = options;
+  const current = options.publish && (await cli.request('GET /services/:id', { id })).spec?.ports;
+  const kept = Object.entries(current ?? {}).filter(
+    ([name]) => !unset?.some((field) => field === 'ports' || field === `ports.${name}`),
+  );
+  const { command, ...others } = await serviceSpec(cli, words, options, Object.fromEntries(kept));
   const changes = { ...others, ...(words.length > 0 && { command }) };
-  const settings = { ...gatewayFields(options), ...storageFields(options) };
+  const settings = {
+    ...gatewayFields(options),
+    ...storageFields(options),
+    ...(unset && { unset }),
+    ...(pull && { pull }),
+  };
   if (Object.keys({ ...changes, ...settings }).length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'no changes specified', {
       suggestion: `specify what to change, for example: muster services update ${id} --memory 1g`,
     });
   }
   const client = await cli.client();
-  const service = await client.request('POST /services/:id/update', {
-    id,
-    change: changes,
-    ...settings,
-  });
+  const input = { id, change: changes, ...settings };
+  const plan = await client.request('POST /services/:id/plan', { ...input, ...valueFields(cli) });
+  const consent = await reviewPlan(cli, `service ${id}`, plan, options);
+  if (typeof consent === 'number') return consent;
+  const service = await client.request('POST /services/:id/update', { ...input, ...consent });
   return await showDeployed(cli, client, service, options);
 }
 
-async function serviceSpec(cli: Cli, command: Arguments, options: DeployOptions) {
+/** @param current The ports to which `--publish` adds, unless `--port` replaces them. */
+async function serviceSpec(
+  cli: Cli,
+  command: Arguments,
+  options: DeployOptions,
+  current?: TaskSpec['ports'],
+) {
   const spec = await prepareSpec(cli, command, options, false);
-  const open = options.publish ? withPublishedPorts(spec.ports, options.publish) : spec.ports;
+  const open = options.publish
+    ? withPublishedPorts(spec.ports ?? current, options.publish)
+    : spec.ports;
   const ports = options.expose ? withPrivatePorts(open, options.expose) : open;
   const { restart } = options;
   return { ...spec, ...(ports && { ports }), ...(restart && { restart }), ...healthOf(options) };
@@ -339,6 +365,12 @@ export const listServices = listing(
   "no services; try: muster deploy web --port http -- python3 -m http.server '$PORT'",
 );
 
+const specRow = (key: string, itemsOf: (spec: TaskSpec) => readonly string[]) => ({
+  key,
+  // The view's spec is a read-only TaskSpec.
+  value: ({ spec }: ServiceView) => (spec ? itemsOf(spec as TaskSpec).join(', ') || null : null),
+});
+
 const serviceView = sparseViewOf<ServiceView>('name', {
   name: {},
   state,
@@ -358,6 +390,15 @@ const serviceView = sparseViewOf<ServiceView>('name', {
     value: (it) => it.failure && `version ${it.failure.version}: ${it.failure.reason}`,
   },
   command: commandColumn,
+  spec: [
+    specRow('variables', ({ env = {} }) => Object.keys(env)),
+    specRow('secrets', ({ secrets = {} }) => Object.keys(secrets)),
+    specRow('mounts', (it) => [
+      ...volumesOf(it).map(volumeText),
+      ...hostMountsOf(it).map(mountText),
+    ]),
+    specRow('published', ({ ports }) => publishedPortTexts(ports)),
+  ],
   owner: {},
   project: {},
   created_at: { title: 'created', as: ago },
@@ -367,7 +408,6 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   each_node: [],
   sticky: [],
   image: [],
-  spec: [],
   tasks: [],
   previous_versions: [],
   policy_warnings: [],

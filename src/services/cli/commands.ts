@@ -47,6 +47,10 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster services show web', 'includes why a replica is not ready'],
   ]).remoteAction(run(async () => (await actions()).showService));
 
+  leaf(services, 'history <service>', 'list the changes to a service', [
+    ['muster services history web', 'who changed which fields, newest first'],
+  ]).remoteAction(run(async () => (await import('./history.ts')).historyHandler('services')));
+
   defineLogs(services, run);
 
   leaf(services, 'scale <service> <replicas>', 'set the number of replicas', [
@@ -67,6 +71,11 @@ export function define(program: MusterCommand, run: Run): void {
   );
   defineService(update);
   update
+    .optionsGroup('Service:')
+    .repeated(
+      '--unset <field>',
+      'remove a field, such as env.LEVEL, secrets.TOKEN or volumes./data',
+    )
     .optionsGroup('Placement:')
     .option('--no-allow-untrusted', 'use only trusted nodes from now on');
   update.remoteAction(
@@ -152,6 +161,14 @@ function defineService(command: MusterCommand): void {
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option(...perReplicaVolumes)
     .option(...allowStorageChange)
+    .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]')
+    .option('--pull', 'update the images to the current digests of their tags')
+    .option('--dry-run', 'print the plan, and change nothing')
+    .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')
+    .option(
+      '-y, --yes',
+      'confirm what the plan drops and the access that it lists, without a prompt',
+    )
     .option('-d, --detach', 'do not wait until the service is ready');
   defineGatewayFlags(command);
   definePlacementFlags(command);
@@ -216,8 +233,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     .valueOrWord('-r, --replicas <n>', 'number of replicas, or "each" for one per node', {
       word: 'each',
       parse: (text) => parseNumber(text, replicasRange),
-    })
-    .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]');
+    });
   defineComposeFlags(command);
   command.withCommonFlags(`--file --project --dry-run --yes --pull --replicas --publish --health --detach
     --auth --domain --idle --node --image --memory --gpus --network --port --env --secret --volume`);

@@ -1,9 +1,11 @@
 /** API schemas and endpoints for Compose projects. */
 
+import { ChangePlan, FieldChanges, planFields } from '../../domain/changes/plan.ts';
 import { PathAccess } from '../../domain/nodes/lending-rules.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { FileRef, SeedAttributes, TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
 import { GatewaySettings } from '../../gateway/model/settings.ts';
+import { pick } from '../../lib/pick.ts';
 import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   actionEndpointsFor,
@@ -15,9 +17,10 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { adopt, allowStorageChange, Service } from '../api.ts';
+import { adopt, allowStorageChange, History, Service } from '../api.ts';
 import { serviceLimits } from '../limits.ts';
 import { serviceStates } from '../model/service.ts';
+import { sourceOptions } from './model/project.ts';
 
 export const Project = namedObject('Project', {
   name: Type.String(),
@@ -67,6 +70,11 @@ const Diagnostics = (description: string) =>
 
 export const ProjectPlan = namedObject('ProjectPlan', {
   name: Type.String(),
+  plan_id: ChangePlan.properties.plan_id,
+  losses: ChangePlan.properties.losses,
+  is_source_changed: Type.Boolean({
+    description: 'whether the files, options or secrets differ from those of the last deployment',
+  }),
   verdict: Type.Enum(['deployable', 'needs_permissions', 'invalid']),
   node: nullable(Type.String({ description: 'the node that runs the colocated services' })),
   services: Type.Array(
@@ -74,6 +82,7 @@ export const ProjectPlan = namedObject('ProjectPlan', {
       key: Type.String({ description: 'name in the Compose file' }),
       name: Type.String({ description: 'name in the cluster' }),
       action: Type.Enum(['create', 'update', 'keep', 'remove']),
+      changes: FieldChanges,
       image: nullable(
         Type.String({ description: 'null if the image is built, or if there is none' }),
       ),
@@ -132,6 +141,7 @@ const absolutePath = (description: string) =>
 const list = (description: string) =>
   Type.Array(path, { maxItems: serviceLimits.projectServicesMax, description });
 const entriesMax = 2000;
+const names = Type.Array(path, { maxItems: entriesMax });
 
 const source = {
   files: Type.Record(Type.String(), Type.String({ maxLength: serviceLimits.composeFileBytesMax }), {
@@ -250,8 +260,32 @@ const source = {
     }),
     adopt,
     allow_storage_change: allowStorageChange,
+    service_settings: Type.Record(
+      Type.String(),
+      Type.Object(optional({ ...GatewaySettings.properties, stopped: Type.Boolean() }), closed),
+      {
+        maxProperties: serviceLimits.projectServicesMax,
+        description: 'settings of single services, which take precedence over `x-muster`',
+      },
+    ),
+    withheld: Type.Object(optional({ files: names, variables: names, secrets: names }), {
+      ...closed,
+      description:
+        'what keeps the value that it has in the cluster, unless the request supplies one',
+    }),
   }),
+  ...planFields,
 };
+
+/** The part of a deployment request that describes the project, except for its files and variables. */
+export const projectOptions = pick(source, [...sourceOptions, 'service_settings', 'withheld']);
+
+const ProjectSource = Type.Object({
+  ...projectOptions,
+  ...pick(source, ['files', 'environment']),
+  name: Type.String(),
+});
+export type ProjectSourceView = Wire<typeof ProjectSource>;
 
 const change = actionEndpointsFor('project', refTo(Project));
 
@@ -268,6 +302,27 @@ export const projects = defineEndpoints('services', {
     role: 'viewer',
     input: { id: Id },
     output: refTo(Project),
+  }),
+  source: endpoint({
+    route: 'GET /projects/:id/source',
+    summary: 'Get the request that deploys a Compose project again, with its files',
+    description:
+      'Only for callers who may read its specs and deploy it again. The values of secrets are always withheld.',
+    role: 'owner',
+    input: {
+      id: Id,
+      show_values: Type.Optional(
+        Type.Boolean({ description: 'include environment files and shell variables' }),
+      ),
+    },
+    output: ProjectSource,
+  }),
+  history: endpoint({
+    route: 'GET /projects/:id/history',
+    summary: 'List the changes to the services of a project, newest first',
+    role: 'owner',
+    input: { id: Id, show_values: planFields.show_values },
+    output: History,
   }),
   plan: endpoint({
     route: 'POST /projects/plan',
@@ -321,7 +376,7 @@ export const projects = defineEndpoints('services', {
     summary: 'Remove a project with its services and secrets',
     description: 'The volumes remain. The response lists them.',
     role: 'owner',
-    input: { id: Id },
+    input: { id: Id, keep_secrets: Type.Optional(Type.Boolean()) },
     output: refTo(Project),
     audit: ({ id }) => ({ action: 'project.remove', subject: id }),
   }),

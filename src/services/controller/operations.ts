@@ -4,6 +4,9 @@ import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
+import { withoutValues } from '../../domain/changes/field-diff.ts';
+import { type ChangePlan, checkPlan, planChange } from '../../domain/changes/plan.ts';
+import { droppedVolumes, volumeLoss } from '../../domain/changes/spec-changes.ts';
 import { type AdmittedSpec, derivedSpec } from '../../domain/tasks/admitted-spec.ts';
 import { withoutTimes } from '../../domain/tasks/file-tree.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
@@ -15,11 +18,12 @@ import type { Gateways } from '../../gateway/controller/reports.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
+import { settingsOtherThan } from '../../gateway/model/settings.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { registrySecretOf } from '../../domain/tasks/registry-secret.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { ownedBy } from '../../lib/principals.ts';
+import { type Owned, ownedBy } from '../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { Call } from '../../platform/controller/module.ts';
@@ -35,7 +39,7 @@ import {
 } from '../../tasks/admission/admission.ts';
 import type { BlobAccess } from '../../tasks/controller/blob-access.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
-import type { services as endpoints, ServiceView } from '../api.ts';
+import type { services as endpoints, HistoryView, ServiceView } from '../api.ts';
 import { checkServiceRemoval } from '../compose/admission.ts';
 import {
   checkServiceProject,
@@ -45,6 +49,7 @@ import {
 import { debugSpec } from '../compose/model/one-off.ts';
 import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
 import { type GrantedAccess, withoutRevokedVersions } from '../grants/controller.ts';
+import { comparedServices, type HistoryEntry, serviceLosses } from '../model/changes.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
 import { checkProjectAddress } from '../model/project-routes.ts';
 import {
@@ -66,6 +71,7 @@ import {
   withNewVersion,
 } from '../model/service.ts';
 import { checkDataNotSplit, checkStorageKept, swappedVolumes } from '../model/storage-changes.ts';
+import { withoutFields } from '../model/unset-fields.ts';
 import type { VolumeRecord, Volumes } from '../volumes/controller.ts';
 import {
   checkAdmittedUsers,
@@ -84,7 +90,12 @@ import { serviceSummary } from './summary.ts';
  */
 export type ImageByDigest = (name: string | undefined, login?: string) => Promise<string | null>;
 
-export type DeployRequest = Input<typeof endpoints.deploy>;
+interface Planned {
+  /** The request is for the plan of a single service, which lists a dropped volume instead of refusing. */
+  readonly isPlan?: boolean;
+}
+
+export type DeployRequest = Input<typeof endpoints.deploy> & Planned;
 
 /** The deployment of a Compose project, whose services and secrets are stored in one transaction. */
 export interface ProjectBatch {
@@ -115,6 +126,8 @@ export interface ServiceOperationsDeps extends TaskCreators {
   imageByDigest: ImageByDigest;
   isVolumeEmpty(volume: VolumeRecord): Promise<boolean>;
   openSecret(name: string): string;
+  /** See `Secrets.digestOf`. */
+  digestOf(this: void, text: string): string;
   stableName(): string | null;
   readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
   readonly queue: {
@@ -173,25 +186,48 @@ export class ServiceOperations {
         (project ? project.nodeId : null) ?? service.dataNode?.nodeId ?? replica?.record.nodeId;
       return debugSpec(service, node ?? undefined, randomUUID().slice(0, 8));
     },
+    definition: ({ id }, { caller }) => {
+      const service = this.#findAuthorised(caller, id);
+      const { access } = this.#deps;
+      access.require(caller, 'service.readSpec', service);
+      access.requireEntrust(caller, service, `the service ${id}`, 'sign in as its owner');
+      const { name: _name, lifetime: _lifetime, ...spec } = service.spec;
+      return {
+        name: service.name,
+        ...(service.isEach ? { each_node: true } : { replicas: service.replicas }),
+        ...(service.isStopped && { stopped: true }),
+        ...(service.hasPerReplicaVolumes && { per_replica_volumes: true }),
+        ...settingsOtherThan(gatewaySettingsOf(service)),
+        spec,
+      };
+    },
+    history: ({ id, show_values: wantsValues }, { caller }) => {
+      const service = this.#findAuthorised(caller, id);
+      const entries = this.#deps.services
+        .historyOf(service)
+        .filter((entry) => entry.service === service.name && entry.at >= service.createdAt);
+      return historyView(entries, this.showsValues(caller, [service], wantsValues));
+    },
+    plan: async (request, { caller }) => {
+      const { service } = (await this.prepare({ ...request, isPlan: true }, caller))();
+      return this.#planOf(caller, service, request);
+    },
     deploy: async (request, { caller, commit }) => {
       const { service, related } = (await this.prepare(request, caller))();
+      checkPlan(service.name, this.#planOf(caller, service, request), request);
       if (!request.dry_run) await this.#deps.services.save(service, commit, related);
       const warnings = this.#deps.queue.policyWarnings([service.spec], service.owner);
       return { ...this.#view(service), ...warnings, ...this.#firewallWarnings(service.spec) };
     },
-    update: async ({ id, change = {}, ...settings }, { caller, commit }) => {
-      const service = this.#findAuthorised(caller, id);
-      // The request type is read-only, so a deep copy is safe to treat as mutable.
-      const merged = mergedSpec(service.spec, structuredClone(change as Partial<TaskSpec>));
-      const spec = await this.#admit(caller, service.name, merged, service);
-      // Keep the pinned digest unless the change specifies an image.
-      const image = await this.#imageFor(caller, spec, change.image, service);
-      const next = this.#withSpec(caller, this.#findAuthorised(caller, id), spec, image);
-      const view = await this.#save(
-        this.#withStorageChecked(withGatewaySettings(next, settings), settings),
-        { caller, commit },
-      );
-      return { ...view, ...this.#firewallWarnings(spec) };
+    planUpdate: async (request, { caller }) => {
+      const service = (await this.#prepareUpdate({ ...request, isPlan: true }, caller))();
+      return this.#planOf(caller, service, request);
+    },
+    update: async (request, { caller, commit }) => {
+      const service = (await this.#prepareUpdate(request, caller))();
+      checkPlan(service.name, this.#planOf(caller, service, request), request);
+      const view = await this.#save(service, { caller, commit });
+      return { ...view, ...this.#firewallWarnings(service.spec) };
     },
     scale: async ({ id, replicas, each_node: isEach, ...consent }, { caller, commit }) =>
       await this.#save(
@@ -266,7 +302,9 @@ export class ServiceOperations {
     // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
     const own = structuredClone(requested as TaskSpec);
     const spec = await this.#admit(caller, name, own, find(), batch);
-    const isLookedUp = batch?.looksUpImage(name) ?? true;
+    const isLookedUp =
+      batch?.looksUpImage(name) ??
+      (spec.image === find()?.spec.image ? (request.pull ?? true) : !request.isPlan);
     const image = isLookedUp
       ? await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()))
       : null;
@@ -275,25 +313,14 @@ export class ServiceOperations {
       : await this.#emptySwappedVolumes(find(), spec);
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
-      if (
-        batch &&
-        isLookedUp &&
-        image === null &&
-        known?.image &&
-        known.spec.image === spec.image
-      ) {
-        throw new MusterError('UNAVAILABLE', `cannot look up ${spec.image} in its registry`, {
-          suggestion:
-            'try again, or deploy without --pull and pull_policy to keep the current image',
-        });
-      }
+      if (batch ? isLookedUp : request.pull) checkPulled(known, spec, image);
       // Check the references again, because a secret may have changed owner during the registry
       // request.
       this.#checkReferences(caller, spec, known, batch);
       if (!known) this.#checkLinksToName(caller, name);
       const next = known
-        ? this.#withSpec(caller, known, spec, image)
-        : this.#newRecord(caller, name, { spec, image, isEach: isEach ?? false });
+        ? this.#withSpec(caller, known, spec, image, batch)
+        : this.#newRecord(caller, name, { spec, image, isEach: isEach ?? false }, batch);
       const routed = {
         ...withGatewaySettings(withoutRevokedVersions(this.#deps.granted, next), request),
         isAsleep: false,
@@ -312,8 +339,57 @@ export class ServiceOperations {
           this.#mayManageVolume(caller, volume) &&
           (adopt || isSameProject(project, volumes.find(volume)?.project)),
       );
-      return { service, related: volumes.assign(owned, project) };
+      return {
+        service: { ...service, isStopped: request.stopped ?? false },
+        related: volumes.assign(owned, project),
+      };
     };
+  }
+
+  /** Like `prepare`, for a partial update. */
+  async #prepareUpdate(
+    request: Input<typeof endpoints.update> & Planned,
+    caller: AuthenticatedCaller,
+  ) {
+    const { id, change = {}, unset = [], pull = change.image !== undefined } = request;
+    const service = this.#findAuthorised(caller, id);
+    // The request type is read-only, so a deep copy is safe to treat as mutable.
+    const own = structuredClone(change as Partial<TaskSpec>);
+    const merged = mergedSpec(withoutFields(service.spec, unset), own);
+    const spec = await this.#admit(caller, service.name, merged, service);
+    const isLookedUp = spec.image === service.spec.image ? pull : !request.isPlan;
+    const image = isLookedUp
+      ? await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, service))
+      : null;
+    return (): ServiceRecord => {
+      const known = this.#findAuthorised(caller, id);
+      if (request.pull) checkPulled(known, spec, image);
+      // A secret can change owner during the registry request.
+      this.#checkReferences(caller, spec, known);
+      const routed = withGatewaySettings(this.#withSpec(caller, known, spec, image), request);
+      const next = this.#withStorageChecked(routed, request);
+      checkVolumeProjects(this.#deps, next, next.project);
+      this.#checkRecord(caller, next);
+      return next;
+    };
+  }
+
+  #planOf(
+    caller: AuthenticatedCaller,
+    next: ServiceRecord,
+    request: Pick<DeployRequest, 'allow_storage_change' | 'show_values'>,
+  ): ChangePlan {
+    const stored = this.#deps.services.find(next.name);
+    return planChange(...comparedServices(stored, next), {
+      losses: serviceLosses(stored, next, request.allow_storage_change),
+      showsValues: this.showsValues(caller, [next], request.show_values),
+      digestOf: this.#deps.digestOf,
+    });
+  }
+
+  /** Whether a plan or history of these objects includes the values of environment variables. */
+  showsValues(caller: AuthenticatedCaller, objects: readonly Owned[], isWanted = false): boolean {
+    return isWanted && objects.every((it) => this.#deps.access.may(caller, 'service.readSpec', it));
   }
 
   /** Throws unless the caller may start the service, whose checks were skipped while it was stopped. */
@@ -393,21 +469,6 @@ export class ServiceOperations {
     return spec;
   }
 
-  /**
-   * Resolves the image digest, then repeats the ownership check, because a secret can change owner
-   * during the registry request.
-   */
-  async #imageFor(
-    caller: AuthenticatedCaller,
-    spec: TaskSpec,
-    name: string | undefined,
-    known: ServiceRecord | undefined,
-  ) {
-    const image = await this.#deps.imageByDigest(name, this.#loginFor(caller, spec, known));
-    this.#checkReferences(caller, spec, known);
-    return image;
-  }
-
   /** The value goes to a registry of the caller's choice, so access is checked at the moment it is read. */
   #loginFor(caller: AuthenticatedCaller, spec: TaskSpec, known: ServiceRecord | undefined) {
     const name = registrySecretOf(spec);
@@ -466,12 +527,16 @@ export class ServiceOperations {
     service: ServiceRecord,
     spec: AdmittedSpec,
     resolvedImage: string | null,
+    batch?: ProjectBatch,
   ): ServiceRecord {
     const known = (spec.image === service.spec.image && service.image) || null;
     const image = resolvedImage ?? known;
     if (image === known && isDeepStrictEqual(withoutTimes(service.spec), withoutTimes(spec)))
       return service;
-    this.#deps.admission.check(placementStages, spec, { caller, work: service });
+    this.#deps.admission.check(placementStages, forPlacement(spec, batch), {
+      caller,
+      work: service,
+    });
     return withNewVersion(service, spec, image);
   }
 
@@ -520,6 +585,7 @@ export class ServiceOperations {
     caller: AuthenticatedCaller,
     name: string,
     version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
+    batch: ProjectBatch | undefined,
   ): ServiceRecord {
     const { admission, services, nodeDirectory, clock } = this.#deps;
     const owner = caller.principal.actor;
@@ -533,7 +599,7 @@ export class ServiceOperations {
     const { hosts } = this.#deps;
     if (hosts.isConsoleName(name))
       throw reservedName(name, `the console has the host name ${hosts.consoleHost} (console.url)`);
-    admission.check(placementStages, version.spec, { caller });
+    admission.check(placementStages, forPlacement(version.spec, batch), { caller });
     const about = {
       id: services.newId(),
       name,
@@ -559,16 +625,24 @@ export class ServiceOperations {
   /** Applies the storage options of a request. Throws if the service would lose storage without consent. */
   #withStorageChecked(
     service: ServiceRecord,
-    request: Pick<DeployRequest, 'allow_storage_change' | 'per_replica_volumes'>,
+    request: Pick<
+      DeployRequest,
+      'allow_storage_change' | 'per_replica_volumes' | 'confirmed_losses' | 'isPlan'
+    >,
     emptyVolumes: readonly string[] = [],
   ): ServiceRecord {
     const { services, volumes } = this.#deps;
     const stored = services.find(service.name);
+    const confirmed = (stored ? droppedVolumes(stored.spec, service.spec) : []).filter(
+      (name) =>
+        request.isPlan ?? request.confirmed_losses?.includes(volumeLoss(name, service.name)),
+    );
     if (stored && !request.allow_storage_change)
       checkStorageKept(
         stored,
         service.spec,
-        (name) => volumes.findUsed(name) !== undefined && !emptyVolumes.includes(name),
+        (name) =>
+          volumes.findUsed(name) !== undefined && ![...emptyVolumes, ...confirmed].includes(name),
       );
     const { per_replica_volumes: hasPerReplicaVolumes } = request;
     return hasPerReplicaVolumes === undefined ? service : { ...service, hasPerReplicaVolumes };
@@ -617,12 +691,15 @@ export class ServiceOperations {
       this.#deps.hosts.consoleHost,
     );
     checkSignInHolds(service, stored, (spec) =>
-      this.#deps.admission.check(placementStages, spec, { caller, work: service }),
+      this.#deps.admission.check(placementStages, forPlacement(spec, batch), {
+        caller,
+        work: service,
+      }),
     );
     // Check the policies now. Otherwise a restart could stop a replica whose replacement they do not
     // allow to start.
     if (startsReplicas(service, stored))
-      this.#deps.queue.checkPolicies(replicaSpec(service), service.owner);
+      this.#deps.queue.checkPolicies(forPlacement(replicaSpec(service), batch), service.owner);
   }
 
   /** Throws if the service's published ports or project address conflict with those of another service. */
@@ -755,6 +832,27 @@ export class ServiceOperations {
         : { ...replica, reason: dispatcher.explain(moment.wallMs, task.spec, task).summary };
     });
   }
+}
+
+/** The plan of a project skips the scheduler's rejection, because it explains better why no node fits. */
+function forPlacement(spec: TaskSpec, batch: ProjectBatch | undefined): TaskSpec {
+  return batch?.isPlanOnly ? { ...spec, queue_if_unsatisfiable: true } : spec;
+}
+
+/** Throws if a requested pull would leave the service with its current digest, because the lookup failed. */
+function checkPulled(known: ServiceRecord | undefined, spec: TaskSpec, image: string | null): void {
+  if (image !== null || !known?.image || known.spec.image !== spec.image) return;
+  throw new MusterError('UNAVAILABLE', `cannot look up ${spec.image} in its registry`, {
+    suggestion: 'try again, or deploy without --pull and pull_policy to keep the current image',
+  });
+}
+
+export function historyView(entries: readonly HistoryEntry[], showsValues: boolean): HistoryView {
+  return entries.map((entry) => ({
+    ...entry,
+    at: isoTime(entry.at),
+    changes: showsValues ? entry.changes : withoutValues(entry.changes),
+  }));
 }
 
 /** Sums the latest measurements of a service's replicas, each from the node that runs it. */

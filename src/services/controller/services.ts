@@ -30,6 +30,12 @@ import type {
 import type { DependencyWait } from '../compose/model/coordination.ts';
 import type { ProjectRecord } from '../compose/model/project.ts';
 import { planRelocation } from '../compose/model/relocation.ts';
+import {
+  boundedHistory,
+  type HistoryEntry,
+  historyKeyOf,
+  recordedChange,
+} from '../model/changes.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
 import {
@@ -87,6 +93,8 @@ export class Services implements Reconciler {
   readonly #deps: ServicesDeps;
   readonly #services = new Collection<ServiceRecord>('services');
   readonly #projects = new Collection<ProjectRecord>('projects');
+  /** By `historyKeyOf`. */
+  readonly #history = new Collection<readonly HistoryEntry[]>('service-history');
   /** When to plan each service even if its tasks have not changed: monotonic ms by service id. */
   readonly #due = new Map<string, number>();
   /** By service id. */
@@ -105,6 +113,7 @@ export class Services implements Reconciler {
     this.#graceEndMs = this.#deps.clock.now() + defaultTiming.reconnectMs;
     await this.#services.load(this.#deps.store);
     await this.#projects.load(this.#deps.store);
+    await this.#history.load(this.#deps.store);
     for (const service of this.all) this.#due.set(service.id, 0);
   }
 
@@ -182,6 +191,9 @@ export class Services implements Reconciler {
       ...removed.map((service) => this.#services.delete(service.name)),
       ...saved.map((service) => this.#put(service, commit)),
       ...related,
+      ...(project === null
+        ? [this.#history.delete(historyKeyOf({ name, project: { name } }))]
+        : this.#historySteps(saved, removed, commit.actor)),
     ];
     await commit.commit(this.#deps.store, [], steps);
     for (const service of [...removed, ...saved]) this.#scheduleReconcile(service);
@@ -212,8 +224,41 @@ export class Services implements Reconciler {
     commit: AuditedCommit,
     related: readonly Step[] = [],
   ): Promise<void> {
-    await commit.commit(this.#deps.store, [], [this.#put(service, commit), ...related]);
+    const history = this.#historySteps([service], [], commit.actor);
+    await commit.commit(this.#deps.store, [], [this.#put(service, commit), ...related, ...history]);
     this.#scheduleReconcile(service);
+  }
+
+  /** The changes to a service, or to all services of its project, newest first. */
+  historyOf(service: Pick<ServiceRecord, 'name' | 'project'>): readonly HistoryEntry[] {
+    return this.#history.get(historyKeyOf(service)) ?? [];
+  }
+
+  #historySteps(
+    saved: readonly ServiceRecord[],
+    removed: readonly ServiceRecord[],
+    by: string | null = null,
+  ): Step[] {
+    const at = this.#deps.clock.wallNow();
+    const histories = new Map<string, readonly HistoryEntry[]>();
+    const deletions: Step[] = [];
+    for (const service of [...removed, ...saved]) {
+      const { name, project } = service;
+      const [key, ownKey] = [historyKeyOf(service), historyKeyOf({ name })];
+      const isRemoved = removed.includes(service);
+      if ((isRemoved || project) && this.#history.get(ownKey))
+        deletions.push(this.#history.delete(ownKey));
+      const change = isRemoved
+        ? project && { service: name, action: 'remove' as const, changes: [] }
+        : recordedChange(this.find(name), service);
+      if (change)
+        histories.set(key, [
+          { at, by, ...change },
+          ...(histories.get(key) ?? this.historyOf(service)),
+        ]);
+    }
+    const puts = [...histories].map(([key, all]) => this.#history.put(key, boundedHistory(all)));
+    return [...deletions, ...puts];
   }
 
   #put(service: ServiceRecord, { requestId }: AuditedCommit): Step {
@@ -224,7 +269,8 @@ export class Services implements Reconciler {
   }
 
   async remove(service: ServiceRecord, commit: AuditedCommit): Promise<void> {
-    await commit.commit(this.#deps.store, [], [this.#services.delete(service.name)]);
+    const history = this.#historySteps([], [service], commit.actor);
+    await commit.commit(this.#deps.store, [], [this.#services.delete(service.name), ...history]);
     this.#scheduleReconcile(service);
   }
 
@@ -366,6 +412,7 @@ export class Services implements Reconciler {
     this.#memories.set(id, plan.memory);
     this.#planBefore(id, plan.dueAtMs);
     if (service !== state.service) out.steps.push(this.#services.put(name, service));
+    if (generation < state.service.generation) out.steps.push(...this.#historySteps([service], []));
     out.stop.push(...plan.stop);
     if (start[0] === undefined) return;
     const rule = this.#deps.replicaRule?.(service, this.all);

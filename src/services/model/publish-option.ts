@@ -32,6 +32,15 @@ export function withPublishedPorts(declared: Ports = {}, texts: readonly string[
   return ports;
 }
 
+/** Formats the published ports as values of `--publish`. */
+export function publishedPortTexts(ports: Ports = {}): string[] {
+  return Object.values(ports).flatMap(({ publish, publish_address: address, number, protocol }) => {
+    if (publish === undefined) return [];
+    const host = address?.includes(':') ? `[${address}]` : address;
+    return [host, publish, number].filter(Boolean).join(':') + (protocol === 'udp' ? '/udp' : '');
+  });
+}
+
 function unusedName(ports: Ports, { publish, protocol }: Port): string {
   const base = `${protocol ?? 'port'}_${publish}`;
   let name = base;

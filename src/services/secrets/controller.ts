@@ -79,6 +79,11 @@ export class Secrets {
       .slice(0, 32);
   }
 
+  /** Encrypts other data with the key of the secrets. Its label must not be a valid name of a secret. */
+  get box(): Pick<SecretBox, 'seal' | 'open'> {
+    return this.#deps.box;
+  }
+
   /** The step that deletes a secret. The caller must know that nothing will use it afterwards. */
   deletion(name: string): Step {
     return this.#secrets.delete(name);

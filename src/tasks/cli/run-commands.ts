@@ -50,6 +50,8 @@ export function define(program: MusterCommand, run: Run): void {
   command
     .optionsGroup('Task:')
     .option('--dry-run', 'show where the task would run and why, without submitting it')
+    .option('--plan <id>', 'with --every: fail unless the plan is the one that --dry-run printed')
+    .option('-y, --yes', 'with --every: confirm what the replaced schedule drops')
     .withCommonFlags(`--node --image --cpus --memory --gpus --network --env --secret --volume --mount
       --sync --setup --input --output --tty --array --timeout --retries --name --detach --dry-run`);
   command.remoteAction(

@@ -39,7 +39,9 @@ export async function run(
   options: RunOptions & { readonly dryRun?: boolean },
 ): Promise<number> {
   requireCommand(command, options);
-  if (options.dryRun) {
+  const isSchedule =
+    options.every !== undefined && !(options.nodes ?? options.array ?? options.each);
+  if (options.dryRun && !isSchedule) {
     await (await import('./actions.ts')).plan(cli, command, options);
     return 0;
   }
@@ -161,8 +163,7 @@ async function runEvery(
   options: RunOptions,
 ): Promise<number> {
   const spec = await prepareSpec(cli, command, options, false);
-  await (await import('../schedules/cli.ts')).createSchedule(cli, spec, options);
-  return 0;
+  return await (await import('../schedules/cli.ts')).createSchedule(cli, spec, options);
 }
 
 /** A command is required unless an image supplies a default one. */

@@ -1,5 +1,6 @@
 /** API schema and endpoints for schedules (recurring tasks). */
-import { Count, nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
+import { ChangePlan, planFields } from '../../domain/changes/plan.ts';
+import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   actionEndpointsFor,
   defineEndpoints,
@@ -49,6 +50,12 @@ export const Schedule = namedObject('Schedule', {
 });
 export type ScheduleView = Wire<typeof Schedule>;
 
+export const scheduleFields = {
+  cron: Cron,
+  ...optional({ zone: Zone, overlap: Overlap, missed: Missed, paused: Type.Boolean() }),
+  spec: refTo(Spec),
+};
+
 const change = actionEndpointsFor('schedule', refTo(Schedule));
 
 export const schedules = defineEndpoints('tasks', {
@@ -58,18 +65,27 @@ export const schedules = defineEndpoints('tasks', {
     role: 'viewer',
     output: refTo(Schedule),
   }),
+  definitions: endpoint({
+    route: 'GET /schedules/definitions',
+    summary: 'List the requests that create the schedules as they are',
+    description:
+      'Only the schedules that the caller may replace. One without a unique name gets a generated one.',
+    role: 'submitter',
+    output: Type.Array(Type.Object({ id: Type.String(), ...scheduleFields })),
+  }),
+  plan: endpoint({
+    route: 'POST /schedules/plan',
+    summary: 'Plan the creation or replacement of a schedule, without changing anything',
+    role: 'submitter',
+    input: { ...scheduleFields, ...planFields },
+    output: ChangePlan,
+  }),
   create: endpoint({
     route: 'POST /schedules',
-    summary: 'Create a schedule',
+    summary: 'Create a schedule, or replace the one with the same name',
     description: 'To run a task once at a given time, set `start_at` on the task instead.',
     role: 'submitter',
-    input: {
-      spec: refTo(Spec),
-      cron: Cron,
-      zone: Type.Optional(Zone),
-      overlap: Type.Optional(Overlap),
-      missed: Type.Optional(Missed),
-    },
+    input: { ...scheduleFields, ...planFields },
     output: refTo(Schedule),
     creates: true,
     audit: ({ cron }) => ({ action: 'schedule.create', subject: '', details: cron }),

@@ -1,6 +1,7 @@
 /** Handlers for `muster schedules`, `run --every` and `run --at`. */
 import { Cron } from 'croner';
 import { type Cli, listing } from '../../cli/cli.ts';
+import { type PlanFlags, reviewPlan, valueFields } from '../../cli/plan.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
@@ -15,15 +16,23 @@ type Arguments = readonly string[];
 const localZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** Handles `muster run --every`. */
-export async function createSchedule(cli: Cli, spec: TaskSpec, options: RunOptions): Promise<void> {
+export async function createSchedule(
+  cli: Cli,
+  spec: TaskSpec,
+  options: RunOptions & PlanFlags,
+): Promise<number> {
   const { every: cron = '', zone = localZone(), overlap, missed } = options;
   const timing = { cron, zone, ...(overlap && { overlap }), ...(missed && { missed }) };
-  const schedule = await cli.request('POST /schedules', { spec, ...timing });
+  const plan = await cli.request('POST /schedules/plan', { spec, ...timing, ...valueFields(cli) });
+  const consent = await reviewPlan(cli, `schedule ${spec.name ?? cron}`, plan, options);
+  if (typeof consent === 'number') return consent;
+  const schedule = await cli.request('POST /schedules', { spec, ...timing, ...consent });
   await printPolicyWarnings(cli, schedule);
   if (cli.format === 'table') await cli.out.write(`${schedule.id}\n`);
   else await cli.showOne(scheduleView, schedule);
   const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
   printStatus(cli, `muster: first run: ${next} (${schedule.zone})`);
+  return 0;
 }
 
 /**

@@ -1,6 +1,8 @@
 /** Controller module for schedules. */
 
 import type { Authoriser } from '../../access/controller.ts';
+import { checkPlan, planChange } from '../../domain/changes/plan.ts';
+import { comparableSpec, specLosses } from '../../domain/changes/spec-changes.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -14,7 +16,7 @@ import type {
   ControllerModule,
 } from '../../platform/controller/module.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
-import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
+import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Admission } from '../admission/admission.ts';
 import type { BlobAccess } from '../controller/blob-access.ts';
@@ -34,6 +36,7 @@ interface SubmissionDeps {
   readonly queue: Pick<Queue, 'checkPolicies' | 'checkCapacity' | 'flush' | 'wake'>;
   readonly tasks: Pick<TaskOperations, 'policyWarnings'>;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
+  readonly secrets: { digestOf(text: string): string };
 }
 
 export function schedulesModule({ store, clock }: ControllerContext, { later }: SchedulesDeps) {
@@ -71,6 +74,66 @@ export function scheduleOperations(
     if (!isPaused) checkRestart(caller, schedule);
     return view(await schedules.save({ ...schedule, isPaused }, commit));
   };
+  /** The schedules that the caller may replace, by unique name. The caller's newest has the plain name. */
+  const replaceable = (caller: AuthenticatedCaller) => {
+    const byName = new Map<string, ScheduleRecord>();
+    const rules = ['schedule.manage', 'service.readSpec', 'data.entrust'] as const;
+    const candidates = schedules.all
+      .filter((one) => rules.every((rule) => access.may(caller, rule, one)))
+      .toSorted((a, b) => Number(access.owns(caller, a)) - Number(access.owns(caller, b)));
+    for (const one of candidates.toReversed()) {
+      const { name } = one.spec;
+      const isUnique = name !== undefined && !byName.has(name);
+      byName.set(isUnique ? name : `${one.id}-${Math.floor(one.createdAt).toString(36)}`, one);
+    }
+    return byName;
+  };
+  /** The result of the returned function holds until the caller awaits something. */
+  const prepare = async (
+    request: Input<typeof scheduleEndpoints.create>,
+    caller: AuthenticatedCaller,
+  ) => {
+    const {
+      cron,
+      zone = 'UTC',
+      overlap = 'skip',
+      missed = 'run',
+      paused: isPaused = false,
+    } = request;
+    // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
+    const requested = structuredClone(request.spec as TaskSpec);
+    const createdAt = clock.wallNow();
+    if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
+    const once = (['after', 'start_at', 'stdin'] as const).find((field) => requested[field]);
+    if (once !== undefined) throw onlyOnce(once);
+    const { name = '' } = requested;
+    const stored = [replaceable(caller).get(name)?.spec ?? []].flat();
+    const fileSizes = await blobAccess.sizesOf(caller, [requested], { stored });
+    return () => {
+      const known = replaceable(caller).get(name);
+      const spec = admission.admit(requested, { caller, fileSizes, work: known });
+      if (known) admission.check(['restart'], spec, { caller, work: known });
+      else
+        checkOwnerQuota(
+          'schedules',
+          schedules.all,
+          caller.principal.actor,
+          taskLimits.schedulesMax,
+        );
+      const identity = known ?? { ...ownedBy(caller.principal), createdAt };
+      const next = { ...identity, spec, cron, zone, overlap, missed, isPaused };
+      const losses = known ? specLosses(name, known.spec, spec) : [];
+      // Accounts can choose the same name independently.
+      if (known && !access.owns(caller, known))
+        losses.push(`the definition of ${name} by ${known.owner}`);
+      const plan = planChange(known && comparable(known), comparable(next), {
+        losses,
+        showsValues: request.show_values ?? false,
+        digestOf: (text) => deps.secrets.digestOf(text),
+      });
+      return { known, next, plan: plan.action === 'keep' ? { ...plan, losses: [] } : plan };
+    };
+  };
   return {
     list: (page, { caller }) => {
       const { items, total } = pageOf(schedules.all, page);
@@ -78,22 +141,25 @@ export function scheduleOperations(
         access.mayRead(caller, one) ? view(one) : summaryOf(view(one));
       return { items: items.map(visible), total };
     },
+    definitions: (_input, { caller }) =>
+      [...replaceable(caller)].map(
+        ([name, { id, cron, zone, overlap, missed, isPaused, spec }]) => ({
+          ...{ id, cron, zone, overlap, missed },
+          ...(isPaused && { paused: true }),
+          spec: { ...spec, name },
+        }),
+      ),
+    plan: async (request, { caller }) => (await prepare(request, caller))().plan,
     create: async (request, { caller, commit }) => {
-      const { cron, zone = 'UTC', overlap = 'skip', missed = 'run' } = request;
-      // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to
-      // cast.
-      const requested = structuredClone(request.spec as TaskSpec);
-      const createdAt = clock.wallNow();
-      if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
-      const once = (['after', 'start_at', 'stdin'] as const).find((field) => requested[field]);
-      if (once !== undefined) throw onlyOnce(once);
-      const fileSizes = await blobAccess.sizesOf(caller, [requested]);
-      const spec = admission.admit(requested, { caller, fileSizes });
-      checkOwnerQuota('schedules', schedules.all, caller.principal.actor, taskLimits.schedulesMax);
-      const state = { overlap, missed, isPaused: false };
-      const definition = { ...ownedBy(caller.principal), createdAt, spec, cron, zone, ...state };
-      const added = await schedules.add(definition, commit);
-      return { ...view(added), ...tasks.policyWarnings(caller, [spec]) };
+      const { known, next, plan } = (await prepare(request, caller))();
+      checkPlan(next.spec.name ?? 'the schedule', plan, request);
+      const saved = known
+        ? await schedules.save(
+            { ...next, id: known.id },
+            commit.withAuditFields({ subject: known.id }),
+          )
+        : await schedules.add(next, commit);
+      return { ...view(saved), ...tasks.policyWarnings(caller, [saved.spec]) };
     },
     pause: ({ id }, call) => pause(id, true, call),
     resume: ({ id }, call) => pause(id, false, call),
@@ -113,6 +179,17 @@ export function scheduleOperations(
       return removed;
     },
   };
+}
+
+function comparable({
+  spec,
+  cron,
+  zone,
+  overlap,
+  missed,
+  isPaused,
+}: Omit<ScheduleRecord, 'id'>): object {
+  return { ...comparableSpec(spec), cron, zone, overlap, missed, paused: isPaused || undefined };
 }
 
 function viewOf(

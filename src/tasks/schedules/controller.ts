@@ -76,7 +76,11 @@ export class Schedules implements Reconciler {
   }
 
   async save(schedule: ScheduleRecord, commit: AuditedCommit): Promise<ScheduleRecord> {
-    await this.#change(commit, [this.#schedules.put(schedule.id, schedule)]);
+    const { id, cron, zone } = schedule;
+    const steps = [this.#schedules.put(id, schedule)];
+    if (this.find(id)?.cron !== cron || this.find(id)?.zone !== zone)
+      steps.push(this.#progress.put(id, { ...this.progressOf(schedule), nextAt: null }));
+    await this.#change(commit, steps);
     return schedule;
   }
 

@@ -130,6 +130,11 @@ export class AuditedCommit {
     return this.#lines.find((line) => line.kind === 'audit.append')?.audit.requestId;
   }
 
+  /** The principal that makes the change. */
+  get actor(): string | undefined {
+    return this.#lines.find((line) => line.kind === 'audit.append')?.audit.actor;
+  }
+
   /** Whether a change, and with it the audit entry, has been committed. */
   get isDone(): boolean {
     return this.#progress.isDone;

@@ -11,6 +11,7 @@ export interface ComposeOptions extends GatewayFlags {
   readonly profile?: readonly string[];
   readonly envFile?: readonly string[];
   readonly dryRun?: boolean;
+  readonly plan?: string;
   readonly adopt?: boolean;
   readonly yes?: boolean;
   readonly pull?: boolean;
@@ -42,12 +43,6 @@ export function defineComposeFlags(command: MusterCommand): void {
       '--env-file <file>',
       'read variables for interpolation from this file instead of .env',
     )
-    .option(
-      '--dry-run',
-      'print the plan; exit with 0 if deployable, 7 if permissions are missing, 2 if invalid',
-    )
-    .option('-y, --yes', 'allow the access that the plan lists, without a prompt')
-    .option('--pull', 'update the images; by default, services keep their digests')
     .option('--force-recreate', 'discard the files that containers wrote outside their mounts')
     .option('--node-directory <path>', 'mount relative paths from this directory of the node')
     .option('--copy', 'mount copies of relative paths, even on this machine')
@@ -66,8 +61,6 @@ export function rejectComposeFlags(options: ComposeOptions): void {
       'project',
       'profile',
       'envFile',
-      'dryRun',
-      'pull',
       'forceRecreate',
       'copy',
       'nodeDirectory',
@@ -102,6 +95,11 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   leaf(projects, 'show <project>', 'show a project and its services', [
     ['muster projects show shop', 'includes what each service is waiting for'],
   ]).remoteAction(run(async () => (await actions()).showProject));
+  leaf(projects, 'history <project>', 'list the changes to a project’s services', [
+    ['muster projects history shop', 'who changed which fields, newest first'],
+  ]).remoteAction(
+    run(async () => (await import('../../cli/history.ts')).historyHandler('projects')),
+  );
   const logs = leaf(
     projects,
     'logs <project> [services...]',

@@ -10,7 +10,12 @@ import { projectPathsOf, unconfirmedPaths } from '../../../domain/nodes/shares.t
 import { MusterError } from '../../../lib/errors.ts';
 import { changeProject } from '../../../nodes/lending/cli/actions.ts';
 import type { ProjectPlanView } from '../api.ts';
-import { confirmationOf, confirmCommand, describeHostPath } from '../model/access.ts';
+import {
+  confirmationOf,
+  confirmCommand,
+  describeHostPath,
+  lossConfirmationOf,
+} from '../model/access.ts';
 import type { Grant } from '../model/confirmation.ts';
 
 const reportPollMs = 100;
@@ -19,7 +24,7 @@ const reportTriesMax = 100;
 type Permission = ProjectPlanView['permissions'][number];
 
 /** Whether a machine's owner grants the permission, for the digest of the complete request. */
-export const isOwnerConfirmation = ({ grant }: Permission) => grant !== undefined;
+const isOwnerConfirmation = ({ grant }: Permission) => grant !== undefined;
 
 /** Returns this machine's node if the user owns it, which only a reader of its data directory does. */
 export async function ownNode(cli: Cli) {
@@ -94,13 +99,19 @@ export class Consent {
       }),
     });
     const unconfirmed = yes ? [] : outside.filter((one) => !this.#confirmed.has(one));
-    if (unconfirmed.length === 0) return needing(others);
+    const losses = yes ? [] : plan.losses.filter((one) => !this.#confirmed.has(one));
+    const missing = [
+      ...(unconfirmed.length > 0 ? [confirmationOf(unconfirmed)] : []),
+      ...lossConfirmationOf(losses),
+    ];
+    if (missing.length === 0) return needing(others);
     if (dryRun || !canPrompt(this.#cli) || !canContinue(needing(others)))
-      return needing([...others, confirmationOf(unconfirmed)]);
+      return needing([...others, ...missing]);
     await this.#cli.note(render(needing([])));
-    if (!(await confirm(this.#cli, 'Allow this access, for this project only?', false)))
-      return null;
-    for (const one of unconfirmed) this.#confirmed.add(one);
+    const question =
+      losses.length > 0 ? 'Apply this plan?' : 'Allow this access, for this project only?';
+    if (!(await confirm(this.#cli, question, false))) return null;
+    for (const one of [...unconfirmed, ...losses]) this.#confirmed.add(one);
     return needing(others);
   }
 

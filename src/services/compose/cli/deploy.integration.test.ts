@@ -50,7 +50,7 @@ test('arguments of docker compose up are not taken for a service and its command
     ['db web', /muster deploy -f \. db web;/],
     ['web', /muster deploy -f \. web;/],
     ['--pull always', /--pull takes no value/],
-    ['--dry-run web -- ./db', /needs a Compose file/],
+    ['--copy web -- ./db', /needs a Compose file/],
   ] as const) {
     const { code, stderr } = await runCli(['deploy', '-d', ...words.split(' ')], { home, cwd });
     assert.match(stderr, message);

@@ -3,11 +3,13 @@ import { lstat, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
+import { changeLines, planIdNote, valueFields } from '../../../cli/plan.ts';
 import { columnsOf } from '../../../cli/render/column.ts';
 import { renderTable } from '../../../cli/render/table.ts';
 import { describeFile, hashFile } from '../../../client/files.ts';
 import { deleteUnusedCopies } from '../../../client/projects.ts';
 import type { Input } from '../../../client/upload-files.ts';
+import { stalePlan } from '../../../domain/changes/plan.ts';
 import { isRegularFile, noContent } from '../../../domain/tasks/file-tree.ts';
 import { containerIdMax } from '../../../drivers/images/model/accounts.ts';
 import { describeGatewaySettings } from '../../../gateway/model/access-text.ts';
@@ -27,7 +29,7 @@ import { translateProject } from '../model/translate/translate.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { type ComposeOptions, flagName } from './commands.ts';
-import { Consent, canContinue, isOwnerConfirmation, ownNode } from './consent.ts';
+import { Consent, canContinue, ownNode } from './consent.ts';
 import { DockerData } from './docker-data.ts';
 import { localAccessOf, placeholder, withheld } from './local-access.ts';
 import { findComposeFiles, LocalSource, overrideOf, realPathOf } from './local-source.ts';
@@ -42,6 +44,7 @@ const acceptedOptions = new Set([
     'profile',
     'envFile',
     'dryRun',
+    'plan',
     'adopt',
     'yes',
     'allowStorageChange',
@@ -107,6 +110,8 @@ export async function deployCompose(
   const machine = mayNeedOwner ? await ownMachine(cli, scope, nodeDirectory) : undefined;
   const imageVolumes = options.skipImport ? undefined : await docker.imageVolumes();
   const base = {
+    ...valueFields(cli),
+    ...(options.plan !== undefined && { plan_id: options.plan }),
     ...(imageVolumes && { image_volumes: imageVolumes }),
     ...(options.forceRecreate && { force_recreate: true }),
     ...(machine && { origin: machine.origin }),
@@ -165,20 +170,28 @@ export async function deployCompose(
   const mayWrite = !options.dryRun && Object.values(machine?.paths ?? {}).includes('write');
   if (mayWrite && (planned.node ?? machine?.name) === machine?.name)
     await docker.assertProjectIsDown();
-  const first = await review(planned);
+  const lacksHashes = planned.uploads.length > 0 || planned.services.some((it) => it.is_built);
+  const first = await review(lacksHashes ? withoutChanges(planned) : planned);
   if (!first || !canContinue(first)) return await stopAt(first && withoutDigest(first));
   const scratch = await mkdtemp(join(tmpdir(), 'muster-build-'));
   try {
     const { inputs, ...content } = await describeContent(cli, first, source, scope, scratch);
-    const request = { ...base, ...content, confirmed_access: planned.outside_access };
+    const hashed = {
+      ...base,
+      ...content,
+      confirmed_access: planned.outside_access,
+      plan_id: planned.plan_id,
+    };
     // Plan again with the content hashes, which the controller needs to determine which services
     // change.
-    if (options.dryRun || planned.permissions.some(isOwnerConfirmation)) {
-      const complete = await planOf(request);
-      const last = await review(complete);
-      if (options.dryRun || last?.verdict !== 'deployable') return await stopAt(last);
-      await consent.confirmHere(complete);
-    }
+    const complete = await planOf(hashed);
+    const expected = options.plan ?? (lacksHashes ? complete : planned).plan_id;
+    if (complete.verdict !== 'invalid' && complete.plan_id !== expected)
+      throw stalePlan(complete.name);
+    const last = await review(complete);
+    if (options.dryRun || last?.verdict !== 'deployable') return await stopAt(last);
+    await consent.confirmHere(complete);
+    const request = { ...hashed, plan_id: complete.plan_id, confirmed_losses: complete.losses };
     await uploadInputs(cli, client, inputs);
     for (const volume of await importsOf(planned)) await docker.import(volume);
     const { plan, project } = await client.request('POST /projects', request);
@@ -232,6 +245,7 @@ function previewOf(
     verdict: 'needs_permissions',
     node: null,
     services: [],
+    losses: [],
     problems: [],
     notes: [],
     permissions: plan.permissions.flatMap((one) => {
@@ -242,6 +256,11 @@ function previewOf(
     }),
     outside_access: plan.outside_access.filter(isReal),
   };
+}
+
+/** Without their hashes, all files would appear to change. */
+function withoutChanges(plan: ProjectPlanView): ProjectPlanView {
+  return { ...plan, losses: [], services: plan.services.map((it) => ({ ...it, changes: [] })) };
 }
 
 /** The digest of a request that lacks the hashes of its files is not the one to confirm. */
@@ -329,6 +348,7 @@ async function attributesOf(
 async function printDryRun(cli: Cli, plan: ProjectPlanView): Promise<number> {
   if (cli.format === 'json') await cli.writeJson(plan);
   else if (!cli.quiet) await cli.out.write(planText(cli, plan));
+  if (plan.verdict === 'deployable') await planIdNote(cli, plan.plan_id);
   return exitCodes[plan.verdict];
 }
 
@@ -368,6 +388,10 @@ function planText(cli: Cli, plan: ProjectPlanView): string {
     plan.services.length === 0
       ? ''
       : renderTable(planColumns, plan.services, { paint: cli.paint, width: cli.out.columns }),
+    ...plan.services.map(({ key, action, changes }) =>
+      section(`Changes to ${printable(key)}`, action === 'update' ? changeLines(changes) : []),
+    ),
+    section('Dropped', plan.losses),
     section('URLs', urls),
     section('Volumes', volumes),
     section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),

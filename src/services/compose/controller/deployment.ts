@@ -2,10 +2,13 @@
 
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
-import { isDeepStrictEqual } from 'node:util';
+import { diffFields, hiddenValue, withoutValues } from '../../../domain/changes/field-diff.ts';
+import { stalePlan } from '../../../domain/changes/plan.ts';
+import { droppedVolumes, volumeLoss } from '../../../domain/changes/spec-changes.ts';
+import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import { type ApiRole, userOfActor } from '../../../domain/roles.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import { withoutTime, withoutTimes } from '../../../domain/tasks/file-tree.ts';
+import { withoutTime } from '../../../domain/tasks/file-tree.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
@@ -25,6 +28,7 @@ import { parseNodeSelector } from '../../../scheduler/placement/selector.ts';
 import { PolicyRejection } from '../../../scheduler/placement/task-policy.ts';
 import type { ProjectBatch } from '../../controller/operations.ts';
 import { serviceLimits } from '../../limits.ts';
+import { comparedServices, serviceLosses, signInLoss } from '../../model/changes.ts';
 import { inheritImageVolumes } from '../../model/image-volumes.ts';
 import { checkProjectAddress } from '../../model/project-routes.ts';
 import {
@@ -36,7 +40,12 @@ import {
 import { storageChangeError } from '../../model/storage-changes.ts';
 import { checkSecretChange } from '../admission.ts';
 import type { projects as endpoints, ProjectPlanView } from '../api.ts';
-import { type AccessContext, confirmationOf, outsideAccessOf } from '../model/access.ts';
+import {
+  type AccessContext,
+  confirmationOf,
+  lossConfirmationOf,
+  outsideAccessOf,
+} from '../model/access.ts';
 import { bindVolumeChanges } from '../model/bind-volumes.ts';
 import {
   grantFor,
@@ -64,6 +73,15 @@ import { movedMount } from '../../volumes/model/replication.ts';
 import { nodePathOf } from '../model/host-paths.ts';
 import { checkProjectDirectory, checkSecretProject, volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
+import {
+  mergedSource,
+  openSource,
+  sealSource,
+  serviceSettingsOf,
+  sourceOf,
+  type StoredSource,
+  withStoredValues,
+} from './source.ts';
 
 type Request = Input<typeof endpoints.deploy>;
 type Placed = Placement['services'][number];
@@ -83,6 +101,9 @@ function contentOf(request: Request): string {
     force_recreate: _recreate,
     ignore_edits: _edits,
     node: _node,
+    plan_id: _plan,
+    confirmed_losses: _losses,
+    show_values: _values,
     ...content
   } = request;
   const paths = Object.entries(content.paths ?? {}).map(
@@ -107,8 +128,10 @@ export class Deployment {
   readonly #permissions: Permission[] = [];
   /** See `bindVolumeChanges`. */
   readonly #superseded: ReadonlyMap<string, boolean>;
+  readonly #declared: StoredSource['declared'];
 
-  constructor(deps: ProjectDeps, request: Request, caller: AuthenticatedCaller) {
+  constructor(deps: ProjectDeps, received: Request, caller: AuthenticatedCaller) {
+    const request = withStoredValues(deps, received, caller);
     this.#deps = deps;
     this.#request = request;
     this.#caller = caller;
@@ -124,6 +147,7 @@ export class Deployment {
       read: (path: string) => files.get(path),
       describe: (path: string) => paths.get(path),
       variable: (name: string) => variables.get(name),
+      withheldSecrets: request.withheld?.secrets,
     };
     const {
       name,
@@ -140,7 +164,17 @@ export class Deployment {
       services,
     });
     const { project } = this.#scope;
-    this.#project = { name: project.name, ...(project.isNameDerived && { directory }) };
+    // After an edit of the stored source, the project can still be deployed from its directory.
+    const isEdit =
+      request.withheld !== undefined &&
+      deps.services.findProject(project.name)?.directory === directory;
+    this.#project = { name: project.name, ...((project.isNameDerived || isEdit) && { directory }) };
+    const drafts = [...this.#scope.drafts.values()];
+    this.#declared = Object.fromEntries(drafts.map(({ key, options }) => [key, { ...options }]));
+    for (const { key, options } of drafts) {
+      const { stopped: _, ...settings } = request.service_settings?.[key] ?? {};
+      Object.assign(options, structuredClone(settings));
+    }
     // The request type is read-only, so a deep copy is safe to treat as mutable.
     applyGatewayOptions(this.#scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
     reportGatewayGaps(this.#scope, (service) => deps.services.find(service)?.gateway);
@@ -182,9 +216,10 @@ export class Deployment {
     const prepared = finish();
     const saved = prepared.map(({ service }) => service);
     const reconnected = this.#reconnected(saved);
-    const plan = this.#view(saved);
+    const plan = this.#view([...saved, ...reconnected]);
     this.#throwIfRefused(plan);
     const { name } = this.#project;
+    if ((this.#request.plan_id ?? plan.plan_id) !== plan.plan_id) throw stalePlan(name);
     const known = services.findProject(name);
     const creator = ownedBy(this.#caller.principal);
     const { owner, ownerId } = known ?? creator;
@@ -211,6 +246,7 @@ export class Deployment {
       createdAt: known?.createdAt ?? clock.wallNow(),
       deployedAt: clock.wallNow(),
       deployedFrom: this.#scope.source.directory,
+      source: sealSource(this.#deps, name, this.#source()),
       nodeId: this.#placement.node?.id ?? known?.nodeId ?? null,
       secrets: union(
         known?.secrets.filter((one) => secrets.find(one)),
@@ -299,7 +335,8 @@ export class Deployment {
           this.#deps.admission.withDefaults(spec, { caller: this.#caller }),
           this.#caller.principal.actor,
         ),
-      currentNodeId: known?.nodeId ?? null,
+      // The load of the nodes must not move a project between its plan and its deployment.
+      currentNodeId: known?.nodeId ?? this.#request.plan_id?.split('.')[1] ?? null,
       isTied:
         selector === undefined &&
         nodes.some(({ id }) => id === known?.nodeId) &&
@@ -592,14 +629,11 @@ export class Deployment {
       this.#placement.services.map(({ draft, spec }) => {
         const { name, replicas, options } = draft;
         const count = replicas === 'each' ? { each_node: true } : { replicas, each_node: false };
-        // For a plan, skip the scheduler's rejection, because the plan has a better explanation of why
-        // no node fits.
-        const checked: TaskSpec = isPlanOnly ? { ...spec, queue_if_unsatisfiable: true } : spec;
         const request = {
           ...options,
           ...count,
           name,
-          spec: checked,
+          spec,
           adopt: this.#request.adopt ?? false,
           allow_storage_change: this.#request.allow_storage_change ?? false,
           per_replica_volumes: draft.hasPerReplicaVolumes ?? false,
@@ -623,11 +657,7 @@ export class Deployment {
             checkOwnerQuota('services', batch.otherServices(), owner, gatewayLimits.servicesMax),
           );
         }
-        const isSame = isPlanOnly
-          ? known !== undefined &&
-            isDeepStrictEqual(withoutTimes(known.spec), withoutTimes(placed.spec)) &&
-            (known.image ?? null) === (prepared.service.image ?? null)
-          : known?.generation === prepared.service.generation;
+        const isSame = known?.generation === prepared.service.generation;
         // Without a digest, only a new replica makes the node look up the tag.
         const isUnpinned = placed.spec.image !== undefined && !placed.spec.build && !known?.image;
         const { force_recreate: recreates = false } = this.#request;
@@ -635,19 +665,9 @@ export class Deployment {
           recreates ||
           (this.#request.pull === true && isUnpinned) ||
           dependsOn.some((one) => one.followsUpdates && restarted.has(one.name)) ||
-          [...this.#scope.secrets].some(
-            ([secret, value]) =>
-              known && usesSecret(known, secret) && !secrets.holds(secret, value),
-          );
+          this.#changedSecrets(known).length > 0;
         if (!isSame || mustRestart) restarted.add(key);
-        const base =
-          isSame && isPlanOnly && known
-            ? {
-                ...known,
-                replicas: prepared.service.replicas,
-                gateway: gatewaySettingsOf(prepared.service),
-              }
-            : prepared.service;
+        const base = prepared.service;
         const member = this.#memberOf(placed);
         const next =
           isSame && mustRestart
@@ -658,6 +678,7 @@ export class Deployment {
           ...(imageVolumes && { imageVolumes }),
           ...next,
           member,
+          isStopped: this.#request.service_settings?.[key]?.stopped ?? false,
         };
         records.push(service);
         return { service, related: prepared.related };
@@ -713,14 +734,101 @@ export class Deployment {
     };
   }
 
+  /** The secrets of a stored service that get another value. */
+  #changedSecrets(known: ServiceRecord | undefined): string[] {
+    return [...this.#scope.secrets].flatMap(([secret, value]) =>
+      known && usesSecret(known, secret) && !this.#deps.secrets.holds(secret, value) ? secret : [],
+    );
+  }
+
+  #changesOf(known: ServiceRecord | undefined, next: ServiceRecord, isMoved: boolean) {
+    const { services, operations, queue } = this.#deps;
+    const [before, after] = comparedServices(known, next);
+    const from = queue.dispatcher.node(services.findProject(this.#project.name)?.nodeId ?? '');
+    const changes = [
+      ...diffFields(before, after),
+      ...(isMoved ? diffFields({ node: from?.name }, { node: this.#placement.node?.name }) : []),
+      ...this.#changedSecrets(known).map((name) => ({
+        field: `secrets.${name}.value`,
+        before: hiddenValue,
+        after: hiddenValue,
+      })),
+    ];
+    const showsValues = operations.showsValues(this.#caller, [next], this.#request.show_values);
+    return showsValues ? changes : withoutValues(changes);
+  }
+
+  #losses(records: readonly ServiceRecord[]): string[] {
+    const { services } = this.#deps;
+    const { allow_storage_change: isAllowed } = this.#request;
+    const mounted = mountedVolumesOf(...this.#placement.services.map(({ spec }) => spec));
+    // A renamed service does not inherit the sign-in.
+    const addsOpenService = records.some(
+      ({ name, spec, gateway }) =>
+        !services.find(name) && !gateway?.auth && publicPortNames(spec).length > 0,
+    );
+    return [
+      ...records.flatMap((next) => serviceLosses(services.find(next.name), next, isAllowed)),
+      ...this.#obsolete().flatMap((service) => [
+        ...droppedVolumes(service.spec, undefined)
+          .filter((volume) => !isAllowed && !mounted.includes(volume))
+          .map((volume) => volumeLoss(volume, service.name)),
+        ...(addsOpenService && service.gateway?.auth ? [signInLoss(service)] : []),
+      ]),
+    ];
+  }
+
+  /** The id ends with that of the project's node, for `#place`. */
+  #planId(records: readonly ServiceRecord[]): string {
+    const { services, secrets } = this.#deps;
+    const state = [
+      records.map((next) => [next.name, comparedServices(services.find(next.name), next)]),
+      this.#obsolete().map(({ id, generation }) => [id, generation]),
+      [...this.#scope.secrets].map(([name, value]) => [name, value, secrets.find(name)?.changedAt]),
+    ];
+    return [secrets.digestOf(canonicalJson(state)), this.#placement.node?.id ?? []]
+      .flat()
+      .join('.');
+  }
+
+  #source(): StoredSource {
+    const { services } = this.#deps;
+    const { name } = this.#project;
+    const { origin, ...withoutOrigin } = this.#request;
+    const usesOrigin = this.#placement.services.some(({ node }) => node.id === origin?.node_id);
+    const own = sourceOf(usesOrigin ? this.#request : withoutOrigin, this.#scope, this.#declared);
+    const earlier = openSource(this.#deps, services.findProject(name));
+    const covered = [...this.#scope.drafts.values(), ...this.#obsolete()].map((it) => it.name);
+    const isPartial = services.inProject(name).some((it) => !covered.includes(it.name));
+    const merged = earlier && isPartial ? mergedSource(earlier, own) : own;
+    // Repeated partial deployments must not grow the record without a limit.
+    return JSON.stringify(merged).length > 4 * serviceLimits.composeFileBytesMax ? own : merged;
+  }
+
+  #isSourceChanged(): boolean {
+    const { services } = this.#deps;
+    const members = services.inProject(this.#project.name);
+    const earlier = openSource(this.#deps, services.findProject(this.#project.name));
+    if (!earlier || members.some((it) => this.#changedSecrets(it).length > 0)) return true;
+    const settings = serviceSettingsOf(earlier, members);
+    const textOf = ({ options, files, variables }: StoredSource, more: object) =>
+      canonicalJson([options, files, variables, more]);
+    return (
+      textOf(earlier, settings) !==
+      textOf(this.#source(), this.#request.service_settings ?? settings)
+    );
+  }
+
   /** @param records The services as they would be stored. Those that failed a check are missing. */
   #view(records: readonly ServiceRecord[]): ProjectPlanView {
     const { services, operations } = this.#deps;
     const { problems, notes } = this.#scope.project.diagnostics;
     const outside = this.#outsideAccess();
     const unconfirmed = outside.filter((one) => !this.#request.confirmed_access?.includes(one));
+    const losses = problems.length > 0 ? [] : this.#losses(records);
     const missing = [
       ...this.#permissions,
+      ...lossConfirmationOf(losses.filter((one) => !this.#request.confirmed_losses?.includes(one))),
       ...(unconfirmed.length > 0 ? [confirmationOf(unconfirmed)] : []),
     ];
     const permissions = [
@@ -737,11 +845,8 @@ export class Deployment {
       const before = known ? gatewaySettingsOf(known) : defaultGatewaySettings;
       const gateway = next ? gatewaySettingsOf(next) : { ...before, ...draft.options };
       const isMoved = isColocated && this.#placement.node?.id !== currentNodeId;
-      const isKept =
-        !isMoved &&
-        next?.generation === known?.generation &&
-        next?.replicas === known?.replicas &&
-        isDeepStrictEqual(gateway, before);
+      const changes = next ? this.#changesOf(known, next, isMoved) : [];
+      const isKept = next !== undefined && changes.length === 0;
       const action =
         known === undefined
           ? ('create' as const)
@@ -752,6 +857,7 @@ export class Deployment {
         key,
         name,
         action,
+        changes,
         is_colocated: isColocated,
         replicas: replicas === 'each' ? null : replicas,
         ...summaryOf(spec),
@@ -763,6 +869,7 @@ export class Deployment {
       key: member?.key ?? name,
       name,
       action: 'remove' as const,
+      changes: [],
       is_colocated: member?.isColocated ?? false,
       replicas: 0,
       ...summaryOf(spec),
@@ -771,6 +878,9 @@ export class Deployment {
     }));
     return {
       name: this.#project.name,
+      plan_id: this.#planId(records),
+      losses,
+      is_source_changed: this.#isSourceChanged(),
       verdict:
         problems.length > 0
           ? 'invalid'

@@ -9,6 +9,7 @@ import type { Call } from '../../../platform/controller/module.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
+import { historyView } from '../../controller/operations.ts';
 import { type ServiceRecord, type ServiceState, withNewVersion } from '../../model/service.ts';
 import { checkServiceRemoval } from '../admission.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
@@ -17,6 +18,7 @@ import { allDependenciesOf, oneOffSpec } from '../model/one-off.ts';
 import type { ProjectRecord } from '../model/project.ts';
 import { volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
+import { checkSourceAccess, sourceView } from './source.ts';
 
 /** A project has the first of these states that any of its services has. */
 const statesByUrgency: readonly ServiceState[] = [
@@ -49,6 +51,19 @@ export class ProjectOperations {
       };
     },
     show: ({ id }, { caller }) => this.#view(caller, this.#find(id)),
+    source: ({ id, show_values: showsValues = false }, { caller }) => {
+      const project = this.#findAuthorised(caller, id);
+      checkSourceAccess(this.#deps, caller, project);
+      return sourceView(this.#deps, project, showsValues);
+    },
+    history: ({ id, show_values: wantsValues }, { caller }) => {
+      const { services, operations } = this.#deps;
+      const project = this.#findAuthorised(caller, id);
+      return historyView(
+        services.historyOf({ name: id, project }),
+        operations.showsValues(caller, [project, ...services.inProject(id)], wantsValues),
+      );
+    },
     // The YAML parser is loaded on first use, because most controllers never need it.
     plan: async (request, { caller }) => {
       const { Deployment } = await import('./deployment.ts');
@@ -96,7 +111,7 @@ export class ProjectOperations {
         this.#checkVolumesAreLocal(this.#find(id), next);
         return { ...next, isAsleep: false };
       }),
-    remove: async ({ id }, { caller, commit }) => {
+    remove: async ({ id, keep_secrets: keepsSecrets }, { caller, commit }) => {
       const { services, secrets, queue } = this.#deps;
       const project = this.#findAuthorised(caller, id);
       const removed = services.inProject(id);
@@ -111,7 +126,7 @@ export class ProjectOperations {
           secrets.usersOf(name).every((user) => names.has(user))
         );
       });
-      const related = unused.map((name) => secrets.deletion(name));
+      const related = keepsSecrets ? [] : unused.map((name) => secrets.deletion(name));
       await services.saveProject(id, null, { removed, related }, commit);
       return await this.#view(
         caller,

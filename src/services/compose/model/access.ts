@@ -56,3 +56,9 @@ export function confirmationOf(unconfirmed: readonly string[]) {
     command: confirmCommand,
   };
 }
+
+/** The permission for the losses that have not been confirmed, if there are any. */
+export function lossConfirmationOf(losses: readonly string[]) {
+  const reason = `the change drops ${losses.join('; ')}`;
+  return losses.length === 0 ? [] : [{ reason, node: null, command: confirmCommand }];
+}

@@ -19,7 +19,25 @@ export interface ProjectRecord extends ComposeProject, Owned {
   readonly volumes: readonly string[];
   /** The volumes that are read-only copies of directories, and so hold no data of their own. */
   readonly copies: readonly string[];
+  /** The encrypted `StoredSource`. Absent if an earlier release deployed the project. */
+  readonly source?: string;
 }
+
+/** The options of a deployment that are stored with its files. Consent is not among them. */
+export const sourceOptions = [
+  'directory',
+  'compose_files',
+  'env_files',
+  'profiles',
+  'services',
+  'node',
+  'node_directory',
+  'copy',
+  'allow_untrusted',
+  'origin',
+  'paths',
+  'build_contexts',
+] as const;
 
 /** The command of the permission that the deployment itself gives. The console shows its checkbox instead. */
 export const allowPrivilegedCommand = 'muster deploy --allow-privileged';

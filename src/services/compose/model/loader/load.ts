@@ -38,11 +38,14 @@ export interface LoadedProject {
   readonly services: ReadonlyMap<string, Value>;
   /** The bind mount sources that were written as relative paths. */
   readonly relativeBinds: ReadonlySet<string>;
+  /** The Compose files and the environment files that exist, by absolute path. */
+  readonly files: ReadonlyMap<string, FileKind>;
   readonly diagnostics: Diagnostics;
   /** The variables of the environment and of `.env`. */
   variable(name: string): string | undefined;
 }
 
+type FileKind = 'compose' | 'env';
 type Variables = (name: string) => string | undefined;
 
 const nestingMax = 16;
@@ -78,12 +81,22 @@ export function loadProject(workspace: Workspace, options: LoadOptions): LoadedP
   );
   const { diagnostics, relativeBinds } = loader;
   const isNameDerived = explicit === undefined;
-  return { name, isNameDerived, root, services, relativeBinds, diagnostics, variable };
+  return {
+    name,
+    isNameDerived,
+    root,
+    services,
+    relativeBinds,
+    files: loader.files,
+    diagnostics,
+    variable,
+  };
 }
 
 class Loader {
   readonly diagnostics = new Diagnostics();
   readonly relativeBinds = new Set<string>();
+  readonly files = new Map<string, FileKind>();
   /** The location of problems that no line causes. */
   readonly origin: Value;
   readonly #workspace: Workspace;
@@ -245,12 +258,13 @@ class Loader {
 
   #parse(path: string, at: Value, variable: Variables): Value[] {
     const context = { diagnostics: this.diagnostics, budget: this.#budget, variable };
-    return parseComposeFile(this.#read(path, at, true), this.#shown(path), context);
+    return parseComposeFile(this.#read(path, at, true, 'compose'), this.#shown(path), context);
   }
 
   /** Returns an empty text for a file that is missing. */
-  #read(path: string, at: Value, isRequired: boolean): string {
+  #read(path: string, at: Value, isRequired: boolean, kind: FileKind = 'env'): string {
     const text = this.#workspace.read(path);
+    if (text !== undefined && this.files.get(path) !== 'env') this.files.set(path, kind);
     if (text === undefined && isRequired)
       at.problem(`the file ${this.#shown(path)} does not exist`);
     return this.#budget.spend(1 + (text?.length ?? 0) / 32, at.at, this.diagnostics)

@@ -22,6 +22,8 @@ export interface LocalPath {
 }
 
 export interface ProjectSource extends Workspace {
+  /** The secrets that keep their values in the cluster if their file or variable is missing. */
+  readonly withheldSecrets?: readonly string[] | undefined;
   /** Returns undefined if the path does not exist. */
   describe(path: string): LocalPath | undefined;
 }
@@ -78,6 +80,11 @@ export interface Draft {
 
 /** The state that the services of a project share during translation. */
 export interface Scope {
+  /** Where the value of each secret comes from, except for external ones. */
+  readonly secretOrigins: Map<
+    string,
+    { readonly file?: string | undefined; readonly variable?: string | undefined }
+  >;
   readonly project: LoadedProject;
   readonly source: ProjectSource;
   /** The services translated so far. */

@@ -214,14 +214,15 @@ function grantOf(kind: 'secrets' | 'configs', item: Value, scope: Scope) {
   );
   const variable = fields.environment?.text();
   const text = variable === undefined ? fields.content?.text() : scope.project.variable(variable);
-  if (variable !== undefined && text === undefined) {
+  const isWithheld = kind === 'secrets' && scope.source.withheldSecrets?.includes(found.name);
+  if (variable !== undefined && text === undefined && !isWithheld) {
     return fields.environment?.problem(`the variable ${variable} is not set`);
   }
-  if (text === undefined && fields.file === undefined && !found.isExternal) {
+  if (text === undefined && fields.file === undefined && !found.isExternal && !isWithheld) {
     return found.definition.problem('a source is required, such as file or environment');
   }
   const path = resolvePath(kind === 'secrets' ? '/run/secrets' : '/', target?.text() ?? found.key);
-  return { ...found, file: fields.file, text, target: path, mode };
+  return { ...found, file: fields.file, text, target: path, mode, variable, isWithheld };
 }
 
 export const readSecrets: KeyReader = (value, { spec }, scope) => {
@@ -240,6 +241,8 @@ export const readSecrets: KeyReader = (value, { spec }, scope) => {
     spec.secrets = { ...spec.secrets, [name]: target };
     if (isExternal) continue;
     const text = grant.text ?? scope.source.read(file?.text() ?? '');
+    scope.secretOrigins.set(name, { file: file?.text(), variable: grant.variable });
+    if (text === undefined && grant.isWithheld) continue;
     const bytesMax = serviceLimits.secretBytesMax;
     if (text === undefined) file?.problem(`the file ${file.text()} does not exist`);
     else if (

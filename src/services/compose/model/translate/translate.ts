@@ -29,6 +29,7 @@ export function translateProject(source: ProjectSource, options: LoadOptions): S
     source,
     drafts: new Map(),
     secrets: new Map(),
+    secretOrigins: new Map(),
     externalVolumes: new Map(),
     volumeKeys: new Map(),
   };

@@ -1,0 +1,43 @@
+/** Compares two configurations field by field, and formats the result. */
+import { printable } from '../../lib/printable.ts';
+
+/** Null means that the field is not set. */
+export interface FieldChange {
+  readonly field: string;
+  readonly before: string | null;
+  readonly after: string | null;
+}
+
+function flatten(value: unknown, path: string, fields: Map<string, string>): Map<string, string> {
+  if (value === undefined || value === null) return fields;
+  const entries = typeof value === 'object' && !Array.isArray(value) ? Object.entries(value) : [];
+  for (const [key, part] of entries) flatten(part, path === '' ? key : `${path}.${key}`, fields);
+  if (entries.length === 0 && path !== '')
+    fields.set(path, typeof value === 'string' && value !== '' ? value : JSON.stringify(value));
+  return fields;
+}
+
+/** Nested fields get dotted names. A list is one value. */
+export function diffFields(before: object | undefined, after: object | undefined): FieldChange[] {
+  const [old, next] = [flatten(before, '', new Map()), flatten(after, '', new Map())];
+  return [...new Set([...old.keys(), ...next.keys()])]
+    .filter((field) => old.get(field) !== next.get(field))
+    .toSorted()
+    .map((field) => ({ field, before: old.get(field) ?? null, after: next.get(field) ?? null }));
+}
+
+export const hiddenValue = '(hidden)';
+
+/** Hides the values that may be passwords, and the hashes from which a file could be guessed. */
+export function withoutValues(changes: readonly FieldChange[]): FieldChange[] {
+  return changes.map(({ field, before, after }) =>
+    /^(env|build\.args|inputs|files|seeds|sync)\./.test(field)
+      ? { field, before: before && hiddenValue, after: after && hiddenValue }
+      : { field, before, after },
+  );
+}
+
+export function describeChange({ field, before, after }: FieldChange): string {
+  if (before === null) return printable(`+ ${field}: ${after}`);
+  return printable(after === null ? `- ${field}: ${before}` : `~ ${field}: ${before} → ${after}`);
+}
