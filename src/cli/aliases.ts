@@ -1,4 +1,4 @@
-/** The top-level words that work although `muster --help` does not list them. */
+/** The spellings that work although `muster --help` does not list them. */
 
 /**
  * Commands that belong to a group, by group. Their modules define them like top-level commands, and the name
@@ -40,7 +40,10 @@ export const aliases: ReadonlyMap<string, string> = new Map([
   ['metrics', 'nodes metrics'],
   ['retry', 'tasks retry'],
   ['share', 'system shares create'],
-  ['submit', 'tasks submit'],
+  ...['submit', 'tasks submit'].map((name) => [name, 'apply --type=tasks'] as const),
+  ...['policy apply', 'admin policy apply'].map((name) => [name, 'apply --type=policy'] as const),
+  ['system df', 'df'],
+  ['system prune', 'prune'],
   ['unshare', 'system shares remove'],
 ]);
 
@@ -51,9 +54,9 @@ export function expandAlias(argv: readonly string[]): readonly string[] {
       !word.startsWith('-') && !['--format', '--cluster'].includes(argv[index - 1] ?? ''),
   );
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
-  // Docker's spellings.
-  if (argv[at] === 'system' && ['df', 'prune'].includes(argv[at + 1] ?? ''))
-    return argv.toSpliced(at, 1);
-  const words = aliases.get(argv[at] ?? '')?.split(' ');
-  return words ? argv.toSpliced(at, 1, ...words) : argv;
+  for (let count = 3; count > 0 && at >= 0; count--) {
+    const words = aliases.get(argv.slice(at, at + count).join(' '))?.split(' ');
+    if (words) return argv.toSpliced(at, count, ...words);
+  }
+  return argv;
 }

@@ -112,7 +112,8 @@ test('alternative spellings work but do not appear in help', async () => {
   ];
   for (const spelling of spellings) {
     let command: Command | undefined = program;
-    for (const word of expandAlias(spelling.split(' '))) command &&= findCommand(command, word);
+    for (const word of expandAlias(spelling.split(' ')))
+      if (!word.startsWith('-')) command &&= findCommand(command, word);
     assert.ok(command, spelling);
     assert.ok(!listed.includes(`muster ${spelling}`), spelling);
     assert.doesNotMatch(command.helpInformation().split('\n')[0] ?? '', /\|/, spelling);
@@ -126,14 +127,18 @@ test('no two listed commands differ only by a plural s', async () => {
   assert.equal(findCommand(await buildProgram(run), 'service'), undefined);
 });
 
-test('-f means --file on deploy, --follow on commands that stream, and nothing else', async () => {
+test('-f means --file on deploy and apply, --follow on commands that stream, and nothing else', async () => {
   for (const command of await allCommands()) {
     const path = pathOf(command);
     const follows = command.options.some(({ long }) => long === '--follow')
       ? '--follow'
       : undefined;
     const actual = command.options.find(({ short }) => short === '-f')?.long;
-    assert.equal(actual, path === 'muster deploy' ? '--file' : follows, path);
+    assert.equal(
+      actual,
+      ['muster deploy', 'muster apply'].includes(path) ? '--file' : follows,
+      path,
+    );
   }
 });
 

@@ -14,6 +14,7 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
   ['tasks ps show why wait stop fetch', () => import('../tasks/cli/commands.ts')],
   ['rerun receipt', () => import('../tasks/receipts/cli/commands.ts')],
   ['deploy projects services', () => import('../services/cli/commands.ts')],
+  ['apply export', () => import('../configuration/cli/commands.ts')],
   ['secrets volumes certificates', () => import('../services/cli/storage-commands.ts')],
   ['mem', () => import('../memory/cli/commands.ts')],
   ['exec cp forward ssh shell', () => import('../tasks/terminals/cli/commands.ts')],
@@ -49,10 +50,10 @@ function defineGroups(program: MusterCommand): void {
 
 /** The top-level commands, as `muster --help` lists them. */
 const sections = {
-  'Start work:': 'run map deploy',
+  'Start work:': 'run map deploy apply',
   'For any task, job array, service or project:': 'ps show logs why exec cp forward ssh wait stop',
   'Resources:': 'tasks arrays schedules services projects volumes secrets nodes mem',
-  'Cluster:': 'status df prune admin',
+  'Cluster:': 'status df prune export admin',
   'This machine:': 'setup up join down login doctor system',
 };
 

@@ -327,6 +327,11 @@ export class MusterClient {
     return response;
   }
 
+  /** Downloads an uploaded file. Requires the operator role. */
+  async readBlob(sha256: string): Promise<Readable> {
+    return await this.#transport.open({ path: apiPath('blobs', sha256) });
+  }
+
   /** Downloads one file of a task's latest checkpoint. `GET /tasks/:id/checkpoint` lists the paths. */
   async readCheckpointFile(id: string, path: string): Promise<Readable> {
     return await this.#transport.open({

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { runCliToCompletion } from '../cli/testing/run-cli.ts';
 import { startCluster } from '../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../daemon/testing/worker.ts';
@@ -11,7 +11,7 @@ let digest: string | null = 'a';
 const { cluster, client } = await startCluster({
   imageByDigest: async (name) => (name && digest ? `${name}@sha256:${digest.repeat(64)}` : null),
 });
-assert.ok(new TestWorker(cluster, await cluster.join('nas'), forServices));
+after(new TestWorker(cluster, await cluster.join('nas'), forServices).stayOnline());
 const key = await cluster.key('admin');
 const post = (path: string, json: object) => client.call('POST', `/api/v1/${path}`, { key, json });
 await post('secrets', { name: 'PW', value: 'x' });
@@ -72,7 +72,7 @@ test('a project has the same diff, confirmation and plan id', async () => {
     JSON.stringify({ services: { app: { command: 'serve', scale: 0, ...app } }, secrets });
   const deploy = `deploy -d -f ${directory}`;
   writeFileSync(join(directory, 'compose.yaml'), text({ secrets: ['PW'] }));
-  await muster(deploy);
+  await muster(`${deploy} --yes`);
   writeFileSync(join(directory, 'compose.yaml'), text({ restart: 'always' }));
   assert.match(await muster(deploy, 7), /drops the secret PW of shop-app.*--yes/);
   const plan = await muster(`${deploy} --dry-run --yes`);

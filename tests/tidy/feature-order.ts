@@ -27,6 +27,7 @@ export const featureOrder: readonly string[] = [
   'gateway',
   'services',
   'observability',
+  'configuration',
   'web',
   'compat',
   'mcp',

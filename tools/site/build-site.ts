@@ -5,6 +5,7 @@ import { dirname, join, relative } from 'node:path';
 import { brotliCompressSync, constants } from 'node:zlib';
 import { build } from 'vitepress';
 import { siteFingerprint } from '../launch/site.js';
+import { schemaFile, schemaText } from '../../src/configuration/api.ts';
 import { brokenLinks } from './broken-links.ts';
 
 const root = join(import.meta.dirname, '..', '..');
@@ -22,6 +23,7 @@ export async function buildSite(): Promise<void> {
     const files = new Map(filesIn(fresh));
     rmSync(fresh, { recursive: true });
     addApiReference(files);
+    files.set(schemaFile, Buffer.from(schemaText()));
     extractInlineScripts(files);
     const broken = brokenLinks(files);
     if (broken.length > 0) throw new Error(`broken links in docs/:\n${broken.join('\n')}`);

@@ -11,6 +11,7 @@ import {
   linkVersion,
   type OutgoingMessage,
 } from '../../platform/link/model/messages.ts';
+import { features } from '../../scheduler/placement/demand.ts';
 import type { JoinedNode, TestCluster } from './cluster.ts';
 
 export const registration: DataOf<'register'> = {
@@ -46,6 +47,7 @@ export const registration: DataOf<'register'> = {
 /** The registration of a worker on which services and Compose projects can be placed. */
 export const forServices: Partial<DataOf<'register'>> = {
   features: [...features],
+  policy: { min_role: 'submitter', host_network: 'operators', network_features: ['outbound', 'ports', 'projects'] },
 };
 
 let sessions = 0;
@@ -86,6 +88,12 @@ export class TestWorker {
     assert.ok(
       this.#cluster.nodeDirectory.register(nodeId, session, { ...this.#registration, attempts }),
     );
+  }
+
+  /** Registers again at an interval, in place of heartbeats. Returns a function that ends this. */
+  stayOnline(): () => void {
+    const timer = setInterval(() => this.connect(), registration.heartbeat_ms).unref();
+    return () => clearInterval(timer);
   }
 
   disconnect(): void {

@@ -413,6 +413,7 @@ test('an assistant manages its own schedules and services, and no others', async
 
 test('an assistant edits one file of a project, and does not see its environment file', async () => {
   const owner = await connectAs('submitter');
+  worker.connect();
   const compose = 'services: {app: {command: [serve], scale: 0, environment: [TOKEN]}}';
   const files = { 'compose.yaml': compose, '.env': 'TOKEN=s3cret' };
   const created = await call(owner, 'deploy_project', { project: 'shop', files });

@@ -7,7 +7,9 @@ export const planArguments = {
   dry_run: Type.Optional(Type.Boolean({ description: 'only return the plan, with its diff' })),
   plan_id: planFields.plan_id,
   confirmed_losses: Type.Optional(
-    Type.Array(Type.String(), { description: 'the entries of the plan’s `losses` that the user has agreed to' }),
+    Type.Array(Type.String(), {
+      description: 'the entries of the plan’s `losses` that the user has agreed to',
+    }),
   ),
 };
 

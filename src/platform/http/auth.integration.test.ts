@@ -122,6 +122,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/schedules/plan', 'submitter', { cron: '@daily', spec }],
   ['GET', '/api/v1/projects/:id/source', 'submitter'],
   ['GET', '/api/v1/projects/:id/history', 'submitter'],
+  ['GET', '/api/v1/volumes/none/backup', 'submitter'],
+  ['POST', '/api/v1/volumes/none/backup-settings', 'submitter', { to: 'nas' }],
   ['GET', '/api/v1/projects', 'viewer'],
   ['GET', '/api/v1/projects/:id', 'viewer'],
   ['GET', '/api/v1/projects/:id/one-off?service=web', 'submitter'],

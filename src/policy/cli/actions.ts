@@ -12,9 +12,10 @@ import { effects } from '../model/replay.ts';
 type Arguments = readonly string[];
 interface FileOptions {
   readonly name?: string;
+  readonly dryRun?: boolean;
 }
 
-const noPolicies = 'no policies; create one with: muster policy apply policy.toml';
+const noPolicies = 'no policies; create one with: muster apply -f policy.toml';
 
 const policyView = viewOf<PolicyView>('name', {
   name: {},
@@ -47,21 +48,26 @@ const effectView = viewOf<PolicyTestView['tasks'][number]>('task_id', {
   reason: { mayShrink: true },
 });
 
-async function readPolicy(path: string, { name }: FileOptions) {
-  const source = (path === '-' ? await readStdin() : await readFileArgument(path)).toString();
+function policyOf(path: string, source: string, { name }: FileOptions) {
   const hasOwnName = path === '-' || source.trimStart().startsWith('{');
   return { source, name: name ?? (hasOwnName ? undefined : parse(path).name) };
 }
 
-export async function applyPolicy(cli: Cli, [path = '']: Arguments, options: FileOptions) {
-  const policy = await cli.request('POST /policies', await readPolicy(path, options));
+export async function applyPolicy(cli: Cli, path: string, source: string, options: FileOptions) {
+  if (options.dryRun) return await showEffects(cli, policyOf(path, source, options));
+  const policy = await cli.request('POST /policies', policyOf(path, source, options));
   if (cli.format === 'table') await cli.showList(policyView, [policy], '');
   else await cli.showOne(policyView, policy);
   for (const note of policy.notes) await cli.note(printable(note));
 }
 
 export async function testPolicy(cli: Cli, [path = '']: Arguments, options: FileOptions) {
-  const result = await cli.request('POST /policies/test', await readPolicy(path, options));
+  const source = (path === '-' ? await readStdin() : await readFileArgument(path)).toString();
+  await showEffects(cli, policyOf(path, source, options));
+}
+
+async function showEffects(cli: Cli, policy: ReturnType<typeof policyOf>) {
+  const result = await cli.request('POST /policies/test', policy);
   if (cli.format === 'json' && !cli.quiet) return await cli.writeJson(result);
   const { tasks, tasks_tested: tested, notes } = result;
   const counts = effects.map(

@@ -10,13 +10,6 @@ export function define(program: MusterCommand, run: Run): void {
   const policy = group(program, 'policy', 'manage the rules that admit and place work');
   const actions = () => import('./actions.ts');
 
-  leaf(policy, 'apply <file>', 'create or replace a policy', [
-    ['muster policy apply policy.toml', 'a file of [[rule]] tables'],
-    ['muster policy apply balanced.json', 'a policy in Hypercore’s format'],
-  ])
-    .option('--name <name>', nameHelp)
-    .action(run(async () => (await actions()).applyPolicy));
-
   leaf(policy, 'test <file>', 'list the recent tasks that a policy would have rejected or moved', [
     ['muster policy test policy.toml', 'changes nothing'],
   ])

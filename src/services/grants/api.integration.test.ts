@@ -240,7 +240,11 @@ test('a rollback cannot bring back a revoked grant', async () => {
     assert.ok(deployed);
     await services.save({ ...deployed, isProven: true }, commitWith());
     if (name === 'after') await revoke('secret', 'C');
-    await bob(200, 'POST services', { name, spec: base, confirmed_losses: [`the secret C of ${name}`] });
+    await bob(200, 'POST services', {
+      name,
+      spec: base,
+      confirmed_losses: [`the secret C of ${name}`],
+    });
     if (name === 'before') {
       assert.equal(services.find(name)?.earlier.length, 1);
       await revoke('secret', 'C');

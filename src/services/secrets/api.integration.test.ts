@@ -64,7 +64,10 @@ test('a submitter who squats on a name does not receive data from an operator', 
   // Users with the same role trust each other.
   const colleague = await cluster.key('operator');
   assert.equal(await asOperator('services', { name: 'db', spec }), 200);
-  assert.equal(await call('POST', 'services', { name: 'db', spec: { ...spec, env: {} } }, colleague), 200);
+  assert.equal(
+    await call('POST', 'services', { name: 'db', spec: { ...spec, env: {} } }, colleague),
+    200,
+  );
   assert.equal(await call('POST', 'secrets', { name: 'PROD', value: 'new' }, colleague), 200);
 });
 

@@ -180,6 +180,10 @@ const BackupRequest = Type.Object({
 });
 export type BackupRequest = Wire<typeof BackupRequest>;
 
+const { id: _id, to: _to, ...backupOptions } = BackupRequest.properties;
+export const BackupSettings = Type.Object({ to: text('the repository'), ...backupOptions });
+export type BackupSettings = Wire<typeof BackupSettings>;
+
 const sourceOptions = { id: VolumeName, from: Type.Optional(repository), ...repositoryOptions };
 const RestoreRequest = Type.Object({
   ...sourceOptions,
@@ -234,6 +238,21 @@ export const volumes = defineEndpoints('services', {
       subject: id,
       details: to?.replace(/\/\/.*@/, '//') ?? '',
     }),
+  }),
+  backupSettings: endpoint({
+    route: 'GET /volumes/:id/backup',
+    summary: 'Show the backup settings of a volume',
+    role: 'owner',
+    input: { id: VolumeName },
+    output: BackupSettings,
+  }),
+  configureBackup: endpoint({
+    route: 'POST /volumes/:id/backup-settings',
+    summary: 'Replace the backup settings of a volume, without starting a backup',
+    role: 'owner',
+    input: { id: VolumeName, ...BackupSettings.properties },
+    output: Type.Object({}),
+    audit: ({ id }) => ({ action: 'volume.backup.configure', subject: id }),
   }),
   forgetBackup: endpoint({
     route: 'DELETE /volumes/:id/backup',

@@ -157,6 +157,11 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
     move: ({ id, node, stop }, { caller }) => transfers.move(caller, id, node, stop).view,
     backUp: async (request, { caller, commit }) =>
       (await backups.backUp(request, caller, commit)).view,
+    backupSettings: ({ id }, { caller }) => backups.settingsOf(caller, id),
+    async configureBackup({ id, ...settings }, { caller, commit }) {
+      await backups.configure(caller, id, settings, commit);
+      return {};
+    },
     async forgetBackup({ id }, { caller, commit }) {
       await backups.forget(id, caller, commit);
       return {};

@@ -4,7 +4,6 @@ import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts'
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
 import { withLogFlags } from './log-flags.ts';
-import { defineResultFlags } from './run-commands.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
 
@@ -162,21 +161,8 @@ function withCancelFlags(command: MusterCommand): MusterCommand {
     .option('-y, --yes', 'skip the confirmation prompt');
 }
 
-function defineSubmit(parent: MusterCommand, run: Run): void {
-  const submit = leaf(parent, 'submit [file]', 'submit tasks from a TOML, YAML or JSON file', [
-    ['muster submit sweep.toml', 'named tasks with dependencies; prints their IDs'],
-    ['generate | muster submit -', 'one task or a list, as JSON on stdin'],
-    ['echo \'{"command":["date"]}\' | muster submit', 'a minimal task'],
-    ['muster submit night.yaml --idempotency-key night-0412', 'safe to repeat'],
-  ]).option('--idempotency-key <key>', 'resubmitting with the same key returns the existing tasks');
-  defineResultFlags(submit);
-  submit.action(run(async () => (await import('./submit.ts')).submitTasks));
-}
-
 function defineChanging(tasks: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
-
-  defineSubmit(tasks, run);
 
   defineCancel(tasks, run);
 

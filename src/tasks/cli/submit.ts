@@ -1,5 +1,5 @@
 /**
- * Handler for `muster submit`, and the parser for task files in JSON, JSON Lines, YAML and TOML.
+ * Parses and submits task files in JSON, JSON Lines, YAML and TOML.
  */
 
 import type { Command } from 'commander';
@@ -7,12 +7,12 @@ import { parse as parseToml, TomlError } from 'smol-toml';
 import type { Cli } from '../../cli/cli.ts';
 import { MusterCommand } from '../../cli/command.ts';
 import { showProgress } from '../../cli/progress.ts';
-import { canPrompt, readFileArgument, readStdin } from '../../cli/prompt.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { TaskSpec } from '../../domain/tasks/spec.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { jsonErrorLine } from '../../lib/json-syntax.ts';
+import { printable } from '../../lib/printable.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
 import { topologicalOrder } from '../../scheduler/dependencies.ts';
 import { printPolicyWarnings } from './notices.ts';
@@ -31,14 +31,15 @@ const batchBytesMax = taskLimits.requestBytesMax - 1024;
 /** Submits the tasks from a file or stdin in batches, and prints their IDs in file order. */
 export async function submitTasks(
   cli: Cli,
-  [file = '-']: readonly string[],
+  file: string,
+  text: string,
   {
     idempotencyKey: key,
     ...flags
-  }: Pick<RunOptions, 'idempotencyKey' | 'receipt' | 'reuse' | 'verify'>,
+  }: Pick<RunOptions, 'idempotencyKey' | 'receipt' | 'reuse' | 'verify'> & {
+    readonly dryRun?: boolean;
+  },
 ): Promise<void> {
-  if (file === '-' && canPrompt(cli)) await cli.note('enter the tasks as JSON, then press Ctrl-D');
-  const text = file === '-' ? readStdin() : readFileArgument(file, 'the task file');
   const { receipt, reuse, verify } = flags;
   const defaults = {
     ...(receipt && { receipt }),
@@ -46,7 +47,7 @@ export async function submitTasks(
     ...(verify && { verify }),
   };
   const specs: TaskSpec[] = [];
-  for (const { spec, command, options } of await readJobs(file, String(await text))) {
+  for (const { spec, command, options } of await readJobs(file, text)) {
     specs.push({
       ...(await prepareSpec(cli, command, { ...defaults, ...options }, false)),
       ...spec,
@@ -54,6 +55,14 @@ export async function submitTasks(
   }
   // Submit dependencies before their dependents, because the two may be in different batches.
   const order = topologicalOrder(specs);
+  if (flags.dryRun) {
+    const tasks = specs.map(({ name = null, command }) => ({ name, command }));
+    if (cli.format === 'json') return await cli.writeJson(tasks);
+    const lines = tasks.map(
+      ({ name, command }, at) => `create task ${name ?? at + 1}: ${shellWords(command)}`,
+    );
+    return await cli.out.write(lines.map((line) => `${printable(line)}\n`).join(''));
+  }
   const client = await cli.client();
   const bar = showProgress(cli, 'submitting', specs.length, String);
   const ids: string[] = [];

@@ -22,6 +22,7 @@ import { usesVolume } from '../../model/service.ts';
 import type { Secrets } from '../../secrets/controller.ts';
 import type {
   BackupRequest,
+  BackupSettings,
   RepositoryOptions,
   RestoreRequest,
   SnapshotView,
@@ -119,12 +120,9 @@ export class VolumeBackups {
     const record = this.#records.get(name);
     if (record?.owner !== owner) return null;
     const { repository, schedule, succeededAt, error = null } = record;
-    const { kind, location, nodeId } = repository;
-    const node =
-      this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
     const nextAt = dueAt(record);
     return {
-      to: { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind],
+      to: this.#destinationOf(repository),
       schedule: schedule?.cron ?? null,
       state: backupStatus(record, this.#deps.clock.wallNow()).state,
       error,
@@ -160,11 +158,7 @@ export class VolumeBackups {
         },
       );
     }
-    const excess =
-      known || this.#records.size < serviceLimits.volumeBackupsMax ? [] : this.#records.all();
-    const unused = excess.find(([other]) => this.#deps.volumes.find(other) === undefined);
-    const evicted = unused ? [this.#records.delete(unused[0])] : [];
-    await commit.commit(store, [], [...evicted, this.#records.put(name, record)]);
+    await this.#store(record, commit);
     const undo = () =>
       commitWith().commit(
         store,
@@ -172,6 +166,54 @@ export class VolumeBackups {
         [known ? this.#records.put(name, known) : this.#records.delete(name)],
       );
     return this.#start(record, volume, undo);
+  }
+
+  #destinationOf({ kind, location, nodeId }: RepositoryRef): string {
+    const node =
+      this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
+    return { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind];
+  }
+
+  async #store(record: BackupRecord, commit: AuditedCommit): Promise<void> {
+    const hasRoom =
+      this.#records.get(record.name) ?? this.#records.size < serviceLimits.volumeBackupsMax;
+    const excess = hasRoom ? [] : this.#records.all();
+    const unused = excess.find(([other]) => this.#deps.volumes.find(other) === undefined);
+    const evicted = unused ? [this.#records.delete(unused[0])] : [];
+    await commit.commit(this.#deps.store, [], [...evicted, this.#records.put(record.name, record)]);
+  }
+
+  /** Starts no backup, which on a new cluster would make an empty volume the latest snapshot. */
+  async configure(
+    caller: AuthenticatedCaller,
+    name: string,
+    settings: BackupSettings,
+    commit: AuditedCommit,
+  ) {
+    const volume = this.#deps.transfers.authorised(caller, name);
+    this.#deps.transfers.assertNotBusy(name);
+    await this.#store(this.#recordOf(caller, volume, settings), commit);
+  }
+
+  settingsOf(caller: AuthenticatedCaller, name: string): BackupSettings {
+    const { access, services } = this.#deps;
+    const record = this.#saved(caller, name);
+    // The command may contain a password, and would run with the rights of whoever applies it.
+    access.require(caller, 'service.readSpec', record);
+    access.requireEntrust(caller, record, `the volume ${name}`, 'sign in as its owner');
+    const { repository, schedule, keep, stops, pauseMsMax, preCommand } = record;
+    const { password, s3 } = repository;
+    const service = services.all.find(({ id }) => id === preCommand?.serviceId);
+    return {
+      to: this.#destinationOf(repository),
+      ...(schedule && { schedule: schedule.cron, time_zone: schedule.zone }),
+      ...{ keep, stop: stops, live: pauseMsMax === undefined, password_secret: password.name },
+      ...(pauseMsMax !== undefined && { max_pause_ms: pauseMsMax }),
+      ...(s3 && { s3_key_id_secret: s3.keyId.name, s3_key_secret: s3.key.name }),
+      ...(s3?.region !== undefined && { s3_region: s3.region }),
+      ...(preCommand && { pre_command: preCommand.command }),
+      ...(service && { service: service.name }),
+    };
   }
 
   async forget(name: string, caller: AuthenticatedCaller, commit: AuditedCommit): Promise<void> {
