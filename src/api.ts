@@ -30,6 +30,7 @@ import { services } from './services/api.ts';
 import { projects } from './services/compose/api.ts';
 import { failurePlans } from './services/failure-plan/api.ts';
 import { grants } from './services/grants/api.ts';
+import { imageUpdates } from './services/image-updates/api.ts';
 import { secrets } from './services/secrets/api.ts';
 import { volumes } from './services/volumes/api.ts';
 import { files } from './tasks/api/files.ts';
@@ -58,6 +59,7 @@ export const apiResources = {
   grants,
   arrays,
   host,
+  imageUpdates,
   joining,
   keys,
   localReplicas,

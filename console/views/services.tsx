@@ -9,6 +9,7 @@ import { type Column, Table } from '../components/table.tsx';
 import { shownRows, viewState } from '../components/view-state.ts';
 import { percent, sanitise, size } from '../model/format.ts';
 import { Certificates } from './certificates.tsx';
+import { ImageUpdates } from './image-updates.tsx';
 import { Secrets } from './secrets.tsx';
 import { DeployPanel } from './service-form.tsx';
 import { ServiceLink, ServicePanel } from './service-panel.tsx';
@@ -108,6 +109,7 @@ export function Services({ name }: { readonly name: string | undefined }) {
           </a>
         </div>
         <ServiceList name={name} />
+        <ImageUpdates />
         <Secrets />
         <Certificates />
       </main>

@@ -90,9 +90,26 @@ test('repeating a schedule’s name replaces it, and moves its next run', async 
   const again = 'run --every @yearly --zone UTC --name nightly';
   assert.match(await muster(`${again} -- work`, 7), /~ cron: @hourly → @yearly/);
   await muster(`${again} --yes -- work`);
+  assert.match(await muster('schedules show nightly'), /cron:? +@yearly/i);
   const json = { cron: '@daily', spec: { name: 'nightly', command: ['other'] } };
   assert.match((await post('schedules', json)).text, /drops the definition of nightly by/);
   const [only, ...others] = JSON.parse(await muster('schedules list --format json'));
   assert.match(only.next_at, /-01-01T00:00/);
   assert.deepEqual(others, []);
+});
+
+test('an image is outdated until it is pulled, and a failed lookup does not count as current', async () => {
+  assert.match(await muster('services outdated'), /db .* current/);
+  digest = 'c';
+  assert.equal(await muster('services outdated --cached -q'), '');
+  assert.equal(await muster('services outdated -q'), 'db\n');
+  const other = await client.call('GET', '/api/v1/image-updates', {
+    key: await cluster.key('submitter'),
+  });
+  assert.match(other.text, /"images":\[\]/);
+  await muster('services update db -d --pull');
+  assert.match(await muster('services outdated --cached --every @yearly'), /current[^]*next check/);
+  digest = null;
+  assert.match(await muster('services outdated'), /unknown.*unreachable/);
+  assert.doesNotMatch(await muster('services outdated --every off'), /next check/);
 });

@@ -28,6 +28,8 @@ import {
 } from './controller/operations.ts';
 import { isWebPort } from '../gateway/model/web-ports.ts';
 import { Services } from './controller/services.ts';
+import { imageUpdates as imageEndpoints } from './image-updates/api.ts';
+import { ImageUpdates } from './image-updates/controller.ts';
 import type { Secrets } from './secrets/controller.ts';
 import type { Volumes } from './volumes/controller.ts';
 
@@ -137,9 +139,22 @@ export function servicesModule(
     for (const message of routesFor(nodeId)) links.get(nodeId)?.send(message);
   }
 
+  const imageUpdates = new ImageUpdates({
+    ...{ store, clock, services, imageByDigest },
+    openSecret: (name) => later().secrets.open(name),
+    mayManage: (caller, service) => later().access.may(caller, 'service.manage', service),
+    onError: (error) =>
+      context.log.warn('the check for image updates failed', { problem: String(error) }),
+  });
+
   const module: ControllerModule = {
-    start: () => services.start(),
+    async start() {
+      await services.start();
+      await imageUpdates.start();
+    },
+    stop: () => imageUpdates.stop(),
     addEndpoints(endpoints) {
+      endpoints.add(imageEndpoints, imageUpdates.endpoints);
       const operations = new ServiceOperations({
         ...later(),
         nodeDirectory,

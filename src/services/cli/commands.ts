@@ -51,6 +51,15 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster services history web', 'who changed which fields, newest first'],
   ]).remoteAction(run(async () => (await import('./history.ts')).historyHandler('services')));
 
+  leaf(services, 'outdated', 'show which images have an update', [
+    ['muster services outdated', 'query the registries now; -q lists only the outdated services'],
+    ['muster services outdated --every @daily', 'also check every night'],
+  ])
+    .option('--cached', 'show the result of the last check')
+    .option('--every <cron>', 'check on this schedule, or "off"')
+    .option('--zone <zone>', 'time zone of the schedule (default: that of this machine)')
+    .remoteAction(run(async () => (await import('../image-updates/cli.ts')).showOutdated));
+
   defineLogs(services, run);
 
   leaf(services, 'scale <service> <replicas>', 'set the number of replicas', [

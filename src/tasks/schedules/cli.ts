@@ -3,6 +3,8 @@ import { Cron } from 'croner';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { type PlanFlags, reviewPlan, valueFields } from '../../cli/plan.ts';
 import { viewOf } from '../../cli/render/column.ts';
+import { diffFields, withoutValues } from '../../domain/changes/field-diff.ts';
+import { comparableSpec } from '../../domain/changes/spec-changes.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -61,6 +63,28 @@ export function startTime(text: string, zone = localZone()): string {
       suggestion: "use 02:00, '2026-12-24 18:00' or 2026-12-24T18:00:00Z",
     },
   );
+}
+
+export async function showSchedule(cli: Cli, [id = '']: Arguments): Promise<void> {
+  const all = await cli.request('GET /schedules/definitions');
+  const found = all.find((it) => it.id === id) ?? all.find(({ spec }) => spec.name === id);
+  if (found === undefined)
+    throw new MusterError('NOT_FOUND', 'you have no such schedule', {
+      suggestion: 'see: muster schedules list',
+    });
+  const { spec, ...timing } = found;
+  // The wire type is a read-only TaskSpec.
+  const fields = diffFields(
+    {},
+    { ...timing, name: spec.name, ...comparableSpec(spec as TaskSpec) },
+  );
+  const shown = valueFields(cli).show_values ? fields : withoutValues(fields);
+  const columns = shown.map(({ field, after }) => ({
+    key: field,
+    title: field,
+    value: () => after,
+  }));
+  await cli.showOne({ id: () => found.id, columns }, found);
 }
 
 /** Runs a schedule now and prints the task ID, as `muster run --detach` does. */

@@ -19,6 +19,9 @@ function defineSchedules(program: MusterCommand, run: Run): void {
   leaf(schedules, 'list', 'list schedules', examples, { isDefault: true }).remoteAction(
     run(async () => (await actions()).listSchedules),
   );
+  leaf(schedules, 'show <schedule>', 'show the definition of a schedule', [
+    ['muster schedules show nightly', 'to change it, repeat run --every with its --name'],
+  ]).remoteAction(run(async () => (await actions()).showSchedule));
   const changes = [
     ['pause', 'pause a schedule', 'undo with: muster schedules resume s3'],
     ['resume', 'resume a paused schedule', 'missed runs are skipped'],
