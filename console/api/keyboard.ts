@@ -90,6 +90,7 @@ function isTyping(target: EventTarget | null): boolean {
   return (
     (target instanceof HTMLInputElement && target.type !== 'checkbox') ||
     target instanceof HTMLTextAreaElement ||
+    (target instanceof Element && target.matches('.code-editor')) ||
     target instanceof HTMLSelectElement
   );
 }

@@ -1,9 +1,16 @@
 /** Plans, deploys and removes Compose projects. */
-import type { ProjectPlanView, ProjectView, TaskView } from '../../src/client/client.ts';
+import type {
+  InputOf,
+  OutputOf,
+  ProjectPlanView,
+  ProjectView,
+  TaskView,
+} from '../../src/client/client.ts';
 import type { MusterClient } from '../../src/client/muster-client.ts';
 import { deleteProject, deleteUnusedCopies } from '../../src/client/projects.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { MusterError } from '../../src/lib/errors.ts';
+import { pick } from '../../src/lib/pick.ts';
 import { serviceLimits } from '../../src/services/limits.ts';
 import { changedSettings, type GatewayForm } from '../model/gateway-form.ts';
 import { call, request, unwrapForm } from './api.ts';
@@ -17,6 +24,13 @@ export interface ProjectForm {
   readonly variables: string;
   /** Further files of the project directory. */
   readonly files: readonly File[];
+  /** The last deployment, if the form edits a project. */
+  readonly stored: OutputOf<'GET /projects/:id/source'> | null;
+  /** Its further Compose files and environment files, by path. */
+  readonly texts: Readonly<Record<string, string>>;
+  /** Its shell variables, which take precedence over `.env`. */
+  readonly environment: Readonly<Record<string, string>>;
+  readonly services: string;
   readonly directory: string;
   readonly nodeDirectory: string;
   readonly profiles: string;
@@ -33,6 +47,29 @@ export interface ProjectForm {
 /** The names under which the text areas appear in the plan. */
 export const pastedFiles = { compose: 'compose.yaml', variables: '.env' } as const;
 
+export const composePathOf = ({ stored }: Pick<ProjectForm, 'stored'>): string =>
+  stored?.compose_files?.[0] ?? pastedFiles.compose;
+
+/** The values of the form for a deployed project. */
+export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
+  const stored = await request('GET /projects/:id/source', { id, show_values: true });
+  const {
+    [composePathOf({ stored })]: compose = '',
+    [pastedFiles.variables]: variables = '',
+    ...texts
+  } = stored.files;
+  return {
+    ...{ stored, compose, variables, texts },
+    environment: stored.environment ?? {},
+    directory: stored.directory ?? '',
+    nodeDirectory: stored.node_directory ?? '',
+    node: stored.node ?? '',
+    profiles: stored.profiles?.join(' ') ?? '',
+    services: stored.services?.join(' ') ?? '',
+    allowUntrusted: stored.allow_untrusted ?? false,
+  };
+}
+
 const client: Pick<MusterClient, 'request'> = {
   request: (route, ...[input]) => request(route, input),
 };
@@ -40,15 +77,26 @@ const client: Pick<MusterClient, 'request'> = {
 async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
   const [directory, node] = [form.directory.trim(), form.node.trim()];
   const profiles = form.profiles.split(/[\s,]+/).filter(Boolean);
-  const texts = new Map<string, string>();
+  const texts = new Map(Object.entries(form.texts));
   for (const file of form.files) {
     if (file.size <= serviceLimits.composeFileBytesMax) texts.set(file.name, await file.text());
   }
-  texts.set(pastedFiles.compose, form.compose).set(pastedFiles.variables, form.variables);
+  const { stored, variables } = form;
+  texts.set(composePathOf(form), form.compose);
+  if (variables !== '' || !stored || pastedFiles.variables in stored.files)
+    texts.set(pastedFiles.variables, variables);
+  const kept =
+    stored &&
+    pick(stored, ['compose_files', 'env_files', 'copy', 'origin', 'build_contexts', 'withheld']);
+  const added = filesOf(form).map(({ name }) => [name, { type: 'file' as const }] as const);
   return {
+    ...kept,
+    show_values: true,
+    environment: form.environment,
+    services: form.services.split(/[\s,]+/).filter(Boolean),
     name: form.name.trim(),
     files: Object.fromEntries(texts),
-    paths: Object.fromEntries(filesOf(form).map(({ name }) => [name, { type: 'file' as const }])),
+    paths: { ...stored?.paths, ...Object.fromEntries(added) },
     gateway: unwrapForm(changedSettings(gateway)).value,
     allow_privileged: form.allowPrivileged,
     allow_untrusted: form.allowUntrusted,
@@ -63,36 +111,54 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
   };
 }
 
-/** The files that a service can mount. */
-const filesOf = ({ files, variables }: ProjectForm) =>
-  variables === '' ? files : [...files, new File([variables], pastedFiles.variables)];
+/** The files that a service can mount, except for those that are unchanged since their upload. */
+function filesOf({ files, variables, texts, stored }: ProjectForm): readonly File[] {
+  const edited = Object.entries({ ...texts, [pastedFiles.variables]: variables }).filter(
+    ([name, text]) =>
+      stored?.paths?.[name]?.files ? text !== (stored.files[name] ?? '') : text !== '',
+  );
+  return [...files, ...edited.map(([name, text]) => new File([text], name))];
+}
 
 /** A plan, and the request that deploys it. */
 export interface PlannedProject {
   readonly plan: ProjectPlanView;
+  /** Also confirms the losses of the plan. */
   deploy(): Promise<ProjectView>;
 }
 
-/** Plans a deployment. If the project is deployable, this also uploads the files that it mounts. */
+/** The form confirms losses after it shows the plan, so they do not count as a missing permission. */
+async function planOf(source: InputOf<'POST /projects'>): Promise<ProjectPlanView> {
+  const plan = await request('POST /projects/plan', source);
+  if (plan.losses.length === 0) return plan;
+  return await request('POST /projects/plan', { ...source, confirmed_losses: plan.losses });
+}
+
+/** Plans a deployment. If the project is valid, this also uploads the files that it mounts. */
 export async function planProject(
   form: ProjectForm,
   gateway: GatewayForm,
 ): Promise<PlannedProject> {
   const base = await sourceOf(form, gateway);
-  const first = await request('POST /projects/plan', base);
+  const first = await planOf(base);
   const needed = filesOf(form).filter(
     ({ name }) =>
-      first.verdict === 'deployable' && first.uploads.some((path) => path.endsWith(`/${name}`)),
+      first.verdict !== 'invalid' && first.uploads.some((path) => path.endsWith(`/${name}`)),
   );
   const uploaded = await Promise.all(
     needed.map(async (file) => [file.name, { type: 'file', files: [await upload(file)] }] as const),
   );
   const source = { ...base, paths: { ...base.paths, ...Object.fromEntries(uploaded) } };
+  // With the hashes of the content, the plan shows which services change.
+  const plan = needed.length === 0 ? first : await planOf(source);
   return {
-    // With the hashes of the content, the plan shows which services change.
-    plan: needed.length === 0 ? first : await request('POST /projects/plan', source),
+    plan,
     deploy: async () => {
-      const deployed = await request('POST /projects', source);
+      const deployed = await request('POST /projects', {
+        ...source,
+        plan_id: plan.plan_id,
+        confirmed_losses: plan.losses,
+      });
       await deleteUnusedCopies(client, deployed);
       return deployed.project;
     },

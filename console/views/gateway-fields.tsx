@@ -1,10 +1,10 @@
 /** The form fields for a service's gateway settings, and the form that changes them. */
 import { type Signal, useSignal } from '@preact/signals';
 import type { ServiceView } from '../../src/client/client.ts';
-import { request, unwrapForm } from '../api/api.ts';
-import { closePanel } from '../api/keyboard.ts';
-import { bindField, Form, SelectField, TextField } from '../components/form.tsx';
+import { unwrapForm } from '../api/api.ts';
+import { bindField, SelectField, TextField } from '../components/form.tsx';
 import { type GatewayForm, gatewayFormOf, gatewaySettingsOf } from '../model/gateway-form.ts';
+import { PlannedForm, planUpdate } from './changes.tsx';
 
 /** @param isOptional Offers to leave the settings unset, as a deployment can. */
 export function GatewayFields({
@@ -88,14 +88,11 @@ export function GatewaySettingsForm({
   readonly onChanged: () => void;
 }) {
   const draft = useSignal(gatewayFormOf(service));
-  const save = async () => {
-    const settings = unwrapForm(gatewaySettingsOf(draft.value)).value;
-    await request('POST /services/:id/update', { id: service.name, ...settings });
-    onChanged();
-  };
+  const plan = () =>
+    planUpdate({ id: service.name, ...unwrapForm(gatewaySettingsOf(draft.value)).value });
   return (
-    <Form action="Save" cancel="Close" onCancel={closePanel} onSubmit={save}>
+    <PlannedForm values={draft.value} makePlan={plan} onApplied={onChanged}>
       <GatewayFields draft={draft} />
-    </Form>
+    </PlannedForm>
   );
 }

@@ -2,14 +2,14 @@
 
 import { signal } from '@preact/signals';
 import { request, unwrapForm } from '../api/api.ts';
-import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
-import { bindField, Form, TextField } from '../components/form.tsx';
+import { bindField, TextField } from '../components/form.tsx';
 import { Panel } from '../components/panel.tsx';
 import { CopyText } from '../components/share.tsx';
 import { changedSettings, unsetGatewayForm } from '../model/gateway-form.ts';
 import { emptyService, serviceSpecOf } from '../model/service-form.ts';
 import { type ServiceTemplate, serviceTemplates } from '../model/service-templates.ts';
+import { type PlannedChange, PlannedForm } from './changes.tsx';
 import { GatewayFields } from './gateway-fields.tsx';
 import { AllowUntrusted } from './node-trust.tsx';
 
@@ -87,7 +87,7 @@ function applyTemplate(template: ServiceTemplate): void {
   gatewayDraft.value = { ...unsetGatewayForm, ...template.gateway };
 }
 
-async function deploy(): Promise<void> {
+async function planDeployment(): Promise<PlannedChange> {
   const { name, image, replicas } = draft.value;
   const template = selectedTemplate.value;
   const extraSpec = {
@@ -96,7 +96,15 @@ async function deploy(): Promise<void> {
   };
   const { spec } = unwrapForm(serviceSpecOf(draft.value, extraSpec));
   const settings = unwrapForm(changedSettings(gatewayDraft.value)).value;
-  await request('POST /services', { name, replicas: Number(replicas), ...settings, spec });
+  const input = { name, replicas: Number(replicas), ...settings, spec };
+  return {
+    plan: await request('POST /services/plan', { ...input, show_values: true }),
+    apply: (consent) => request('POST /services', { ...input, ...consent }),
+  };
+}
+
+function openDeployed(): void {
+  const { name } = draft.value;
   draft.value = emptyService;
   allowUntrusted.value = false;
   gatewayDraft.value = unsetGatewayForm;
@@ -108,7 +116,12 @@ async function deploy(): Promise<void> {
 export function DeployPanel() {
   return (
     <Panel title="Deploy service">
-      <Form action="Deploy" cancel="Close" onCancel={closePanel} onSubmit={deploy}>
+      <PlannedForm
+        action="Deploy"
+        values={[draft.value, gatewayDraft.value, allowUntrusted.value]}
+        makePlan={planDeployment}
+        onApplied={openDeployed}
+      >
         <Templates />
         <TextField
           label="Name"
@@ -173,7 +186,7 @@ export function DeployPanel() {
             allowUntrusted.value = isOn;
           }}
         />
-      </Form>
+      </PlannedForm>
     </Panel>
   );
 }

@@ -1,24 +1,27 @@
 /** The detail panel of a service. */
 
 import { useSignal } from '@preact/signals';
-import type { ServiceView } from '../../src/client/client.ts';
+import type { ServiceView, TaskSpec } from '../../src/client/client.ts';
+import { mountText, volumeText } from '../../src/domain/tasks/mount-options.ts';
+import { hostMountsOf, volumesOf } from '../../src/domain/tasks/storage-spec.ts';
 import { describeAccess } from '../../src/gateway/model/access-text.ts';
-import { request, unwrapForm } from '../api/api.ts';
+import { publishedPortTexts } from '../../src/services/model/publish-option.ts';
+import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
-import { navigate, query, search } from '../api/location.ts';
+import { query, search } from '../api/location.ts';
 import { useAction } from '../api/use-action.ts';
 import { RemoveButton } from '../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
-import { Form, TextField } from '../components/form.tsx';
 import { Panel, PropertyList } from '../components/panel.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
-import { duration, sanitise, size, timestamp } from '../model/format.ts';
-import { emptyForm, specOf } from '../model/task-form.ts';
+import { duration, escapeInvisible, sanitise, size, timestamp } from '../model/format.ts';
+import { History } from './changes.tsx';
 import { GatewaySettingsForm } from './gateway-fields.tsx';
 import { GrantsButton } from './grants.tsx';
 import { ServiceCharts } from './service-charts.tsx';
+import { ServiceEditor } from './service-editor.tsx';
 import { TaskLog } from './task-log.tsx';
 
 /** A service's actions and properties, with tabs for replicas, logs, requests and updates. */
@@ -58,6 +61,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
             ? []
             : [['Image', <code key="image">{sanitise(image)}</code>] as const]),
           ['Command', <code key="command">{sanitise(service.command.join(' ') || '–')}</code>],
+          ...specFacts(service),
           ...(service.private_ports.length === 0
             ? []
             : [['Private ports', service.private_ports.join(', ')] as const]),
@@ -111,10 +115,13 @@ export function ServicePanel({ name }: { readonly name: string }) {
       {tab === 'gateway' ? (
         <GatewaySettingsForm key={name} service={service} onChanged={refresh} />
       ) : null}
-      {tab === 'change' ? (
+      {tab === 'change' && service.spec ? (
+        <ServiceEditor service={service} onChanged={refresh} />
+      ) : null}
+      {tab === 'history' ? (
         <>
-          <UpdateServiceForm service={service} />
           <PreviousVersions service={service} onChanged={refresh} />
+          <History kind="services" name={name} />
         </>
       ) : null}
     </Panel>
@@ -137,7 +144,8 @@ const tabs = [
   ['charts', 'Charts'],
   ['requests', 'Requests'],
   ['gateway', 'Gateway'],
-  ['change', 'Update'],
+  ['change', 'Edit'],
+  ['history', 'History'],
 ] as const;
 
 type Replicas = NonNullable<ServiceView['tasks']>;
@@ -206,52 +214,20 @@ export function ServiceLog({
   );
 }
 
-/** The update form. As in `muster services update`, empty fields keep their current values. */
-function UpdateServiceForm({ service: { name, image } }: { readonly service: ServiceView }) {
-  const form = { image: useSignal(image ?? ''), command: useSignal(''), memory: useSignal('') };
-  const toReplicas = () => navigate(location.pathname + search({ tab: null }));
-  const send = async () => {
-    const newImage = form.image.value;
-    const commandText = form.command.value;
-    const parsed = specOf({
-      ...emptyForm,
-      image: newImage,
-      // Do not wrap the command in `sh -c` for a container image, because some images have no
-      // shell.
-      isShell: newImage === '',
-      command: commandText || 'unchanged',
-      memory: form.memory.value,
-    });
-    const { command, ...others } = unwrapForm(parsed).spec;
-    const change = { ...others, ...(commandText !== '' && { command }) };
-    await request('POST /services/:id/update', { id: name, change });
-    toReplicas();
+/** The variables, mounts and ports that a service has. */
+function specFacts({ spec: view }: ServiceView) {
+  if (view === undefined) return [];
+  // The view's spec is a read-only TaskSpec.
+  const spec = view as TaskSpec;
+  const lists = {
+    Variables: Object.keys(spec.env ?? {}),
+    Secrets: Object.keys(spec.secrets ?? {}),
+    Mounts: [...volumesOf(spec).map(volumeText), ...hostMountsOf(spec).map(mountText)],
+    'Published ports': publishedPortTexts(spec.ports),
   };
-  return (
-    <Form action="Update service" cancel="Cancel" onCancel={toReplicas} onSubmit={send}>
-      {image === null ? null : (
-        <TextField label="Container image" name="image" value={form.image} />
-      )}
-      <TextField
-        label="Command"
-        name="command"
-        value={form.command}
-        required={false}
-        hint="Leave empty to keep the current command."
-      />
-      <TextField
-        label="Memory"
-        name="memory_bytes"
-        value={form.memory}
-        required={false}
-        hint="e.g. 2g. Leave empty to keep the current value."
-      />
-      <p class="muted">
-        A rolling update replaces the replicas one at a time. If the first new replica does not
-        become ready, the update is rolled back automatically.
-      </p>
-    </Form>
-  );
+  return Object.entries(lists)
+    .filter(([, items]) => items.length > 0)
+    .map(([label, items]) => [label, escapeInvisible(items.join(', '))] as const);
 }
 
 /** Previous working versions that the service can be rolled back to. */

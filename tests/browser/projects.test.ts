@@ -22,6 +22,7 @@ volumes:
 
 const button = (name: string) => page.getByRole('button', { name, exact: true });
 const compose = page.getByRole('textbox', { name: /^Compose file/ });
+const composeText = async () => (await compose.locator('.cm-line').allTextContents()).join('\n');
 const plan = page.getByRole('region', { name: 'Plan' });
 const members = page.getByRole('table', { name: 'Services of the project' });
 const textFile = (name: string, text: string) => ({
@@ -29,6 +30,11 @@ const textFile = (name: string, text: string) => ({
   mimeType: 'text/plain',
   buffer: Buffer.from(text),
 });
+
+async function setCompose(text: string): Promise<void> {
+  await compose.press('Control+a');
+  await page.keyboard.insertText(text);
+}
 
 /** Fails if the page or the panel scrolls sideways on a phone. */
 async function assertFitsPhone(): Promise<void> {
@@ -44,12 +50,12 @@ test('a problem in a pasted file leads to its line', async () => {
   await page.goto(`${muster.origin}/projects`);
   await page.getByRole('link', { name: 'Deploy your first project' }).click();
   await page.getByRole('textbox', { name: /^Project name/ }).fill('shop');
-  await compose.fill('services:\n  web:\n    image: web\n    restrat: always\n');
+  await setCompose('services:\n  web:\n    image: web\n    restrat: always\n');
   await button('Show plan').click();
   await plan.getByText('unknown key; did you mean restart?').waitFor();
   await button('compose.yaml, line 4').click();
   await page.keyboard.type('    uts: host');
-  assert.equal(await compose.inputValue(), 'services:\n  web:\n    image: web\n    uts: host\n');
+  assert.equal(await composeText(), 'services:\n  web:\n    image: web\n    uts: host\n');
   await plan.getByText('out of date').waitFor();
   await button('Update plan').click();
   await plan.getByText('not supported: set hostname instead').waitFor();
@@ -57,9 +63,7 @@ test('a problem in a pasted file leads to its line', async () => {
 });
 
 test('the plan lists the missing permissions with their commands', async () => {
-  await compose.fill(
-    'services: {web: {image: web, volumes: ["/srv/shop:/shop"], privileged: true}}',
-  );
+  await setCompose('services: {web: {image: web, volumes: ["/srv/shop:/shop"], privileged: true}}');
   await button('Update plan').click();
   const missing = plan.getByRole('list', { name: 'Missing permissions' });
   await missing.getByText('muster shares create /srv/shop --write').waitFor();
@@ -74,7 +78,7 @@ test('the plan lists the missing permissions with their commands', async () => {
 });
 
 test('deploys a pasted file with variables, other files and sign-in', async () => {
-  await compose.fill(shop);
+  await setCompose(shop);
   await page.getByRole('textbox', { name: /^Variables/ }).fill('GREETING=hello');
   await page
     .getByLabel('Other files')
@@ -103,6 +107,26 @@ test('the panel shows the logs of each service, and the sizes of the volumes', a
   await page.getByText('hello debug welcome').waitFor();
   await page.locator('.panel').getByRole('link', { name: 'Volumes', exact: true }).click();
   await page.getByRole('row', { name: /shop_data .*\d (Ki)?B none Back up/ }).waitFor();
+  assert.deepEqual(pageErrors, []);
+});
+
+test('edits a deployed project, and shows the diff and then the history', async () => {
+  await page.getByRole('link', { name: 'Edit…' }).click();
+  await compose.waitFor();
+  assert.equal(await composeText(), shop);
+  const variables = page.getByRole('textbox', { name: 'web.env' });
+  assert.equal(await variables.inputValue(), 'LEVEL=debug');
+  await variables.fill('LEVEL=info');
+  await page.getByLabel(/^Access/).selectOption('No sign-in');
+  await button('Show plan').click();
+  await plan.getByRole('row', { name: /db keep/ }).waitFor();
+  await plan.getByText('+ info').waitFor();
+  assert.equal(await plan.getByText('/motd').filter({ hasText: 'files.' }).count(), 0);
+  assert.ok(await button('Deploy').isDisabled());
+  await assertFitsPhone();
+  await page.getByLabel('Drop the sign-in of shop-web').check();
+  await button('Deploy').click();
+  await page.getByRole('list', { name: 'History' }).getByText('− debug').waitFor();
   assert.deepEqual(pageErrors, []);
 });
 

@@ -160,10 +160,16 @@ test('the service panel shows logs and the access log', async () => {
   assert.deepEqual(pageErrors, []);
 });
 
-test('updating a service keeps the fields that are left empty', async () => {
+test('editing a service shows the diff, and keeps the other fields', async () => {
   await page.goto(`${muster.origin}/services/app?tab=change`);
   await page.getByRole('textbox', { name: /^Memory/ }).fill('300m');
-  await page.getByRole('button', { name: 'Update service' }).click();
+  await page.getByRole('textbox', { name: /^Environment variables/ }).fill('LEVEL=debug');
+  await page.getByRole('button', { name: 'Add port' }).click();
+  await page.getByRole('group', { name: 'Port 2' }).getByLabel('Number').fill('9000');
+  await page.getByRole('button', { name: 'Review changes' }).click();
+  await page.getByRole('region', { name: 'Plan' }).getByText('ports.port2.private').waitFor();
+  await page.getByRole('button', { name: 'Apply changes' }).click();
+  await page.getByRole('list', { name: 'History' }).getByText('+ debug').waitFor();
   await page.getByRole('definition').getByText('2', { exact: true }).waitFor();
   const { spec } = JSON.parse(await muster.muster('services', 'show', 'app', '--format', 'json'));
   assert.equal(spec.resources.memory_bytes, 300 * 2 ** 20);
@@ -196,7 +202,7 @@ test('rolls a service back with the button and from the version list', async () 
     () => back.click(),
     (bytes) => bytes === 300 * 2 ** 20,
   );
-  await page.goto(`${muster.origin}/services/app?tab=change`);
+  await page.goto(`${muster.origin}/services/app?tab=history`);
   const first = page.getByRole('button', { name: 'Roll back to 1', exact: true });
   await expectRollback(
     () => first.click(),
@@ -302,4 +308,15 @@ test('grants a secret to an API key and revokes the grant', async () => {
   await dialog.getByRole('button', { name: 'Revoke' }).click();
   await dialog.getByText('No grants.').waitFor();
   assert.deepEqual(pageErrors, []);
+});
+
+test('checks an image for updates, and sets a schedule', async () => {
+  const image = '127.0.6.9:1/absent:1';
+  await muster.muster('deploy', 'pinned', '-r', '0', '--queue-if-unsatisfiable', '--image', image);
+  await page.goto(`${muster.origin}/services`);
+  await page.getByRole('button', { name: 'Check for updates' }).click();
+  await page.getByRole('row', { name: /pinned .*the registry is unreachable/ }).waitFor();
+  await page.getByRole('button', { name: 'Schedule…' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Save' }).click();
+  await page.getByRole('button', { name: 'Schedule: @daily' }).waitFor();
 });

@@ -135,7 +135,8 @@ test('the console changes who is admitted, and a password signs in to the servic
   await admin.goto(`${node.origin}/services/web?tab=gateway`);
   await admin.getByLabel('Access').selectOption('named');
   await admin.getByRole('textbox', { name: /^Named users/ }).fill('bob');
-  await admin.getByRole('button', { name: 'Save' }).click();
+  await admin.getByRole('button', { name: 'Review changes' }).click();
+  await admin.getByRole('button', { name: 'Apply changes' }).click();
   await until('the key is rejected', async () => (await request('/', key)).startsWith('40'));
   const page = await openPage(browser, `${url}/photos`, pageErrors);
   await page.getByLabel('Name').fill('bob');

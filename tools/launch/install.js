@@ -30,6 +30,12 @@ export class SetupError extends Error {
 
 /** The development dependencies that build the console and the documentation site. */
 export const buildPackages = [
+  '@codemirror/commands',
+  '@codemirror/lang-yaml',
+  '@codemirror/language',
+  '@codemirror/state',
+  '@codemirror/view',
+  '@lezer/highlight',
   '@preact/signals',
   '@xterm/addon-fit',
   '@xterm/xterm',

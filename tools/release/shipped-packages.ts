@@ -6,6 +6,16 @@ import { root } from './run.ts';
 /** The packages whose code is in each browser bundle, sorted. `checkBundle` verifies the lists. */
 export const bundledPackages = {
   console: [
+    '@codemirror/commands',
+    '@codemirror/lang-yaml',
+    '@codemirror/language',
+    '@codemirror/state',
+    '@codemirror/view',
+    '@lezer/common',
+    '@lezer/highlight',
+    '@lezer/lr',
+    '@lezer/yaml',
+    '@marijn/find-cluster-break',
     '@preact/signals',
     '@preact/signals-core',
     '@xterm/addon-fit',
@@ -14,7 +24,9 @@ export const bundledPackages = {
     'lean-qr',
     'lucide-preact',
     'preact',
+    'style-mod',
     'uplot',
+    'w3c-keyname',
   ],
   site: [
     '@docsearch/css',

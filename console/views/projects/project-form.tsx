@@ -1,18 +1,33 @@
-/** The form that plans and deploys a pasted Compose file. */
+/** The form that plans and deploys a pasted Compose file, or edits a project. */
 import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { type ApiError, toApiError } from '../../api/api.ts';
 import { closePanel } from '../../api/keyboard.ts';
-import { navigate, query, setQuery } from '../../api/location.ts';
+import { navigate, query } from '../../api/location.ts';
 import {
+  composePathOf,
   type PlannedProject,
   type ProjectForm,
   pastedFiles,
   planProject,
+  storedForm,
 } from '../../api/projects.ts';
-import { bindField, Checkbox, Field, FileLine, Form, TextField } from '../../components/form.tsx';
+import { CodeEditor } from '../../components/code-editor.tsx';
+import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import {
+  bindField,
+  Checkbox,
+  Field,
+  type FieldValue,
+  FileLine,
+  Form,
+  TextField,
+} from '../../components/form.tsx';
 import { Panel } from '../../components/panel.tsx';
 import { Summary } from '../../components/summary.tsx';
+import { sanitise } from '../../model/format.ts';
 import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts';
+import { ConfirmLosses } from '../changes.tsx';
 import { GatewayFields } from '../gateway-fields.tsx';
 import { AllowUntrusted } from '../node-trust.tsx';
 import { accessLabel, Plan, privilegedLabel } from './project-plan.tsx';
@@ -22,6 +37,10 @@ const emptyProject: ProjectForm = {
   compose: '',
   variables: '',
   files: [],
+  stored: null,
+  texts: {},
+  environment: {},
+  services: '',
   directory: '',
   nodeDirectory: '',
   profiles: '',
@@ -48,97 +67,179 @@ interface Checked extends PlannedProject {
   readonly gateway: GatewayForm;
 }
 
-/** Deploys only the input whose plan is on the screen. After any change, the form plans again. */
+function resetDraft(values: Partial<ProjectForm> = {}): void {
+  draft.value = { ...emptyProject, ...values };
+  gatewayDraft.value = unsetGatewayForm;
+}
+
+/** With `name` in the query, edits that project. */
 export function DeployProjectPanel() {
-  const checked = useSignal<Checked | null>(null);
+  const name = query.value.get('name');
+  const isLoaded = useSignal(false);
+  const error = useSignal<ApiError | null>(null);
   useEffect(() => {
-    const name = query.value.get('name');
-    if (name === null) return;
-    // The draft of another project must not replace this one.
-    if (name !== draft.value.name) {
-      draft.value = { ...emptyProject, name };
-      gatewayDraft.value = unsetGatewayForm;
-    }
-    setQuery({ name: null });
-  }, []);
+    let isCurrent = true;
+    const load = async (id: string) => {
+      const values = await storedForm(id).catch((thrown: unknown) => {
+        error.value = toApiError(thrown);
+      });
+      if (!isCurrent) return;
+      // Unsaved edits survive, unless the project has been deployed meanwhile.
+      if (JSON.stringify(values?.stored) !== JSON.stringify(draft.value.stored))
+        resetDraft({ ...values, name: id });
+      isLoaded.value = true;
+    };
+    [isLoaded.value, error.value] = [name === null, null];
+    if (name !== null) void load(name);
+    else if (draft.value.stored) resetDraft();
+    return () => {
+      isCurrent = false;
+    };
+  }, [name, isLoaded, error]);
+  return (
+    <Panel title={name === null ? 'Deploy Compose file' : `Edit ${sanitise(name)}`}>
+      <ErrorMessage error={error.value} />
+      {isLoaded.value ? <DeployForm key={name} /> : <LoadingOrError error={null} />}
+    </Panel>
+  );
+}
+
+/** Deploys only the input whose plan is on the screen. After any change, the form plans again. */
+function DeployForm() {
+  const checked = useSignal<Checked | null>(null);
+  const dropsLosses = useSignal(false);
   const [form, gateway, last] = [draft.value, gatewayDraft.value, checked.value];
   const isCurrent = last?.form === form && last.gateway === gateway;
   const isDeployable = isCurrent && last.plan.verdict === 'deployable';
   const outside = last?.plan.outside_access ?? [];
   const submit = async () => {
     if (!isDeployable) {
+      dropsLosses.value = false;
       checked.value = { ...(await planProject(form, gateway)), form, gateway };
       return;
     }
-    const { name } = await last.deploy();
-    draft.value = emptyProject;
-    gatewayDraft.value = unsetGatewayForm;
-    navigate(`/projects/${name}`);
+    // After a failure, the form plans again.
+    const { name } = await last.deploy().finally(() => (checked.value = null));
+    navigate(`/projects/${name}${form.stored ? '?tab=history' : ''}`);
+    resetDraft();
   };
+  const losses = isDeployable ? last.plan.losses : [];
   return (
-    <Panel title="Deploy Compose file">
-      <Form
-        action={isDeployable ? 'Deploy' : last === null ? 'Show plan' : 'Update plan'}
-        cancel="Close"
-        onCancel={closePanel}
-        onSubmit={submit}
-      >
+    <Form
+      action={isDeployable ? 'Deploy' : last === null ? 'Show plan' : 'Update plan'}
+      cancel="Close"
+      isLocked={losses.length > 0 && !dropsLosses.value}
+      onCancel={closePanel}
+      onSubmit={submit}
+    >
+      {form.stored ? null : (
         <TextField
           label="Project name"
           name="name"
           value={bindField(draft, 'name')}
           hint="Lower-case letters, digits, “-” and “_”. The name of an existing project updates that project."
         />
-        <TextField
-          label="Compose file"
-          name={pastedFiles.compose}
-          class="source"
-          value={bindField(draft, 'compose')}
-          rows={12}
-          placeholder={'services:\n  web:\n    image: nginx:1\n    ports: ["8080:80"]'}
-          hint="Muster does not keep this text, so keep your own copy. To build images or copy directories, use muster deploy -f."
-        />
-        <TextField
-          label="Variables (.env)"
-          name={pastedFiles.variables}
-          class="source"
-          value={bindField(draft, 'variables')}
-          required={false}
-          rows={3}
-          placeholder="NAME=value"
-        />
-        <OtherFiles files={form.files} />
-        <h3>Web services</h3>
-        <GatewayFields draft={gatewayDraft} isOptional />
-        <small class="muted">
-          A field that is not set takes its value from x-muster in the file, or else from the last
-          deployment. By default, a service requires no sign-in.
-        </small>
-        <AdvancedOptions form={form} />
+      )}
+      <CodeEditor
+        label="Compose file"
+        name={composePathOf(form)}
+        value={bindField(draft, 'compose')}
+        hint={
+          form.stored?.directory === undefined
+            ? 'To build images or copy directories, use muster deploy -f.'
+            : `This is the cluster’s copy. The files in ${sanitise(form.stored.directory)} do not change.`
+        }
+      />
+      <TextField
+        label="Variables (.env)"
+        name={pastedFiles.variables}
+        class="source"
+        value={bindField(draft, 'variables')}
+        required={false}
+        rows={rowsFor(form.variables)}
+        placeholder="NAME=value"
+      />
+      <StoredValues form={form} />
+      <OtherFiles files={form.files} />
+      <h3>Web services</h3>
+      <GatewayFields draft={gatewayDraft} isOptional />
+      <small class="muted">
+        A field that is not set takes its value from x-muster in the file, or else from the last
+        deployment. By default, a service requires no sign-in.
+      </small>
+      <AdvancedOptions form={form} />
+      <Checkbox
+        label={`${privilegedLabel} (admins)`}
+        isOn={form.allowPrivileged}
+        onChange={(allowPrivileged) => set({ allowPrivileged })}
+      />
+      {outside.length === 0 ? null : (
         <Checkbox
-          label={`${privilegedLabel} (admins)`}
-          isOn={form.allowPrivileged}
-          onChange={(allowPrivileged) => set({ allowPrivileged })}
+          label={accessLabel}
+          isOn={outside.every((one) => form.confirmedAccess.includes(one))}
+          onChange={(isOn) => set({ confirmedAccess: isOn ? outside : [] })}
         />
-        {outside.length === 0 ? null : (
-          <Checkbox
-            label={accessLabel}
-            isOn={outside.every((one) => form.confirmedAccess.includes(one))}
-            onChange={(isOn) => set({ confirmedAccess: isOn ? outside : [] })}
-          />
-        )}
-        {last === null ? null : <Plan plan={last.plan} isCurrent={isCurrent} />}
-      </Form>
-    </Panel>
+      )}
+      {last === null ? null : <Plan plan={last.plan} isCurrent={isCurrent} />}
+      <ConfirmLosses
+        losses={losses}
+        isOn={dropsLosses.value}
+        onChange={(isOn) => (dropsLosses.value = isOn)}
+      />
+    </Form>
+  );
+}
+
+const rowsFor = (text: string) => Math.min(12, Math.max(3, text.split('\n').length));
+
+const entry = (key: 'texts' | 'environment', name: string): FieldValue => ({
+  get value() {
+    return draft.value[key][name] ?? '';
+  },
+  set value(text) {
+    set({ [key]: { ...draft.value[key], [name]: text } });
+  },
+});
+
+/** The other files and the shell variables of the last deployment. */
+function StoredValues({ form: { texts, environment, stored } }: { readonly form: ProjectForm }) {
+  const withheld = Object.values(stored?.withheld ?? {}).flat();
+  return (
+    <>
+      {Object.entries(texts).map(([name, text]) => {
+        const field = { name, label: sanitise(name), value: entry('texts', name) };
+        return /\.ya?ml$/.test(name) ? (
+          <CodeEditor key={name} {...field} />
+        ) : (
+          <TextField key={name} class="source" required={false} rows={rowsFor(text)} {...field} />
+        );
+      })}
+      {Object.keys(environment).map((name) => (
+        <TextField
+          key={name}
+          label={`Shell variable ${sanitise(name)}`}
+          required={false}
+          value={entry('environment', name)}
+        />
+      ))}
+      {withheld.length === 0 ? null : (
+        <p class="muted">
+          These hold secrets, and keep their values unless you replace them:{' '}
+          {sanitise(withheld.join(', '))}
+        </p>
+      )}
+    </>
   );
 }
 
 function OtherFiles({ files }: { readonly files: readonly File[] }) {
   const add = async (selected: readonly File[]) => {
     for (const file of selected) {
-      // These two have text areas, which would otherwise replace them unnoticed.
-      if (file.name === pastedFiles.compose) set({ compose: await file.text() });
+      // These have fields, which would otherwise replace them unnoticed.
+      if (file.name === composePathOf(draft.value)) set({ compose: await file.text() });
       else if (file.name === pastedFiles.variables) set({ variables: await file.text() });
+      else if (Object.hasOwn(draft.value.texts, file.name))
+        entry('texts', file.name).value = await file.text();
       else set({ files: [...draft.value.files.filter(({ name }) => name !== file.name), file] });
     }
   };
@@ -177,6 +278,7 @@ function OtherFiles({ files }: { readonly files: readonly File[] }) {
 
 const advancedFields = [
   ['node', 'Node', 'A node name or selector. Leave empty for any node.'],
+  ['services', 'Services', 'The services to deploy. Leave empty for all.'],
   ['profiles', 'Profiles', 'The Compose profiles to enable.'],
   [
     'directory',
@@ -196,7 +298,7 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
       form.pull ||
       form.forceRecreate ||
       form.allowStorageChange ||
-      advancedFields.some(([key]) => form[key] !== ''),
+      advancedFields.some(([key]) => form[key] !== '' && !(form.stored && key === 'directory')),
   );
   return (
     <details class="more" open={isOpen}>

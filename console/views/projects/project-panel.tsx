@@ -14,6 +14,7 @@ import { Panel, PropertyList } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, escapeInvisible, sanitise, size } from '../../model/format.ts';
+import { History } from '../changes.tsx';
 import { ServiceLink, ServiceLog } from '../service-panel.tsx';
 import { BackUp, BackupState } from '../volumes.tsx';
 
@@ -25,6 +26,11 @@ const tabs = [
   ['services', 'Services', ProjectServices],
   ['log', 'Logs', Logs],
   ['volumes', 'Volumes', ProjectVolumes],
+  [
+    'history',
+    'History',
+    ({ project }: ProjectProps) => <History kind="projects" name={project.name} />,
+  ],
 ] as const;
 
 /** A project's actions and properties, with tabs for its services, logs and volumes. */
@@ -120,7 +126,7 @@ function ProjectActions({
           {(onClose) => <RunOneOff project={project} onClose={onClose} />}
         </DialogButton>
         <a class="button" href={`/projects/_new?name=${project.name}`}>
-          Deploy again…
+          Edit…
         </a>
         <button type="button" class="dangerous" onClick={onRemove}>
           Remove…

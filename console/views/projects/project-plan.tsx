@@ -5,10 +5,12 @@ import { describeGatewaySettings } from '../../../src/gateway/model/access-text.
 import { confirmCommand } from '../../../src/services/compose/model/access.ts';
 import { allowPrivilegedCommand } from '../../../src/services/compose/model/project.ts';
 import { pastedFiles } from '../../api/projects.ts';
+import { editors } from '../../components/code-editor.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { CopyText } from '../../components/share.tsx';
 import { type Level, Verdict } from '../../components/state.tsx';
 import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
+import { Diff } from '../changes.tsx';
 
 export const privilegedLabel = 'Allow privileged settings';
 export const accessLabel = 'Allow the listed access outside the project';
@@ -84,6 +86,14 @@ function Changes({ services }: Pick<ProjectPlanView, 'services'>) {
           },
         ]}
       />
+      {services.map(({ key, action, changes }) =>
+        action === 'update' && changes.length > 0 ? (
+          <div key={key}>
+            <h3>Changes to {sanitise(key)}</h3>
+            <Diff changes={changes} />
+          </div>
+        ) : null,
+      )}
       {routed.length === 0 ? null : <h3>URLs</h3>}
       <ul class="plain">
         {routed.map((service) => (
@@ -130,7 +140,7 @@ function Diagnostics({
   readonly list: ProjectPlanView['problems'];
 }) {
   if (list.length === 0) return null;
-  const pasted: readonly string[] = Object.values(pastedFiles);
+  const pasted = [pastedFiles.variables, ...editors.keys()];
   return (
     <ul class="plain" aria-label={label}>
       {list.map(({ file, line, key, message }) => {
@@ -153,8 +163,10 @@ function Diagnostics({
   );
 }
 
-/** Selects a line, counted from 1, in the text area of a file. */
+/** Selects a line, counted from 1, in the editor or text area of a file. */
 function selectLine(file: string, line: number): void {
+  const editor = editors.get(file);
+  if (editor) return editor.selectLine(line);
   const area = document.querySelector<HTMLTextAreaElement>(`textarea[name="${file}"]`);
   if (area === null) return;
   const lines = area.value.split('\n');

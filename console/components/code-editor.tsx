@@ -1,0 +1,52 @@
+/** A form field that edits a YAML file. */
+import { useSignal } from '@preact/signals';
+import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
+import type { createEditor } from './code-mirror.ts';
+import type { FieldValue } from './form.tsx';
+
+/** The editors on the page, by file name. */
+export const editors = new Map<string, ReturnType<typeof createEditor>>();
+
+export function CodeEditor({
+  label,
+  name,
+  value,
+  hint,
+}: {
+  readonly label: string;
+  readonly name: string;
+  readonly value: FieldValue;
+  readonly hint?: string;
+}) {
+  const host = useRef<HTMLDivElement>(null);
+  const field = useRef(value);
+  field.current = value;
+  const hasFailed = useSignal(false);
+  useEffect(() => {
+    let isMounted = true;
+    const store = (text: string) => (field.current.value = text);
+    const mount = async () => {
+      const { createEditor: create } = await import('./code-mirror.ts');
+      if (isMounted && host.current)
+        editors.set(name, create(host.current, label, field.current.value, store));
+    };
+    mount().catch(() => (hasFailed.value = true));
+    return () => {
+      isMounted = false;
+      editors.get(name)?.destroy();
+      editors.delete(name);
+    };
+  }, [name, label, hasFailed]);
+  const text = value.value;
+  useLayoutEffect(() => editors.get(name)?.setText(text), [name, text]);
+  return (
+    <div class="field">
+      <span>{label}</span>
+      <div ref={host} class="code-editor" />
+      {hasFailed.value ? (
+        <small class="danger">The editor could not be loaded. Reload the page.</small>
+      ) : null}
+      {hint === undefined ? null : <small class="muted">{hint}</small>}
+    </div>
+  );
+}
