@@ -80,7 +80,8 @@ function unknownCommand(program: Command, argv: readonly string[]): MusterError 
  * in other schedulers, but in Muster `submit` takes a task file.
  */
 function submittedCommand(argv: readonly string[]): MusterError | undefined {
-  const at = argv.indexOf('submit');
+  // The alias `submit` expands to this flag.
+  const at = argv.indexOf('--type=tasks');
   if (at < 0) return undefined;
   return new MusterError('INVALID_ARGUMENT', 'submit takes a single task file', {
     suggestion: `to run a command: muster run -- ${shellWords(argv.slice(at + 1))}`,

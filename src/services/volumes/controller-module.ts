@@ -249,6 +249,7 @@ function cacheOperations({ volumes, nodeDirectory, queue, links, access }: Volum
 function inUse(kind: 'volume' | 'cache', name: string, user: string): MusterError {
   return new MusterError('CONFLICT', `the ${kind} ${name} is in use`, {
     details: `used by ${user}`,
-    suggestion: 'remove that service or cancel that task first',
+    suggestion:
+      'remove that service or cancel that task first; if only the service’s previous version uses it, restart the service',
   });
 }
