@@ -149,6 +149,29 @@ describe('confirmed projects', () => {
     assert.doesNotMatch(await owner.expect('lend', 'show'), /album/);
   });
 
+  test('an export of a project with host paths is unchanged, and an edit keeps those paths', async () => {
+    const { cwd, run, within } = await projectWith('wiki', ['./data:/data']);
+    await writeFile(join(cwd, 'data/page'), 'text');
+    assert.equal(await run(owner, 'deploy', '--yes'), 'done');
+    const git = join(bed.directory, 'git');
+    await admin.expect('export', '--into', git);
+    assert.equal(await admin.expect('apply', '-f', git), 'keep project wiki\n');
+    const file = join(git, 'projects/wiki/compose.yaml');
+    await writeFile(file, (await readFile(file, 'utf8')).replace('600', '601'));
+    const refusal = await run(admin, 'apply', '-f', git);
+    const [command = ''] =
+      /lend confirm wiki \w+ --write \S+/.exec(refusal) ?? assert.fail(refusal);
+    await owner.expect(...command.split(' '));
+    await until(
+      'the version is accepted',
+      async () => (await run(admin, 'apply', '-f', git)) === 'done',
+    );
+    await owner.expect('projects', 'start', 'wiki');
+    assert.equal(await within('cat /data/page'), 'text');
+    assert.match(await owner.expect('projects', 'history', 'wiki'), /~ command: .*601/);
+    assert.equal(await run(owner, 'projects', 'remove', 'wiki', '--yes'), 'done');
+  });
+
   test('neither another account nor another directory inherits confirmed paths', async () => {
     const { cwd, run } = await projectWith('diary', []);
     const volumes = [`${cwd}/data:/data`, 'hooks:/hooks'];

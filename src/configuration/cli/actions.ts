@@ -23,7 +23,12 @@ type Options = ApplyFlags &
 
 /** The parser of the chosen type rejects a file that only resembles it. */
 function typeOf(text: string): FileType {
-  if (/^(kind|services):|^\s*\{[^]*"kind"\s*:\s*"(policy|pool|alert|project|service|schedule|backup)"/m.test(text)) return 'configuration';
+  if (
+    /^(kind|services):|^\s*\{[^]*"kind"\s*:\s*"(policy|pool|alert|project|service|schedule|backup)"/m.test(
+      text,
+    )
+  )
+    return 'configuration';
   return /^\s*\[\[\s*rule\s*\]\]|"(rules|scoring)"\s*:\s*\{/m.test(text) ? 'policy' : 'tasks';
 }
 

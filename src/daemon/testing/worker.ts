@@ -47,7 +47,11 @@ export const registration: DataOf<'register'> = {
 /** The registration of a worker on which services and Compose projects can be placed. */
 export const forServices: Partial<DataOf<'register'>> = {
   features: [...features],
-  policy: { min_role: 'submitter', host_network: 'operators', network_features: ['outbound', 'ports', 'projects'] },
+  policy: {
+    min_role: 'submitter',
+    host_network: 'operators',
+    network_features: ['outbound', 'ports', 'projects'],
+  },
 };
 
 let sessions = 0;
