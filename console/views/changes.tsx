@@ -77,7 +77,9 @@ export function PlannedForm({
   const isConfirmed = useSignal(false);
   const shown = last.value?.input === input ? last.value : null;
   const section = useRef<HTMLElement>(null);
-  useEffect(() => void section.current?.scrollIntoView({ block: 'start' }), [shown]);
+  useEffect(() => {
+    section.current?.scrollIntoView({ block: 'start' });
+  }, [shown]);
   const submit = async () => {
     const { plan, apply } = shown ?? (await makePlan());
     const needsReview = shown === null && plan.action !== 'create';

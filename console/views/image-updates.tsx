@@ -25,17 +25,15 @@ export function ImageUpdates() {
     <>
       <div class="title second">
         <h2>Images</h2>
-        <div class="buttons">
-          <button type="button" disabled={isBusy} onClick={check}>
-            {isBusy ? 'Checking…' : 'Check for updates'}
-          </button>
-          <DialogButton
-            label={schedule ? `Schedule: ${sanitise(schedule.cron)}` : 'Schedule…'}
-            onClosed={refresh}
-          >
-            {(onClose) => <Schedule current={schedule?.cron ?? '@daily'} onClose={onClose} />}
-          </DialogButton>
-        </div>
+        <button type="button" disabled={isBusy} onClick={check}>
+          {isBusy ? 'Checking…' : 'Check for updates'}
+        </button>
+        <DialogButton
+          label={schedule ? `Schedule: ${sanitise(schedule.cron)}` : 'Schedule…'}
+          onClosed={refresh}
+        >
+          {(onClose) => <Schedule current={schedule?.cron ?? '@daily'} onClose={onClose} />}
+        </DialogButton>
       </div>
       <ErrorMessage error={error} />
       <PlainTable

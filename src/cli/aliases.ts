@@ -54,7 +54,8 @@ export function expandAlias(argv: readonly string[]): readonly string[] {
       !word.startsWith('-') && !['--format', '--cluster'].includes(argv[index - 1] ?? ''),
   );
   if (argv[at] === 'help') return [...expandAlias(argv.toSpliced(at, 1)), '--help'];
-  for (let count = 3; count > 0 && at >= 0; count--) {
+  if (at < 0) return argv;
+  for (const count of [3, 2, 1]) {
     const words = aliases.get(argv.slice(at, at + count).join(' '))?.split(' ');
     if (words) return argv.toSpliced(at, count, ...words);
   }

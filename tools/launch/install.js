@@ -33,7 +33,6 @@ export const buildPackages = [
   '@codemirror/commands',
   '@codemirror/lang-yaml',
   '@codemirror/language',
-  '@codemirror/state',
   '@codemirror/view',
   '@lezer/highlight',
   '@preact/signals',

@@ -75,7 +75,7 @@ export function variablesBeside(document: string) {
   };
 }
 
-/** Uploads the exported files that the cluster lacks. Returns descriptions of those that are not here either. */
+/** Uploads the exported files that the cluster lacks. Describes those that are not here either. */
 export async function restoreUploads(
   { cli, path }: PlanContext,
   files: readonly StoredFile[],

@@ -49,7 +49,7 @@ export interface Kind<Document> {
   plan(document: Document, context: PlanContext): Promise<Planned>;
 }
 
-/** For `catch`: reports an object that is missing or belongs to another account, and rethrows other errors. */
+/** For `catch`: reports an object that is missing or belongs to another account, and rethrows the rest. */
 export const skipping =
   (name: string, skip?: (name: string, error: MusterError) => void) =>
   (error: unknown): undefined => {

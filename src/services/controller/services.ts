@@ -237,7 +237,7 @@ export class Services implements Reconciler {
   #historySteps(
     saved: readonly ServiceRecord[],
     removed: readonly ServiceRecord[],
-    by: string | null = null,
+    by: string | null = 'the controller',
   ): Step[] {
     const at = this.#deps.clock.wallNow();
     const histories = new Map<string, readonly HistoryEntry[]>();
@@ -412,7 +412,8 @@ export class Services implements Reconciler {
     this.#memories.set(id, plan.memory);
     this.#planBefore(id, plan.dueAtMs);
     if (service !== state.service) out.steps.push(this.#services.put(name, service));
-    if (generation < state.service.generation) out.steps.push(...this.#historySteps([service], []));
+    if (generation < state.service.generation)
+      out.steps.push(...this.#historySteps([service], [], null));
     out.stop.push(...plan.stop);
     if (start[0] === undefined) return;
     const rule = this.#deps.replicaRule?.(service, this.all);

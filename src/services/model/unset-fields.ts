@@ -18,7 +18,7 @@ const maps = [
 /** The controller sets these, or they restrict the service. */
 const fixed = ['command', 'name', 'lifetime', 'role_max', 'confirmation', 'project_network'];
 
-/** @param fields Named as in a plan. A field that is not set is ignored, so that a request can be repeated. */
+/** @param fields Named as in a plan. An absent field is ignored, so that a request can be repeated. */
 export function withoutFields(spec: TaskSpec, fields: readonly string[]): TaskSpec {
   const result = { ...spec };
   for (const field of fields) {

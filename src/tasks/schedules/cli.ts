@@ -74,10 +74,8 @@ export async function showSchedule(cli: Cli, [id = '']: Arguments): Promise<void
     });
   const { spec, ...timing } = found;
   // The wire type is a read-only TaskSpec.
-  const fields = diffFields(
-    {},
-    { ...timing, name: spec.name, ...comparableSpec(spec as TaskSpec) },
-  );
+  const specFields = comparableSpec(spec as TaskSpec);
+  const fields = diffFields({}, { ...timing, name: spec.name, ...specFields });
   const shown = valueFields(cli).show_values ? fields : withoutValues(fields);
   const columns = shown.map(({ field, after }) => ({
     key: field,

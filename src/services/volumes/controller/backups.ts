@@ -198,7 +198,7 @@ export class VolumeBackups {
   settingsOf(caller: AuthenticatedCaller, name: string): BackupSettings {
     const { access, services } = this.#deps;
     const record = this.#saved(caller, name);
-    // The command may contain a password, and would run with the rights of whoever applies it.
+    // The command may contain a password, and would run with the rights of the caller who applies it.
     access.require(caller, 'service.readSpec', record);
     access.requireEntrust(caller, record, `the volume ${name}`, 'sign in as its owner');
     const { repository, schedule, keep, stops, pauseMsMax, preCommand } = record;
