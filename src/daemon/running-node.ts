@@ -59,6 +59,11 @@ export class RunningNode {
     this.#local = local;
     this.#node = new Node(context, {
       controller: () => local.controller && handleOf(local.controller),
+      async certifyProvisionally(requestPem) {
+        if (!context.membership().node.roles.includes('controller')) return null;
+        const { issueProvisional } = await import('../cluster/pki/x509/provisional.ts');
+        return await issueProvisional(home, context.membership(), requestPem, context.clock);
+      },
       workerDeps: async () =>
         (await import('./worker-deps.ts')).createWorkerDeps(home, context, deps.host, () =>
           local.controller ? ownControllerOf(local.controller, context.identity.nodeId) : undefined,

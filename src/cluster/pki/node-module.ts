@@ -9,6 +9,7 @@ import { type Certifier, NodeCertificate } from './node.ts';
 interface PkiDeps {
   /** Null if the controller runs on another machine. */
   controller(): Certifier | null;
+  certifyProvisionally(requestPem: string): Promise<string | null>;
   /** Null if this node has no control link. */
   link(): { readonly link: LinkClient; isConnected(): boolean } | null;
   controllers(): readonly ControllerAddress[];

@@ -63,6 +63,7 @@ async function setup(
   }
   // The fake has only the parts of the context that `NodeCertificate` uses.
   const certificate = new NodeCertificate(context as unknown as NodeContext, {
+    certifyProvisionally: async () => null,
     controller: () => (role === 'leader' ? { certify } : null),
     link: () => ({
       isConnected: true,

@@ -55,6 +55,8 @@ export interface Certifier {
 interface CertificateCallbacks {
   /** Returns the local controller, or null if it runs on another machine. */
   controller(): Certifier | null;
+  /** See `issueProvisional`. Resolves with null on a node that is not a controller. */
+  certifyProvisionally(requestPem: string): Promise<string | null>;
   /** Returns the control link, or null if this node has none. */
   link(): {
     readonly isConnected: boolean;
@@ -81,6 +83,7 @@ export class NodeCertificate {
   /** The current addresses and names, and the number of consecutive checks that have seen them. */
   #addressKey = '';
   #checkCount = 0;
+  #period: 'fresh' | 'due' | 'invalid' | null = null;
   #isStopped = false;
   #work: Promise<void> = Promise.resolve();
 
@@ -109,6 +112,7 @@ export class NodeCertificate {
     this.#cancelAddressCheck = this.#context.clock.after(addressCheckMs, () =>
       this.#checkAddresses(),
     );
+    this.#checkPeriod();
     // Skip the check if no controller is reachable, as just after a network change. Also skip it
     // while a CA rotation requires keeping the current certificate (see `follow`).
     const canRenew =
@@ -139,6 +143,15 @@ export class NodeCertificate {
         this.#addressKey = '';
       }
     });
+  }
+
+  /** Renews as soon as the certificate becomes due or invalid, as after a suspend or a step of the clock. */
+  #checkPeriod(): void {
+    const { membership, clock } = this.#context;
+    const [validity, before] = [validityOf(membership().certificate_pem), this.#period];
+    if (!isValidAt(validity, clock.wallNow())) this.#period = 'invalid';
+    else this.#period = renewalDue(validity, clock.wallNow()) ? 'due' : 'fresh';
+    if (before !== null && before !== this.#period) this.#checkAfter(0);
   }
 
   /**
@@ -237,8 +250,10 @@ export class NodeCertificate {
     const { certificate_pem: pem } = membership();
     const link = this.#callbacks.link();
     const mayBeRejected = isForSharedKey(pem) && link?.isConnected !== true;
-    if (mayBeRejected || !isValidAt(validityOf(pem), clock.wallNow()))
-      return await this.#certifyAtServer(request);
+    const isValid = isValidAt(validityOf(pem), clock.wallNow());
+    const provisional = !isValid && (await this.#callbacks.certifyProvisionally(request.csr_pem));
+    if (provisional) return provisional;
+    if (mayBeRejected || !isValid) return await this.#certifyAtServer(request);
     if (!link)
       throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller yet');
     return await link.renew({ ...request, addresses: [...addresses], https_port: ports.https });
@@ -267,7 +282,10 @@ export class NodeCertificate {
   #isUrgent(): boolean {
     const { membership, clock } = this.#context;
     const isValid = isValidAt(validityOf(membership().certificate_pem), clock.wallNow());
-    return !isValid || this.#isOutdated();
+    // At startup, the first check usually precedes the control link, so it cannot renew.
+    const isDue = renewalDue(validityOf(membership().certificate_pem), clock.wallNow());
+    const isController = membership().node.roles.includes('controller');
+    return !isValid || (isDue && isController) || this.#isOutdated();
   }
 
   /** Returns true if the certificate is for a shared key, or does not match the CA, name or trust. */

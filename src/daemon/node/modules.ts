@@ -32,6 +32,8 @@ export interface ControllerHandle extends Certifier {
 export interface NodeModulesDeps {
   /** Null if the controller runs on another machine. */
   controller(): ControllerHandle | null;
+  /** Resolves with null unless this node is a controller that has the CA key. */
+  certifyProvisionally(requestPem: string): Promise<string | null>;
   /** Loads the adapters that only a worker needs. */
   workerDeps(): Promise<WorkerAdapters>;
   /** Called when the node's certificate or its trusted CAs have changed. */
@@ -94,6 +96,7 @@ export function createNodeModules(
     onControllersChanged: deps.onControllersChanged,
   });
   const pki = pkiModule(context, {
+    certifyProvisionally: deps.certifyProvisionally,
     controller,
     controllers,
     link: () => worker?.controlLink ?? null,
