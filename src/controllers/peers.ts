@@ -105,6 +105,12 @@ export class Peers {
       if (this.#addressesOf(nodeId).length === 0) socket.destroy();
   }
 
+  /** Closes the connections to a controller, which TCP's backoff would otherwise stall long after an outage. */
+  disconnect(nodeId: string): void {
+    for (const [socket, id] of this.#sockets)
+      if (id === nodeId) socket.destroy(new Error('the other controller is unreachable'));
+  }
+
   close(): void {
     this.#isClosed = true;
     for (const socket of this.#sockets.keys()) socket.destroy(new Error('this node is stopping'));

@@ -73,7 +73,15 @@ export class Poller {
 
   async #poll(): Promise<number> {
     if (this.#channel === null || this.#channel.isClosed) {
-      await this.#fetchControllerSet().finally(this.#contacted.resolve);
+      const wasConnected = this.#channel !== null;
+      this.#channel = null;
+      try {
+        await this.#fetchControllerSet().finally(this.#contacted.resolve);
+      } catch (error) {
+        // Disconnect only once, because a peer with a new address may still be able to connect to this node.
+        if (wasConnected) this.#deps.peers.disconnect(this.#deps.peerId);
+        throw error;
+      }
       this.#channel = await this.#deps.peers.connect(this.#deps.peerId, pollIdleMs);
     }
     if (this.#isStopped) this.#channel.close();

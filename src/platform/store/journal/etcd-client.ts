@@ -11,6 +11,7 @@ export interface KeyValue {
   readonly key: string;
   readonly value?: string;
   readonly create_revision: string;
+  readonly lease?: string;
   /** How often the key has been written. */
   readonly version: string;
 }

@@ -67,6 +67,7 @@ export class EtcdJournal implements LeaderLease {
   readonly #etcd: EtcdClient;
   readonly #clock: Clock;
   #held: HeldLease | null = null;
+  #lastLeaseId: string | null = null;
 
   constructor(etcd: EtcdClient, clock: Clock) {
     this.#etcd = etcd;
@@ -83,6 +84,7 @@ export class EtcdJournal implements LeaderLease {
     const deadlineMs = Math.max(journalCallMs, durationMs);
     const grant = { TTL: Math.ceil(durationMs / 1000) };
     const { ID: leaseId } = await this.#etcd.call('lease/grant', grant, deadlineMs);
+    this.#lastLeaseId = leaseId;
     const transaction = {
       compare: [{ key: leaderKey, target: 'CREATE', create_revision: 0 }],
       success: [{ request_put: { key: leaderKey, value: base64(nodeId), lease: leaseId } }],
@@ -101,8 +103,7 @@ export class EtcdJournal implements LeaderLease {
     const { result } = await this.#etcd.call('lease/keepalive', { ID: leaseId }, durationMs);
     // etcd's leader renews a lease without a quorum, even while it is partitioned. The read needs
     // a quorum.
-    const isHeld =
-      Number(result?.TTL) > 0 && (await this.#holder(false, durationMs))?.epoch === epoch;
+    const isHeld = Number(result?.TTL) > 0 && (await this.#holder(durationMs))?.epoch === epoch;
     if (!isHeld && this.#held === held) this.#held = null;
     return this.#held === held;
   }
@@ -114,19 +115,26 @@ export class EtcdJournal implements LeaderLease {
   }
 
   holder(): Promise<LeaseHolder | null> {
-    return this.#holder(false, journalCallMs);
+    return this.#holder(journalCallMs);
   }
 
   /**
    * Whether the lease is free according to this member's copy, which may be stale. The read does not
    * depend on other members, so it cannot be lost in an election, and it can have a long deadline.
+   * Revokes a lease that this instance has given up, because etcd extends all leases after an outage.
    */
   async seemsFree(durationMs: number): Promise<boolean> {
-    return (await this.#holder(true, Math.max(journalCallMs, durationMs))) === null;
+    const range = { key: leaderKey, serializable: true };
+    const deadlineMs = Math.max(journalCallMs, durationMs);
+    const { kvs: [found] = [] } = await this.#etcd.call('kv/range', range, deadlineMs);
+    if (!found) return true;
+    if (this.#held !== null || found.lease !== this.#lastLeaseId) return false;
+    await this.#etcd.call('lease/revoke', { ID: found.lease }, releaseCallMs);
+    return true;
   }
 
-  async #holder(isLocal: boolean, deadlineMs: number): Promise<LeaseHolder | null> {
-    const range = { key: leaderKey, serializable: isLocal };
+  async #holder(deadlineMs: number): Promise<LeaseHolder | null> {
+    const range = { key: leaderKey };
     const { kvs: [found] = [] } = await this.#etcd.call('kv/range', range, deadlineMs);
     if (!found) return null;
     return { nodeId: bytesOf(found).toString(), epoch: Number(found.create_revision) };
