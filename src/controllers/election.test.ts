@@ -1,4 +1,4 @@
-/** Tests the transfer of the leader lease. tests/sim/failover.test.ts covers failures. */
+/** Tests the transfer and duration of the leader lease. tests/sim/failover.test.ts covers failures. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as settle } from 'node:timers/promises';
@@ -45,4 +45,70 @@ test('a successor gets a full lease duration to take over, even after a slow ste
   // The successor has failed to take over, so the old leader returns.
   await advance(500);
   assert.deepEqual([epoch, election.successorId], [2, null]);
+});
+
+/** Starts an election whose lease expires unless a renewal, which takes `delayMs`, arrives in time. */
+function startElection(stepDown = () => Promise.resolve()) {
+  const clock = new ManualClock();
+  const state = { delayMs: 0, untilMs: 0 };
+  const durations: number[] = [];
+  const election = new Election({
+    nodeId: 'own',
+    leaseMs,
+    clock,
+    log: { debug() {}, info() {}, warn() {}, error() {} },
+    lease: {
+      async acquire(_, durationMs) {
+        state.untilMs = clock.now() + durationMs;
+        return durations.push(durationMs);
+      },
+      async renew() {
+        await new Promise<void>((resolve) => clock.after(state.delayMs, resolve));
+        if (clock.now() >= state.untilMs) return false;
+        state.untilMs = clock.now() + (durations.at(-1) ?? 0);
+        return true;
+      },
+      async release() {
+        state.untilMs = 0;
+      },
+      holder: async () => null,
+    },
+    mayCampaign: () => true,
+    lead: async () => {},
+    stepDown,
+  });
+  async function advance(durationMs: number): Promise<void> {
+    for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += 250) {
+      clock.advance(250);
+      await settle();
+    }
+  }
+  election.start();
+  return { election, state, durations, advance };
+}
+
+test('an overloaded controller settles on a longer lease, and shortens it after the load', async () => {
+  const { election, state, durations, advance } = startElection();
+  state.delayMs = 4000;
+  await advance(700_000);
+  assert.deepEqual([durations, election.holdsLease], [[3000, 9000], true]);
+  state.delayMs = 0;
+  await advance(700_000);
+  assert.deepEqual([durations, election.holdsLease], [[3000, 9000, 3000], true]);
+});
+
+test('a sudden loss does not lengthen the lease', async () => {
+  const { state, durations, advance } = startElection();
+  await advance(10_000);
+  state.untilMs = 0;
+  await advance(10_000);
+  assert.deepEqual(durations, [3000, 3000]);
+});
+
+test('an urgent handover frees the lease although the controller never closes', async () => {
+  const { election, state, advance } = startElection(() => new Promise(() => {}));
+  await advance(1000);
+  await election.resignFor('other', true);
+  await advance(2 * leaseMs);
+  assert.deepEqual([state.untilMs, election.holdsLease, election.successorId], [0, false, null]);
 });

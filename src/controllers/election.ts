@@ -7,6 +7,9 @@
  * A renewal starts on schedule even if earlier ones are still pending. A lost request therefore
  * delays nothing, and a slow response still counts.
  *
+ * A controller that loses the lease through overload requests a longer one next time, so that elections end.
+ * After a calm period, it starts a new term with the configured lease.
+ *
  * Invariant: `holdsLease` counts from when a request was sent, so the lease expires here before
  * the storage engine gives it to another controller.
  */
@@ -20,6 +23,12 @@ const campaignIntervalMs = 200;
 /** Delay after a failed renewal. */
 const retryMs = 100;
 const renewalsPerLease = 4;
+const leaseGrowth = 3;
+/** The longest automatic lease. A failover must end before the leases of exclusive tasks do. */
+const grownLeaseMsMax = 15_000;
+/** A lease that is lost this soon after a slow renewal was lost through overload. */
+const overloadMs = 30_000;
+const calmMs = 600_000;
 
 export interface ElectionDeps {
   readonly nodeId: string;
@@ -38,6 +47,8 @@ export interface ElectionDeps {
 }
 
 interface Term {
+  readonly leaseMs: number;
+  readonly startMs: number;
   /** When the lease expires, on the monotonic clock. */
   validUntilMs: number;
   opening: Promise<void>;
@@ -51,11 +62,21 @@ export class Election {
   #term: Term | null = null;
   #waitUntilMs = 0;
   #successor: { readonly id: string; untilMs: number } | null = null;
+  /** The duration of the next lease that this controller requests. */
+  #nextLeaseMs: number;
+  #lastSlowMs = Number.NEGATIVE_INFINITY;
+  #lastHeldMs = Number.NEGATIVE_INFINITY;
   #isStopping = false;
   #failure: MusterError | null = null;
 
   constructor(deps: ElectionDeps) {
     this.#deps = deps;
+    this.#nextLeaseMs = deps.leaseMs;
+  }
+
+  /** When this controller last renewed the lease, on the monotonic clock. */
+  get lastHeldMs(): number {
+    return this.#lastHeldMs;
   }
 
   /** Whether this controller holds an unexpired leader lease, so that no other can be the leader. */
@@ -100,8 +121,7 @@ export class Election {
    * @param sentMs When the caller requested the lease.
    */
   startLeading(sentMs: number): void {
-    const validUntilMs = sentMs + this.#deps.leaseMs;
-    this.#term = { validUntilMs, opening: Promise.resolve(), ending: null };
+    this.#term = newTerm(sentMs, this.#deps.leaseMs);
     this.start();
   }
 
@@ -119,11 +139,14 @@ export class Election {
   /**
    * Resigns, and leaves the lease to the successor for one lease duration. That period starts when the lease
    * is free, because closing the controller can take longer than the period itself. Never rejects.
+   * @param successorId This controller's own id reopens the controller in a new term.
+   * @param isUrgent Frees the lease before the controller has closed, which may never happen on a hung disk.
    */
-  async resignFor(successorId: string): Promise<void> {
+  async resignFor(successorId: string, isUrgent = false): Promise<void> {
     const successor = { id: successorId, untilMs: Number.POSITIVE_INFINITY };
     this.#successor = successor;
-    await this.resign();
+    if (isUrgent && this.#term) void this.#end(this.#term, true);
+    else await this.resign();
     successor.untilMs = this.#deps.clock.now() + this.#deps.leaseMs;
   }
 
@@ -150,10 +173,25 @@ export class Election {
     return !this.#isStopping;
   }
 
+  #isCalm(): boolean {
+    return this.#deps.clock.now() - this.#lastSlowMs > calmMs;
+  }
+
+  /** Lengthens the next lease if renewals were slow before this term was lost, or if it hardly began. */
+  #adaptToLoss({ leaseMs, startMs }: Term): void {
+    const nowMs = this.#deps.clock.now();
+    const wasShort = this.#lastHeldMs < startMs + leaseMs;
+    if (!wasShort && nowMs - this.#lastSlowMs > overloadMs) return;
+    this.#lastSlowMs = nowMs;
+    this.#nextLeaseMs = Math.max(leaseMs, Math.min(leaseGrowth * leaseMs, grownLeaseMsMax));
+  }
+
   async #campaign(): Promise<number> {
-    const { clock, log, lease, leaseMs, nodeId, mayCampaign, lead } = this.#deps;
+    const { clock, log, lease, nodeId, mayCampaign, lead } = this.#deps;
     const sentMs = clock.now();
-    const isWaiting = sentMs < this.#waitUntilMs || this.successorId !== null;
+    if (this.#isCalm()) this.#nextLeaseMs = this.#deps.leaseMs;
+    const leaseMs = this.#nextLeaseMs;
+    const isWaiting = sentMs < this.#waitUntilMs || (this.successorId ?? nodeId) !== nodeId;
     if (!this.#isRunning() || isWaiting || !mayCampaign()) return campaignIntervalMs;
     const epoch = await lease.acquire(nodeId, leaseMs).catch(async (error: unknown) => {
       await this.#deps.repair?.(error);
@@ -161,8 +199,9 @@ export class Election {
     });
     if (epoch === null) return campaignIntervalMs;
     if (!this.#isRunning()) return await lease.release().then(() => campaignIntervalMs);
-    log.info('this controller is now the leader', { epoch });
-    const term: Term = { validUntilMs: sentMs + leaseMs, opening: Promise.resolve(), ending: null };
+    log.info('this controller is now the leader', { epoch, leaseMs });
+    this.endTransfer();
+    const term = newTerm(sentMs, leaseMs);
     this.#term = term;
     this.#failure = null;
     // Renewals continue while the controller opens, which takes seconds with a long queue.
@@ -183,6 +222,8 @@ export class Election {
       await term.ending;
       return campaignIntervalMs;
     }
+    if (term.leaseMs > leaseMs && term.ending === null && this.#isCalm())
+      void this.resignFor(this.#deps.nodeId);
     const intervalMs = leaseMs / renewalsPerLease;
     const dueMs = clock.now() + intervalMs;
     const { promise, resolve } = Promise.withResolvers<boolean | null>();
@@ -194,7 +235,8 @@ export class Election {
 
   /** Resolves with whether the lease was renewed. Never rejects. */
   async #renew(term: Term): Promise<boolean> {
-    const { clock, log, lease, leaseMs } = this.#deps;
+    const { clock, log, lease } = this.#deps;
+    const { leaseMs } = term;
     const sentMs = clock.now();
     const isHeld = await lease.renew().catch(() => null);
     if (term !== this.#term || term.isLost) return false;
@@ -202,14 +244,18 @@ export class Election {
       const lateMs = Math.round(clock.now() - term.validUntilMs);
       if (lateMs > 0 && term.ending === null)
         log.warn('the leader lease was renewed late', { lateMs });
+      if (lateMs + leaseMs > (this.#deps.leaseMs * 2) / 3) this.#lastSlowMs = clock.now();
+      this.#lastHeldMs = Math.max(this.#lastHeldMs, sentMs);
       term.validUntilMs = Math.max(term.validUntilMs, sentMs + leaseMs);
       return true;
     }
     // Keep trying for one more lease duration, because a late renewal that succeeds proves that the
     // lease never expired.
     if (isHeld === null && clock.now() < term.validUntilMs + leaseMs) return false;
-    if (term.ending === null) log.warn('this controller lost the leader lease', {});
-    term.isLost = true;
+    if (term.ending === null) {
+      log.warn('this controller lost the leader lease', {});
+      this.#adaptToLoss(term);
+    }
     void this.#end(term, true);
     return false;
   }
@@ -219,6 +265,7 @@ export class Election {
     const { lease, log, stepDown } = this.#deps;
     // If the request fails, the lease expires instead.
     const release = () => {
+      term.isLost = true;
       term.validUntilMs = 0;
       return lease.release().catch(() => {});
     };
@@ -235,4 +282,14 @@ export class Election {
     })();
     await term.ending;
   }
+}
+
+function newTerm(startMs: number, leaseMs: number): Term {
+  return {
+    leaseMs,
+    startMs,
+    validUntilMs: startMs + leaseMs,
+    opening: Promise.resolve(),
+    ending: null,
+  };
 }

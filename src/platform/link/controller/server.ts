@@ -24,6 +24,9 @@ import type { LinkSession, Links } from './links.ts';
 const registerTimeoutMs = 10_000;
 /** A peer is disconnected after this many rejected lines. */
 const badLinesMax = 100;
+/** How long messages wait for the leader lease. Closing the links would add handshakes to an overload. */
+const holdMsMax = 3000;
+const holdCheckMs = 50;
 
 /** A controller needs about half of this for a handshake and a registration (`bench/large-cluster.ts`). */
 const reconnectMsPerNode = 4;
@@ -88,6 +91,9 @@ export interface LinkServerDeps {
 export class LinkServer {
   readonly counters: LinkCounters = { ...zeroCounters };
   readonly #deps: LinkServerDeps;
+  /** The lines that wait for a late renewal of the leader lease. */
+  readonly #held = new Map<LineConnection, string>();
+  #cancelRelease = () => {};
   #sessionCount = 0;
 
   constructor(deps: LinkServerDeps) {
@@ -100,6 +106,7 @@ export class LinkServer {
 
   async stop(): Promise<void> {
     await this.#deps.listener.stop();
+    this.#cancelRelease();
   }
 
   #accept(connection: LineConnection): LineHandlers {
@@ -254,15 +261,32 @@ export class LinkServer {
   #send(connection: LineConnection, outgoing: OutgoingMessage): void {
     // Every outgoing message passes through here, including broadcasts.
     if (!this.#deps.links.maySend(connection.peerNodeId, outgoing.message_type)) return;
-    // Send nothing without the leader lease. An acknowledgement would renew the leases of the node's
-    // attempts, which a new leader may be starting elsewhere.
-    if (this.#deps.holdsLease?.() === false) return connection.close();
-    if (connection.backlogBytes > platformLimits.linkBacklogBytesMax) {
+    const held = this.#held.get(connection);
+    if (connection.backlogBytes + (held?.length ?? 0) > platformLimits.linkBacklogBytesMax) {
       this.counters.slow_peer += 1;
       return connection.close();
     }
     const { envelope, clock } = this.#deps;
-    connection.write(envelope.wrap(outgoing, connection.peerNodeId, clock.wallNow()).line);
+    const { line } = envelope.wrap(outgoing, connection.peerNodeId, clock.wallNow());
+    if (held === undefined && this.#deps.holdsLease?.() !== false) return connection.write(line);
+    // Send nothing without the leader lease. An acknowledgement would renew the leases of the node's
+    // attempts, which a new leader may be starting elsewhere.
+    if (this.#held.size === 0) this.#releaseHeld(clock.now() + holdMsMax);
+    this.#held.set(connection, (held ?? '') + line);
+  }
+
+  /** Sends the held messages once the lease is renewed, or closes their links at `endMs`. */
+  #releaseHeld(endMs: number): void {
+    const { clock, holdsLease } = this.#deps;
+    this.#cancelRelease = clock.after(holdCheckMs, () => {
+      if (!holdsLease?.() && clock.now() < endMs) return this.#releaseHeld(endMs);
+      const held = [...this.#held];
+      this.#held.clear();
+      for (const [connection, lines] of held) {
+        if (holdsLease?.()) connection.write(lines);
+        else connection.close();
+      }
+    });
   }
 }
 
