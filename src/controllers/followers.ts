@@ -31,6 +31,11 @@ export class Followers {
     return this.#ageMs(nodeId) < onlineMs;
   }
 
+  /** Whether the controller is online, and operations on its files do not hang. */
+  isResponsive(nodeId: string): boolean {
+    return this.isOnline(nodeId) && this.#latest.get(nodeId)?.report.diskFault !== 'stalled';
+  }
+
   /** @param own The leader's own keys and settings. */
   statusOf(nodeId: string, own: Pick<Report, 'keysDigest' | 'settings'>): ControllerStatus {
     const { report = null } = this.#latest.get(nodeId) ?? {};

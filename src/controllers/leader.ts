@@ -171,14 +171,15 @@ export class Leader {
     });
   }
 
+  canTakeOver(nodeId: string): boolean {
+    const { isVoter, isOnline, hasKeys, lagEntries, problem } = this.statusOf(nodeId);
+    const isCurrent = this.#deps.etcd === null || (lagEntries ?? Infinity) <= transferLagMax;
+    return isVoter && isOnline && hasKeys && problem === null && isCurrent;
+  }
+
   /** Resolves when the controller votes and has caught up. Rejects with UNAVAILABLE. */
   async prepareSuccessor(nodeId: string): Promise<void> {
-    const isReady = () => {
-      const { isVoter, isOnline, hasKeys, lagEntries, problem } = this.statusOf(nodeId);
-      return (
-        isVoter && isOnline && hasKeys && problem === null && (lagEntries ?? 0) <= transferLagMax
-      );
-    };
+    const isReady = () => this.canTakeOver(nodeId);
     this.#successorId = nodeId;
     if (this.statusOf(nodeId).isOnline && (await this.#until(isReady, transferMsMax))) return;
     this.#successorId = null;

@@ -9,6 +9,7 @@ import { operation, operationWithBody, type WithBody } from '../lib/rpc/operatio
 import { Count, nullable, Type, type Wire } from '../lib/schema.ts';
 import type { JournalPosition } from '../platform/store/ports.ts';
 import type { ControllerKeys } from './key-files.ts';
+import { diskFaults } from './model/fitness.ts';
 
 const Report = Type.Object({
   address: ControllerAddress,
@@ -21,6 +22,7 @@ const Report = Type.Object({
   /** Digests of the values of the settings that should be equal on all controllers. */
   settings: Type.Record(Type.String(), Type.String()),
   problem: nullable(Type.String({ maxLength: 1024 })),
+  diskFault: Type.Optional(nullable(Type.Enum([...diskFaults]))),
 });
 /** The state of the controller that polls. */
 export type Report = Wire<typeof Report>;

@@ -20,6 +20,7 @@ import { Mutex } from '../lib/mutex.ts';
 import { Notifier } from '../lib/notifier.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
+import { type Repeater, repeat } from '../lib/repeat.ts';
 import { RpcChannel } from '../lib/rpc/channel.ts';
 import { dispatchTo } from '../lib/rpc/operations.ts';
 import { pause } from '../lib/system/clock.ts';
@@ -34,9 +35,11 @@ import { EtcdReplication } from './etcd-replication.ts';
 import { collectFiles } from './files/collect.ts';
 import { fileHandlers, PeerFiles } from './files/peer-files.ts';
 import { ReplicatedBlobs, type ReplicatedBlobsDeps } from './files/replicated-blobs.ts';
+import { Fitness } from './fitness.ts';
 import { Followers } from './followers.ts';
 import { addKeys, digestOf, readKeys, removeOldAuthorities } from './key-files.ts';
 import { Leader } from './leader.ts';
+import { diskFaultTexts } from './model/fitness.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
 import {
   type ControllerStatus,
@@ -65,6 +68,7 @@ const leaderContactMs = pollWaitMs + 500;
 const resignDelayMs = 200;
 /** A promotion must wait for this long after the leader's last response. */
 const failoverMs = 10_000;
+const superviseMs = 500;
 const applyRetryMs = 2000;
 const leaderQueryMs = 5000;
 /** The idle timeout of incoming connections, which are idle while their follower installs a snapshot. */
@@ -118,6 +122,11 @@ export class ControllerRole implements Leadership {
   /** The number of task files that this node lacks, according to the leader's last update. */
   #missingFiles: number | null = null;
   #followProblem: string | null = null;
+  /** These two exist while there are several controllers. */
+  #fitness: Fitness | null = null;
+  #supervisor: Repeater | null = null;
+  #responsiveIds: readonly string[] = [];
+  #followsOutage = false;
 
   constructor(deps: RoleDeps) {
     const { store, clock, settings } = deps;
@@ -146,7 +155,7 @@ export class ControllerRole implements Leadership {
       peerFiles: new PeerFiles({ local: deps.blobs, clock, connect }),
       isFailoverAutomatic: this.#etcd === null,
       otherIds: () => this.#others().map(({ node_id: id }) => id),
-      isOnline: (nodeId) => this.#followers.isOnline(nodeId),
+      isOnline: (nodeId) => this.#followers.isResponsive(nodeId),
     };
     this.#settings = Object.fromEntries(
       Object.entries(settings).map(([key, value]) => [key, digestOf(value)]),
@@ -161,6 +170,11 @@ export class ControllerRole implements Leadership {
   /** Whether the controller needs connections to other machines in order to commit. */
   get isElected(): boolean {
     return this.#election !== null;
+  }
+
+  /** Whether the cluster had no leader for longer than a failover before this controller's term. */
+  get followsOutage(): boolean {
+    return this.#followsOutage;
   }
 
   /** A single controller is open when this resolves. With several, the election runs afterwards. */
@@ -191,6 +205,7 @@ export class ControllerRole implements Leadership {
   /** Connects to exactly the other controllers in the set. Calls must not overlap. */
   async onSetChanged(): Promise<void> {
     const ids = this.#isStopped ? [] : this.#others().map(({ node_id: id }) => id);
+    this.#setSupervised(ids.length > 0);
     this.peers.closeFormerControllers();
     this.#followers.forgetAllExcept(ids);
     this.#blobs?.repair.wake();
@@ -231,7 +246,11 @@ export class ControllerRole implements Leadership {
 
   statusOf(nodeId: string): ControllerStatus {
     if (nodeId !== this.#deps.nodeId) return this.#requireLeader().statusOf(nodeId);
-    return { ...leaderStatus, lagEntries: this.engine() === 'etcd' ? 0 : null };
+    return {
+      ...leaderStatus,
+      lagEntries: this.engine() === 'etcd' ? 0 : null,
+      problem: this.#diskProblem(),
+    };
   }
 
   fileStatus(): FileStatus {
@@ -331,6 +350,58 @@ export class ControllerRole implements Leadership {
     };
   }
 
+  #setSupervised(isSupervised: boolean): void {
+    const { home, clock, store, blobs } = this.#deps;
+    if (!isSupervised) {
+      this.#fitness?.stop();
+      void this.#supervisor?.stop();
+      this.#fitness = this.#supervisor = null;
+      return;
+    }
+    // The store rejects calls while it is closed for a snapshot.
+    const hasSpace = async () =>
+      !blobs.isDiskLow && ('lease' in store || (await store.hasFreeSpace().catch(() => true)));
+    this.#fitness ??= new Fitness(home, clock, hasSpace);
+    const step = () => this.#supervise().then(() => superviseMs);
+    this.#supervisor ??= repeat(clock, step, () => superviseMs);
+  }
+
+  /** Moves file transfers and the leadership away from a faulty disk, if there is a better one. */
+  async #supervise(): Promise<void> {
+    const ids = this.#others().map(({ node_id: id }) => id);
+    const responsive = ids.filter((id) => this.#followers.isResponsive(id));
+    if (responsive.length > 0) {
+      for (const id of this.#responsiveIds)
+        if (!responsive.includes(id)) this.#files.peerFiles.disconnect(id);
+      this.#responsiveIds = responsive;
+    }
+    const fault = this.#fitness?.fault;
+    const successorId = fault && this.#isOpen && ids.find((id) => this.#leader?.canTakeOver(id));
+    if (!successorId) return;
+    this.#deps.log.warn('this controller is unfit to lead, and hands over', {
+      problem: this.#diskProblem(),
+    });
+    if (fault === 'full') await this.#etcd?.moveEtcdLeader(successorId);
+    await this.#election?.resignFor(successorId, fault !== 'full');
+  }
+
+  #diskProblem(): string | null {
+    const fault = this.#fitness?.fault;
+    return fault ? diskFaultTexts[fault] : null;
+  }
+
+  #leaderlessMs(): number {
+    return (
+      this.#deps.clock.now() - Math.max(this.#lastUpdateMs, this.#election?.lastHeldMs ?? -Infinity)
+    );
+  }
+
+  /** An unfit controller leaves the lease to a healthy one, but is better than no leader. */
+  #defersToOthers(): boolean {
+    if (!this.#fitness?.fault || this.#leaderlessMs() > failoverMs) return false;
+    return this.#others().some(({ node_id: id }) => this.#followers.follower(id).isHealthy);
+  }
+
   #hasLeader(): boolean {
     return this.holdsLease || this.#deps.clock.now() - this.#lastUpdateMs < failoverMs;
   }
@@ -378,6 +449,7 @@ export class ControllerRole implements Leadership {
       lease: this.#lease,
       mayCampaign: () =>
         this.#etcd?.member.record !== null &&
+        !this.#defersToOthers() &&
         clock.now() - (this.#leaderContact?.atMs ?? -Infinity) > leaderContactMs,
       repair: async (error) => {
         if (!isOutOfSpace(error)) return;
@@ -416,6 +488,7 @@ export class ControllerRole implements Leadership {
   }
 
   async #lead(epoch: number): Promise<void> {
+    this.#followsOutage = this.#leaderlessMs() > failoverMs;
     // Forget the previous leader, or its next response would be taken as a resignation.
     this.#leaderContact = null;
     // Do not lead before the keys have arrived, or the controller would generate a new secrets key.
@@ -492,7 +565,12 @@ export class ControllerRole implements Leadership {
         hasEtcdMember: Boolean(this.#etcd?.member.record),
         isEtcdReady: this.#etcd?.member.isReady ?? false,
         settings: this.#settings,
-        problem: (this.#followProblem ?? this.#etcd?.member.problem)?.slice(0, 1024) ?? null,
+        diskFault: this.#fitness?.fault ?? null,
+        problem:
+          (this.#diskProblem() ?? this.#followProblem ?? this.#etcd?.member.problem)?.slice(
+            0,
+            1024,
+          ) ?? null,
       }),
       onResponse: async (report, { update, successorId }, snapshot) => {
         if (update) {

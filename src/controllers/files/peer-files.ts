@@ -139,13 +139,14 @@ export class PeerFiles {
     return false;
   }
 
-  /** Fails the calls in progress. Later calls open new connections. */
-  disconnect(): void {
-    for (const channel of this.#channels.values())
-      channel.then(
-        (open) => open.close(),
-        () => {},
-      );
+  /** Fails the calls in progress, to one controller or to all. Later calls open new connections. */
+  disconnect(nodeId?: string): void {
+    for (const [id, channel] of this.#channels)
+      if (id === (nodeId ?? id))
+        channel.then(
+          (open) => open.close(),
+          () => {},
+        );
   }
 
   #channel(nodeId: string): Promise<RpcChannel<FileOperations>> {

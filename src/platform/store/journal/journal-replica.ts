@@ -96,7 +96,7 @@ export class JournalReplica implements LeaderLease {
     if (!(await this.#journal.seemsFree(durationMs))) return null;
     return await this.#exclusive.run(async () => {
       // Catch up before acquiring as well, so that little of the lease is spent on it.
-      if (!(await this.#catchUp()) || !(await this.#store.hasFreeSpace())) return null;
+      if (!(await this.#catchUp())) return null;
       const epoch = await this.#journal.acquire(nodeId, durationMs);
       if (epoch === null || (await this.#catchUp().catch(() => false))) return epoch;
       await this.release();
