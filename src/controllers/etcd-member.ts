@@ -28,6 +28,11 @@ const dataName = 'data';
 /** The limit on relayed connections. It is far above what etcd keeps open to one peer. */
 const relayedConnectionsMax = 64;
 const restartMs = 1000;
+/** etcd's data counts as damaged after this many consecutive crashes, each within `crashMs` of the start. */
+const crashesMax = 3;
+const crashMs = 30_000;
+/** Limits how often the data is discarded, in case the crashes have another cause. */
+const discardIntervalMs = 3_600_000;
 const stopGraceMs = 1500;
 const readyCallMs = 10_000;
 /** etcd reconnects at once, so an unreachable peer is reported only after this delay. */
@@ -91,6 +96,8 @@ export class EtcdMember {
   #child: ChildProcess | null = null;
   #readyChild: ChildProcess | null = null;
   #exit: { readonly problem: string; readonly atMs: number } | null = null;
+  #crashCount = 0;
+  #discardedMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: EtcdMemberDeps) {
     this.#deps = deps;
@@ -165,7 +172,18 @@ export class EtcdMember {
     }
     this.#record = null;
     this.#exit = null;
+    this.#crashCount = 0;
     await rm(join(this.directory, dataName), { recursive: true, force: true });
+  }
+
+  /** Deletes a member that keeps crashing, so that the leader replaces it. There must be a leader. */
+  async discardIfDamaged(): Promise<void> {
+    const { clock, log } = this.#deps;
+    if (this.#crashCount < crashesMax || this.#child !== null) return;
+    if (clock.now() - this.#discardedMs < discardIntervalMs) return;
+    this.#discardedMs = clock.now();
+    log.warn('the etcd member is damaged, and will be replaced', { problem: this.problem });
+    await this.destroy();
   }
 
   /** Listens for etcd's connections to exactly these controllers. */
@@ -218,6 +236,7 @@ export class EtcdMember {
       stdio: ['pipe', 'ignore', 'pipe'],
     });
     this.#child = child;
+    const startMs = this.#deps.clock.now();
     let reason = '';
     createInterface({ input: child.stderr }).on('line', (line) => {
       reason = errorIn(line) ?? reason;
@@ -229,6 +248,10 @@ export class EtcdMember {
       void readiness.stop();
     });
     this.#child = null;
+    // etcd exits with 1 after a fatal error, and with 2 after a panic.
+    const isCrash =
+      (child.exitCode === 1 || child.exitCode === 2) && this.#deps.clock.now() - startMs < crashMs;
+    this.#crashCount = isCrash ? this.#crashCount + 1 : 0;
     return this.#supervisor === null
       ? 0
       : this.#exited(reason || 'it was killed, or removed from its cluster');

@@ -76,11 +76,10 @@ export class EtcdReplication {
     const { member, replica } = this;
     await Promise.all([member.load(), replica.load()]);
     const { record } = member;
-    if (
-      record &&
-      (record.generation !== generation || record.journalId !== replica.position?.journalId)
-    )
-      await member.destroy();
+    // A controller that has lost its store keeps its vote, which the others may need to elect a leader.
+    const awaitsSnapshot = replica.position === null && controllers.length > 1;
+    const isSameJournal = awaitsSnapshot || record?.journalId === replica.position?.journalId;
+    if (record && (record.generation !== generation || !isSameJournal)) await member.destroy();
     if (controllers.length === 1 && member.record === null) {
       await replica.end();
       return false;

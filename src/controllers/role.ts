@@ -93,6 +93,8 @@ export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adop
   /** @param epoch The epoch of the leader lease, or 0 without an election. */
   openController(epoch: number): Promise<void>;
   closeController(): Promise<void>;
+  /** Called repeatedly while the store is known to be damaged. */
+  onStoreDamaged(): void;
 }
 
 export class ControllerRole implements Leadership {
@@ -368,6 +370,8 @@ export class ControllerRole implements Leadership {
 
   /** Moves file transfers and the leadership away from a faulty disk, if there is a better one. */
   async #supervise(): Promise<void> {
+    const { store } = this.#deps;
+    if ('damage' in store && store.damage) this.#deps.onStoreDamaged();
     const ids = this.#others().map(({ node_id: id }) => id);
     const responsive = ids.filter((id) => this.#followers.isResponsive(id));
     if (responsive.length > 0) {
@@ -605,6 +609,8 @@ export class ControllerRole implements Leadership {
     this.#missingFiles = missingFiles;
     try {
       if (keys) await addKeys(home, keys);
+      // A leader exists, so a majority has the journal without this member.
+      if (journal && !this.#fitness?.fault) await this.#etcd?.member.discardIfDamaged();
       if (journal) await this.#etcd?.follow(report.position, journal, { generation, snapshot });
       if (keys) {
         // Only the controller writes this document.

@@ -283,6 +283,8 @@ export class LocalController {
 
   async #followSet(): Promise<void> {
     const { context, home } = this.#deps;
+    if (this.#store && 'damage' in this.#store && this.#store.damage)
+      await this.#discardStore(this.#store.damage);
     if (!context.membership().node.roles.includes('controller')) {
       if (this.#store || (await readAuthorityFiles(home)).length > 0) await this.#giveUpRole();
     } else if (this.#role) {
@@ -298,12 +300,12 @@ export class LocalController {
 
   /** Imports the controller's code dynamically, so that it uses no memory on other nodes. */
   async #takeUpRole(): Promise<void> {
-    const { home, context, openStore, later } = this.#deps;
+    const { home, context, later } = this.#deps;
     const { config } = context;
     const { ControllerRole } = await import('../controllers/role.ts');
     // Load the controller's code now, so that a failover does not wait for it.
     await importController();
-    this.#store ??= await openStore();
+    this.#store ??= await this.#openIntactStore();
     // Stop if the controller set has changed in the meantime. The handler for that change gives up the
     // role.
     if (!this.#noteServedSet()) return;
@@ -331,6 +333,7 @@ export class LocalController {
         return await openOwnExecutable({ home, clock: context.clock, env: process.env }, platform);
       },
       openController: (epoch) => this.#openController(epoch),
+      onStoreDamaged: () => this.#watcher?.wake(),
       closeController: () => this.#closeController(),
     });
     try {
@@ -339,6 +342,35 @@ export class LocalController {
       await this.#stopRole();
       throw error;
     }
+  }
+
+  /** Checks a replica now, because damage in a rarely read page would otherwise appear during a failover. */
+  async #openIntactStore(): Promise<ControllerStore> {
+    if (this.#knownSet().controllers.length === 1) return await this.#deps.openStore();
+    let store: ControllerStore | undefined;
+    try {
+      store = await this.#deps.openStore();
+      if ('verify' in store) await store.verify();
+      return store;
+    } catch (error) {
+      await store?.close();
+      const damage = toMusterError(error);
+      if (damage.reason?.code !== 'store_damaged') throw error;
+      if (await this.#discardStore(damage)) return await this.#deps.openStore();
+      throw (await import('../controllers/damaged-store.ts')).damagedVoterError(damage);
+    }
+  }
+
+  /** Stops the role and sets the store aside. Resolves with false if no other controller can replace it. */
+  async #discardStore({ details }: MusterError): Promise<boolean> {
+    const { home, context, storePath } = this.#deps;
+    const { isReplaceable, setAside } = await import('../controllers/damaged-store.ts');
+    if (storePath === null || !isReplaceable(home, this.#knownSet().controllers.length))
+      return false;
+    await this.#stopRole();
+    const fields = { details, damaged_file: await setAside(storePath) };
+    context.log.warn('the store is damaged, and will be copied from the leader', fields);
+    return true;
   }
 
   /** Also closes the store, because a replica stays bound to the role that followed with it. */

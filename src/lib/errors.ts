@@ -56,6 +56,7 @@ export const reasonCodes = [
   'invalid_field',
   'invalid_policy',
   'proxy_failed',
+  'store_damaged',
   'untrusted_node',
 ] as const;
 

@@ -138,8 +138,15 @@ export function fromSqliteError(error: unknown, path: string): MusterError {
   }
 }
 
-function damaged(path: string, extras: { details: string; cause: unknown }): MusterError {
+/** Reads the whole database, and throws if its structure is damaged. */
+export function checkStructure(database: DatabaseSync, path: string): void {
+  const found = database.prepare('pragma quick_check(1)').get()?.['quick_check'];
+  if (found !== 'ok') throw damaged(path, { details: String(found) });
+}
+
+function damaged(path: string, extras: { details: string; cause?: unknown }): MusterError {
   return new MusterError('INTERNAL', `the database file ${path} is damaged`, {
+    reason: { code: 'store_damaged' },
     ...extras,
     suggestion: 'stop Muster and restore the latest backup: muster restore BACKUP',
   });

@@ -10,7 +10,13 @@ import { evictableRows, takeEvictable } from '../rows.ts';
 import { backupDatabase } from './backup.ts';
 import { Ballast, diskFullAwareCommitter, retryOnDiskFull } from './ballast.ts';
 import { createCommitter, createWriter } from './commit.ts';
-import { fromSqliteError, isDeterministic, openDatabase, transact } from './database.ts';
+import {
+  checkStructure,
+  fromSqliteError,
+  isDeterministic,
+  openDatabase,
+  transact,
+} from './database.ts';
 import { migrate } from './migrate.ts';
 import { createQueries, type Queries } from './queries.ts';
 import type { ThreadOptions } from './thread-client.ts';
@@ -34,6 +40,7 @@ export interface Engine extends Queries {
   /** See `Replica.apply`. */
   apply(calls: readonly Call[]): JobArrayResult['failed'];
   hasFreeSpace(): boolean;
+  verify(): void;
   /** Other methods can run during a backup, but backups are serialised. */
   backup(path: string): Promise<void>;
   /** Waits for pending backups, then closes the database. */
@@ -85,6 +92,7 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Ballast): Engine
         return failed.map(serialised);
       },
       hasFreeSpace: () => reserve.ensure(),
+      verify: () => checkStructure(database, path),
       checkpoint,
       prunable: pruner.select,
       prune: (retention) => {

@@ -50,6 +50,10 @@ export interface Replica extends Store, ObservableCommits {
   apply(calls: readonly Call[]): Promise<readonly FailedCall[]>;
   /** Whether the disk has enough free space for new tasks. */
   hasFreeSpace(): Promise<boolean>;
+  /** Reads the whole file. Rejects with the reason `store_damaged`. */
+  verify(): Promise<void>;
+  /** The first error since the store was opened that showed the file to be damaged. */
+  readonly damage: MusterError | null;
 }
 
 /**
@@ -187,6 +191,14 @@ class SqliteStore implements Replica {
 
   async hasFreeSpace(): Promise<boolean> {
     return await this.#open().thread.call('hasFreeSpace');
+  }
+
+  async verify(): Promise<void> {
+    await this.#open().thread.call('verify');
+  }
+
+  get damage(): MusterError | null {
+    return this.#running?.thread.damage ?? null;
   }
 
   async backup(path: string): Promise<void> {

@@ -33,6 +33,8 @@ type MethodsOf<Engine> = { readonly [Name in keyof Engine]: (...args: never[]) =
 
 /** Calls the methods of a database engine that runs in a worker thread. */
 export class ThreadClient<Engine extends MethodsOf<Engine>> {
+  /** The first error that showed the database to be damaged. */
+  damage: MusterError | null = null;
   readonly #worker: Worker;
   readonly #pending = new Map<number, PendingRequest>();
   #onDeath: () => void;
@@ -90,8 +92,10 @@ export class ThreadClient<Engine extends MethodsOf<Engine>> {
   #settle(reply: ThreadReply): void {
     const pending = this.#pending.get(reply.id);
     this.#pending.delete(reply.id);
-    if ('error' in reply) pending?.reject(fromErrorData(reply.error));
-    else pending?.resolve(reply.result);
+    if (!('error' in reply)) return pending?.resolve(reply.result);
+    const error = fromErrorData(reply.error);
+    if (error.reason?.code === 'store_damaged') this.damage ??= error;
+    pending?.reject(error);
   }
 
   #die(cause: unknown): void {

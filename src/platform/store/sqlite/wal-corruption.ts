@@ -15,6 +15,7 @@ export function checkWalIntegrity(database: string): void {
   const lost = transactionsAfterCorruption(database);
   if (lost === 0) return;
   throw new MusterError('INVALID_CONFIG', 'the write-ahead log of the store is damaged', {
+    reason: { code: 'store_damaged' },
     details: `${database}-wal: at least ${lost} committed transactions follow the damaged part`,
     suggestion:
       'restore the latest backup: muster restore BACKUP; or discard these transactions: muster up --accept-loss',
