@@ -13,6 +13,7 @@ import { createArchiver } from '../controllers/backups/archiver.ts';
 import { secretsDirectory } from '../controllers/backups/backup.ts';
 import type { BackupSettings } from '../controllers/backups/controller.ts';
 import type { ControllerRole } from '../controllers/role.ts';
+import type { JoinAnswer } from '../domain/cluster/join-messages.ts';
 import { acmeIssuerOf } from '../gateway/acme-issuer.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
 import { MdnsResponder } from '../gateway/mdns-responder.ts';
@@ -108,7 +109,7 @@ export async function openControllerDeps(
       store,
       filesBytesMax: sizeSetting(config, 'backups.files_max'),
     }),
-    backupSettings: backupSettings(home, config, membership().cluster.id),
+    backupSettings: backupSettings(home, config, membership()),
     imageByDigest: async (name, login) =>
       name === undefined ? null : await host.registries.nameByDigest(name, login),
     lanProbe: {
@@ -165,13 +166,18 @@ export async function openControllerDeps(
   };
 }
 
-function backupSettings(home: string, config: Config, clusterId: string): BackupSettings {
+function backupSettings(
+  home: string,
+  config: Config,
+  { cluster, node }: JoinAnswer,
+): BackupSettings {
   const { text: path } = config['backups.directory'];
-  const options = { clusterId, config, isCreated: false };
+  const options = { clusterId: cluster.id, config, isCreated: false };
   return {
     isEnabled: textOf(config, 'backups.enabled') === 'on',
     intervalMs: Math.max(1000, parseDuration(textOf(config, 'backups.interval'))),
-    node: config['backups.node'].text,
+    // The chosen worker may have become the leader, whose backups belong on another machine.
+    node: config['backups.node'].text === node.name ? null : config['backups.node'].text,
     directory:
       path === null ? null : new ArchiveDirectory({ ...options, path: resolve(home, path) }),
   };

@@ -72,7 +72,6 @@ async function setUp(context: TestContext) {
     backupSettings: { isEnabled: true, intervalMs, node: null, directory },
     secretBox: await openSecretBox(join(home, 'secrets')),
     links: new Links({ clock, boot: 'ab', peerOf: () => undefined }),
-    isNeeded: () => true,
     trustedWorkers: () => [],
     neededFiles: () => new Set(blobs),
     caFingerprint: () => caFingerprint,

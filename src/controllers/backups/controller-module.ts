@@ -1,23 +1,18 @@
 /** Controller module for automatic backups. */
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { Leadership } from '../ports.ts';
 import { backups as backupEndpoints, recoveryKey } from './api.ts';
 import { Backups, type BackupsDeps, backupOperations } from './controller.ts';
 
-export interface BackupsAdapters
-  extends Pick<BackupsDeps, 'archiver' | 'backupSettings' | 'secretBox'> {
-  readonly leadership: Leadership;
-}
+export type BackupsAdapters = Pick<BackupsDeps, 'archiver' | 'backupSettings' | 'secretBox'>;
 
 export function backupsModule(
   context: ControllerContext & BackupsAdapters,
   deps: Pick<BackupsDeps, 'links' | 'trustedWorkers' | 'neededFiles' | 'caFingerprint'>,
 ) {
-  const { leadership, store } = context;
+  const { store } = context;
   const backups = new Backups({
     ...context,
     ...deps,
-    isNeeded: () => leadership.knownSet().controllers.length === 1,
   });
   const module: ControllerModule = {
     start: () => backups.start(),

@@ -1,4 +1,4 @@
-/** Schedules the automatic backups of a single controller, and holds the recovery key. */
+/** Schedules the automatic backups of the cluster, and holds the recovery key. */
 
 import type { Readable } from 'node:stream';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
@@ -52,8 +52,6 @@ export interface BackupsDeps
   readonly backupSettings: BackupSettings;
   readonly secretBox: SecretBox;
   readonly links: Links;
-  /** Whether the cluster's state exists only on this machine. */
-  isNeeded(): boolean;
   /** The other trusted workers, whether or not they are connected, longest-standing first. */
   trustedWorkers(): readonly NodeRecord[];
   neededFiles(): ReadonlySet<string>;
@@ -233,7 +231,6 @@ export class Backups {
 
   #inactiveState(): BackupState | null {
     const { backupSettings: settings } = this.#deps;
-    if (!this.#deps.isNeeded()) return 'not_needed';
     if (!settings.isEnabled) return 'off';
     const isConfigured = settings.directory !== null || settings.node !== null;
     return isConfigured || this.#workers().length > 0 ? null : 'no_destination';

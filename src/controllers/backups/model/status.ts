@@ -2,10 +2,10 @@
 import { Type, type Wire } from '../../../lib/schema.ts';
 
 export const BackupState = Type.Enum(
-  ['ok', 'pending', 'stale', 'missing', 'no_destination', 'not_needed', 'off'],
+  ['ok', 'pending', 'stale', 'missing', 'no_destination', 'off'],
   {
     description:
-      'pending: the first backup is not due yet; no_destination: there is neither a trusted worker nor a configured directory; not_needed: the cluster has several controllers',
+      'pending: the first backup is not due yet; no_destination: there is neither a trusted worker nor a configured directory',
   },
 );
 export type BackupState = Wire<typeof BackupState>;
@@ -66,8 +66,6 @@ export function backupSummary({ state, problem, newest }: Described): string {
     stale: `the newest backup is stale (${latest}): ${problem}`,
     missing: `there is no backup: ${problem}`,
     no_destination: 'no automatic backups; add a trusted worker, or set backups.directory',
-    not_needed:
-      'no automatic backups with several controllers; to save the CA and secrets keys, run: muster backup DIRECTORY',
     off: 'automatic backups are turned off',
   };
   return summaries[state];

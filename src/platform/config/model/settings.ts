@@ -278,7 +278,7 @@ const table = [
     key: 'backups.enabled',
     kind: { oneOf: ['on', 'off'] },
     default: 'on',
-    description: 'whether a single controller creates encrypted backups automatically',
+    description: 'whether the controller creates encrypted backups automatically',
   },
   {
     key: 'backups.interval',
