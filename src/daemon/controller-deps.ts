@@ -143,6 +143,7 @@ export async function openControllerDeps(
     },
     address: () => controllerAddressOf(context),
     leadership: role,
+    followsOutage: role.followsOutage,
     nameResponder: (options) =>
       new MdnsResponder({ ...options, clock, bind: textOf(config, 'bind'), random: Math.random }),
     holdsLease: () => role.holdsLease,

@@ -174,9 +174,10 @@ export class Dispatcher {
     enrolledNodes: readonly EnrolledNode[],
     tasks: readonly TaskRecord[],
     votes?: ReadonlyMap<string, readonly Vote[]>,
+    followsOutage = false,
   ): readonly ImmediateEvent[] {
     for (const enrolled of enrolledNodes) this.#nodes.add(at, enrolled, false);
-    this.#peers.start(at.nowMs);
+    this.#peers.start(at.nowMs, followsOutage);
     for (const record of tasks) {
       const task = this.#tasks.restore(at, record, votes?.get(record.id));
       if (task.isPlaced) this.#restorePlaced(at, task);

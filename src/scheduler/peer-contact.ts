@@ -16,6 +16,7 @@ export class PeerContact {
   #recoveredMs = Number.NEGATIVE_INFINITY;
   /** Whether the next contact may change a result of `holdUntilMs`. */
   #isContactAwaited = false;
+  #followsOutage = false;
 
   /** @param ownNodeId The node on the controller's machine, whose link needs no network. */
   constructor(timing: Timing, ownNodeId: string | null) {
@@ -23,9 +24,13 @@ export class PeerContact {
     this.#ownNodeId = ownNodeId;
   }
 
-  /** Call when the controller starts, so that the time before does not count as an outage. */
-  start(nowMs: number): void {
+  /**
+   * Call when the controller starts.
+   * @param followsOutage Whether the controllers could not elect a leader for some time before.
+   */
+  start(nowMs: number, followsOutage: boolean): void {
     this.#lastContactMs = nowMs;
+    this.#followsOutage = followsOutage;
   }
 
   /** Records a heartbeat or registration. Returns true if `holdUntilMs` may have changed. */
@@ -54,7 +59,11 @@ export class PeerContact {
       this.#isContactAwaited = true;
       return limitMs;
     }
-    if (this.#recoveredMs <= node.lastContactMs) return Number.NEGATIVE_INFINITY;
+    if (this.#recoveredMs <= node.lastContactMs) {
+      if (node.hasRegistered) return Number.NEGATIVE_INFINITY;
+      // Gossip's verdict may be from the fault that caused the election.
+      return node.lastContactMs + (this.#followsOutage ? reconnectMs : node.silentMs);
+    }
     // After an outage, the nodes reconnect one by one, each at the end of its own backoff.
     return Math.min(this.#recoveredMs, limitMs) + reconnectMs;
   }

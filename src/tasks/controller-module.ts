@@ -51,6 +51,8 @@ export interface TasksAdapters {
   /** Absolute path of the directory that buffers the standard input of tasks. */
   readonly stdinDirectory: string;
   readonly ownProcess: ProcessMonitor;
+  /** Whether the cluster had no leader for longer than a failover before this controller opened. */
+  readonly followsOutage?: boolean;
 }
 
 type Context = ControllerContext & TasksAdapters;
@@ -108,7 +110,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
   const module: ControllerModule = {
     async start() {
       queue.setAccountLimits(users.limits());
-      await queue.start();
+      await queue.start(context.followsOutage);
       const isInUse =
         (await store.documents('nodes')).length > 1 ||
         [...queue.dispatcher.activeTasks()].length > 0;

@@ -223,14 +223,16 @@ export class Queue implements NodeTracker {
   }
 
   /** Restores the active tasks from the store. The node directory must have started. */
-  async start(): Promise<void> {
+  async start(followsOutage = false): Promise<void> {
     const tasks = await this.#store.activeTasks();
     const votes = new Map<string, readonly Vote[]>();
     for (const { id, attempt, spec } of tasks) {
       if (spec.verify !== undefined && attempt > 0)
         votes.set(id, openVotes(await this.#store.attempts(id), spec.verify));
     }
-    this.#observe(this.#dispatcher.restore(this.#moment(), this.#nodes.records(), tasks, votes));
+    this.#observe(
+      this.#dispatcher.restore(this.#moment(), this.#nodes.records(), tasks, votes, followsOutage),
+    );
     this.#loop.start();
     await this.#reportFinishedDependencies([...this.dispatcher.activeTasks()]);
   }
