@@ -251,6 +251,10 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) => {
           node.isAsleep ||= node.id === input.nodeId;
         });
+      case 'lease_expired':
+        return this.#applyEvidence(at, (node) => {
+          if (node.id === input.nodeId && !node.hasRegistered) node.leaseUntilMs = input.atMs;
+        });
       case 'beacons':
         return this.#applyEvidence(at, (node) => {
           node.isBeaconReceived = input.nodeIds.has(node.id);

@@ -34,6 +34,8 @@ export type NodeInput =
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
   /** The node is about to suspend, or was asleep when the controller started. */
   | { readonly type: 'asleep'; readonly nodeId: string }
+  /** Replaces the estimate of when the lease from a previous leader expired. `atMs` is monotonic. */
+  | { readonly type: 'lease_expired'; readonly nodeId: string; readonly atMs: number }
   /** The result of a ping on a node's control link. Null means that it was not acknowledged. */
   | { readonly type: 'ping'; readonly nodeId: string; readonly roundTripMs: number | null }
   /** A node's verified statement of its state. Null means that it sent none, or an invalid one. */

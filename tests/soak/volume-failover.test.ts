@@ -119,9 +119,7 @@ describe('automatic failover', () => {
         await restart(source);
         [source, standby] = [standby, source];
         assert.ok(found >= acknowledged, `${found} of ${acknowledged} rows`);
-        if (victim === 'the source') checkRecovery(t, 'volume failover', elapsedMs);
-        else if (victim === 'the source and leader')
-          checkRecovery(t, 'volume failover with the leader', elapsedMs);
+        if (victim.startsWith('the source')) checkRecovery(t, 'volume failover', elapsedMs);
         else t.diagnostic(`recovery took ${(elapsedMs / 1000).toFixed(1)} s`);
       });
     }

@@ -17,10 +17,6 @@ const promises = {
     /substitutes for its replicas within (\d+) seconds/,
   ],
   'volume failover': ['guides/replication.md', /responds again within (\d+) seconds/],
-  'volume failover with the leader': [
-    'guides/replication.md',
-    /or (\d+) seconds if the node was also the leader/,
-  ],
   'task rescheduling': ['concepts/scheduling.md', /Until its lease expires \((\d+) seconds\)/],
 } as const;
 

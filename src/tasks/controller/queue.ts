@@ -237,6 +237,11 @@ export class Queue implements NodeTracker {
     await this.#reportFinishedDependencies([...this.dispatcher.activeTasks()]);
   }
 
+  /** Reports when the lease of a node expired, if the node has never registered with this leader. */
+  leaseExpired(nodeId: string, atMs: number): void {
+    this.#input({ type: 'lease_expired', nodeId, atMs });
+  }
+
   /** Reports to the dispatcher the dependencies of these tasks that have already finished. */
   async #reportFinishedDependencies(tasks: readonly Readonly<TaskRecord>[]): Promise<void> {
     const waiting = tasks.filter(({ state, attempt }) => state === 'pending' && attempt === 0);

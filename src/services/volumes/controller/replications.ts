@@ -504,12 +504,20 @@ export class VolumeReplications {
     if (!to?.online) return undefined;
     const isOpen = mayPromote && !to.draining && to.closedReason === null;
     if (!from?.online) {
+      // The scheduler does not know how long a previous leader's lease was, and assumes a longer one.
+      const scheduledMs =
+        from?.hasRegistered === false && record.leaseMs
+          ? from.lastContactMs + record.leaseMs
+          : from?.leaseUntilMs;
       // The scheduler forgets a removed node only after the leases of its attempts have expired.
-      const untilMs = Math.max(from?.leaseUntilMs ?? 0, this.#startedMs + (record.leaseMs ?? 0));
+      const untilMs = Math.max(scheduledMs ?? 0, this.#startedMs + (record.leaseMs ?? 0));
       const hasExpired = clock.now() >= untilMs + defaultTiming.exclusiveMarginMs;
       if (record.failover === 'manual' || !hasExpired || !isOpen) return undefined;
       const refusal = failoverRefusal(record, clock.wallNow());
-      if (refusal === null) return this.#startPromotion(record, 'automatic').ended;
+      if (refusal === null) {
+        this.#deps.queue.leaseExpired(fromId, untilMs);
+        return this.#startPromotion(record, 'automatic').ended;
+      }
       return this.#update(id, {
         error: `no automatic failover, because ${refusal}; see muster volumes promote ${anchor.name}`,
       });
