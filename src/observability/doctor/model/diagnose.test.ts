@@ -374,3 +374,14 @@ test('Windows and macOS get none of the checks that apply only to Linux', () => 
   assert.deepEqual(problems({ outbound: 'setting' }), ['isolation note']);
   assert.deepEqual(problems({}), ['isolation note', 'clusters warning']);
 });
+
+test('without NTP, a clock that the other nodes contradict is reported as the cause', () => {
+  const https = { port: 7443, problem: 'certificate verification failed', clockAheadMs: 3 * day };
+  const ahead = { ...peer, servers: { https } };
+  const clock = { now: now - 3 * day, responses: [] };
+  const facts = { clock, network: { peers: [ahead, ahead] } };
+  assert.match(verdict(findingFor('clock', facts)), /^blocker: .* behind the other nodes/);
+  assert.match(verdict(findingFor('certificate', facts)), /the local clock is behind$/);
+  assert.match(verdict(findingFor('peer:nas', facts)), /ahead of the local clock/);
+  assert.equal(findingFor('clock', { clock, network: { peers: [ahead] } }).level, 'ok');
+});

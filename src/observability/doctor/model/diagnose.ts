@@ -41,7 +41,7 @@ export function diagnose({
     ...diagnoseMachine({ machine, selfTest, inboundPorts }).filter(
       ({ check }) => check !== irrelevant,
     ),
-    ...diagnoseClock(clock),
+    ...diagnoseClock(clock, network.peers),
     ...diagnoseReach(outbound, machine, network),
     ...(controllers ? diagnoseControllers(controllers) : []),
     ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
@@ -118,8 +118,24 @@ const driftBlockerMs = 10 * 60_000;
 const driftWarningMs = 1000;
 
 /** Checks the clock offset and the validity period of the node certificate. */
-function diagnoseClock(clock: ClockFacts): readonly Finding[] {
+function diagnoseClock(facts: ClockFacts, peers: readonly PeerFacts[]): readonly Finding[] {
+  const clock = facts.responses.length > 0 ? facts : { ...facts, responses: timeOfPeers(peers) };
   return [driftFinding(clock), ...certificateFinding(clock)];
+}
+
+/** Stands in for an NTP response if most of the machines, including this one, contradict the local clock. */
+function timeOfPeers(peers: readonly PeerFacts[]): ClockFacts['responses'] {
+  const offsets = [0, ...peers.flatMap((peer) => clockAheadMsOf(peer) ?? [])];
+  const offsetMs = offsets.toSorted((a, b) => a - b)[offsets.length >> 1] ?? 0;
+  const agreeing = offsets.filter((each) => Math.abs(each - offsetMs) < clockWarningMs);
+  if (Math.abs(offsetMs) < clockWarningMs || agreeing.length <= offsets.length / 2) return [];
+  return [{ server: 'the other nodes', offsetMs, roundTripMs: 0 }];
+}
+
+function clockAheadMsOf({ servers }: PeerFacts): number | null {
+  return (
+    Object.values(servers).find(({ clockAheadMs }) => clockAheadMs !== null)?.clockAheadMs ?? null
+  );
 }
 
 function driftFinding({ responses: answers, unresponsiveServers }: ClockFacts): Finding {
@@ -141,7 +157,7 @@ function driftFinding({ responses: answers, unresponsiveServers }: ClockFacts): 
   const way = best.offsetMs > 0 ? 'behind' : 'ahead of';
   const details = answers.map(
     ({ server, offsetMs, roundTripMs }) =>
-      `${server}: ${offsetMs.toFixed(1)} ms, round trip ${roundTripMs.toFixed(1)} ms`,
+      `${server}: ${offsetMs.toFixed(1)} ms${roundTripMs ? `, round trip ${roundTripMs.toFixed(1)} ms` : ''}`,
   );
   if (offMs < driftWarningMs) {
     return ok('clock', `the clock is ${offMs.toFixed(0)} ms ${way} ${best.server}`, details);
@@ -483,11 +499,10 @@ function diagnosePeer(peer: PeerFacts): Finding {
       'allow inbound 7946/udp and 7946/tcp in the firewall on this machine',
     );
   }
-  return (
-    closedPortFinding(peer, check) ??
-    peerClockFinding(peer, check) ??
-    healthyPeerFinding(peer, check)
-  );
+  // A large offset also fails the verification of certificates, so it comes first.
+  const offset = peerClockFinding(peer, check);
+  if (offset?.level === 'blocker') return offset;
+  return closedPortFinding(peer, check) ?? offset ?? healthyPeerFinding(peer, check);
 }
 
 function unresponsivePeerFinding(
@@ -547,9 +562,9 @@ function closedPortFinding({ name, host, servers }: PeerFacts, check: string): F
   return undefined;
 }
 
-function peerClockFinding({ name, host, servers }: PeerFacts, check: string): Finding | undefined {
-  const aheadMs =
-    Object.values(servers).find((portName) => portName.clockAheadMs !== null)?.clockAheadMs ?? 0;
+function peerClockFinding(peer: PeerFacts, check: string): Finding | undefined {
+  const { name, host } = peer;
+  const aheadMs = clockAheadMsOf(peer) ?? 0;
   if (Math.abs(aheadMs) < clockWarningMs) return undefined;
   const level = Math.abs(aheadMs) >= clockBlockerMs ? 'blocker' : 'warning';
   const way = aheadMs > 0 ? 'ahead of' : 'behind';
