@@ -2,6 +2,7 @@
 import type { Clock } from '../lib/ports/clock.ts';
 import type { EtcdReplication, Follower } from './etcd-replication.ts';
 import { type ControllerStatus, etcdStartingProblem } from './model/overview.ts';
+import { isShared } from './model/shared-settings.ts';
 import { pollWaitMs, type Report } from './peer-operations.ts';
 
 const onlineMs = 3 * pollWaitMs;
@@ -40,7 +41,9 @@ export class Followers {
   statusOf(nodeId: string, own: Pick<Report, 'keysDigest' | 'settings'>): ControllerStatus {
     const { report = null } = this.#latest.get(nodeId) ?? {};
     const isDifferent = (key: string) =>
-      report !== null && report.settings[key] !== own.settings[key];
+      report !== null &&
+      !(report.sharedSettings && isShared(key)) &&
+      report.settings[key] !== own.settings[key];
     const isStarting = this.#etcd?.isVoter(nodeId) && report?.isEtcdReady === false;
     return {
       version: report?.version ?? null,

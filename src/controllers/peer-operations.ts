@@ -10,6 +10,7 @@ import { Count, nullable, Type, type Wire } from '../lib/schema.ts';
 import type { JournalPosition } from '../platform/store/ports.ts';
 import type { ControllerKeys } from './key-files.ts';
 import { diskFaults } from './model/fitness.ts';
+import { SettingValues } from './model/shared-settings.ts';
 
 const Report = Type.Object({
   address: ControllerAddress,
@@ -22,6 +23,8 @@ const Report = Type.Object({
   /** Digests of the values of the settings that should be equal on all controllers. */
   settings: Type.Record(Type.String(), Type.String()),
   problem: nullable(Type.String({ maxLength: 1024 })),
+  /** The cluster-wide settings in this controller's own configuration. */
+  sharedSettings: Type.Optional(SettingValues),
   diskFault: Type.Optional(nullable(Type.Enum([...diskFaults]))),
 });
 /** The state of the controller that polls. */

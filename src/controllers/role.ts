@@ -30,6 +30,12 @@ import { isOutOfSpace, notLeaderError } from '../platform/store/journal/etcd-jou
 import type { LeaderLease, SharedStore } from '../platform/store/ports.ts';
 import type { Replica } from '../platform/store/sqlite/store.ts';
 import type { LocalBlobs } from '../storage/ports/blobs.ts';
+import {
+  ClusterSettings,
+  type ClusterSettingsDeps,
+  readOwnSettings,
+  type SettingsSource,
+} from './cluster-settings.ts';
 import { Election } from './election.ts';
 import { EtcdReplication } from './etcd-replication.ts';
 import { collectFiles } from './files/collect.ts';
@@ -48,6 +54,7 @@ import {
   type StoreEngine,
 } from './model/overview.ts';
 import { peerProtocols } from './model/peer-protocols.ts';
+import type { SettingValues } from './model/shared-settings.ts';
 import {
   type FileOperations,
   type LeaderUpdate,
@@ -68,6 +75,8 @@ const leaderContactMs = pollWaitMs + 500;
 const resignDelayMs = 200;
 /** A promotion must wait for this long after the leader's last response. */
 const failoverMs = 10_000;
+/** New settings wait this long after a controller was added, so that its request gets a response. */
+const joinMs = 45_000;
 const superviseMs = 500;
 const applyRetryMs = 2000;
 const leaderQueryMs = 5000;
@@ -84,6 +93,7 @@ export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adop
   readonly leaseMs: number;
   /** The values of the settings that should be equal on all controllers. */
   readonly settings: Readonly<Record<string, unknown>>;
+  readonly localSettings: SettingsSource;
   readonly clock: Clock;
   readonly log: Log;
   address(): ControllerAddress;
@@ -124,11 +134,15 @@ export class ControllerRole implements Leadership {
   /** The number of task files that this node lacks, according to the leader's last update. */
   #missingFiles: number | null = null;
   #followProblem: string | null = null;
-  /** These two exist while there are several controllers. */
+  /** The check and the loops exist while there are several controllers. */
   #fitness: Fitness | null = null;
   #supervisor: Repeater | null = null;
   #responsiveIds: readonly string[] = [];
   #followsOutage = false;
+  #grownMs = Number.NEGATIVE_INFINITY;
+  #ownSettings: SettingValues | undefined;
+  #clusterSettings: ClusterSettings | null = null;
+  #settingsLoop: Repeater | null = null;
 
   constructor(deps: RoleDeps) {
     const { store, clock, settings } = deps;
@@ -181,6 +195,11 @@ export class ControllerRole implements Leadership {
 
   /** A single controller is open when this resolves. With several, the election runs afterwards. */
   async start(): Promise<void> {
+    this.#ownSettings = await readOwnSettings(this.#deps.localSettings).catch((error: unknown) => {
+      const { message: problem, details } = toMusterError(error);
+      this.#deps.log.error("cannot read this controller's settings", { problem, details });
+      return undefined;
+    });
     const set = this.#deps.knownSet();
     if (this.#etcd && !(await this.#etcd.start(set))) return await this.#deps.openController(0);
     const election = this.#newElection();
@@ -247,9 +266,12 @@ export class ControllerRole implements Leadership {
   }
 
   statusOf(nodeId: string): ControllerStatus {
-    if (nodeId !== this.#deps.nodeId) return this.#requireLeader().statusOf(nodeId);
+    const settingsProblem = this.#clusterSettings?.problemOf(nodeId) ?? null;
+    if (nodeId !== this.#deps.nodeId)
+      return { ...this.#requireLeader().statusOf(nodeId), settingsProblem };
     return {
       ...leaderStatus,
+      settingsProblem,
       lagEntries: this.engine() === 'etcd' ? 0 : null,
       problem: this.#diskProblem(),
     };
@@ -258,6 +280,23 @@ export class ControllerRole implements Leadership {
   fileStatus(): FileStatus {
     if (this.#blobs === null) throw notLeaderError();
     return this.#blobs.repair.status();
+  }
+
+  /** Returns the settings for a controller that is opening. It is reopened when they change. */
+  openSettings(deps: Pick<ClusterSettingsDeps, 'secretBox' | 'check'>): Promise<SettingsSource> {
+    const { nodeId, store, log, localSettings: local } = this.#deps;
+    // An old report may predate an edit that another leader has stored.
+    const reported = ({ node_id: id }: ControllerAddress) =>
+      [
+        id,
+        this.#followers.isOnline(id)
+          ? this.#followers.follower(id).report?.sharedSettings
+          : undefined,
+      ] as const;
+    const configured = () =>
+      new Map([[nodeId, this.#ownSettings], ...this.#others().map(reported)]);
+    this.#clusterSettings = new ClusterSettings({ ...deps, store, log, local, configured });
+    return this.#clusterSettings.open();
   }
 
   /** Returns the blob store for a controller that is opening. The caller starts it and stops its repair. */
@@ -279,6 +318,7 @@ export class ControllerRole implements Leadership {
   }
 
   async grow(commit: () => Promise<void>): Promise<void> {
+    this.#grownMs = this.#deps.clock.now();
     const isDone = await this.#leader?.exclusively(async () => {
       // Check again, because the election and its journal may have ended during the wait for the lock.
       if (this.#election === null) return false;
@@ -357,7 +397,8 @@ export class ControllerRole implements Leadership {
     if (!isSupervised) {
       this.#fitness?.stop();
       void this.#supervisor?.stop();
-      this.#fitness = this.#supervisor = null;
+      void this.#settingsLoop?.stop();
+      this.#fitness = this.#settingsLoop = this.#supervisor = null;
       return;
     }
     // The store rejects calls while it is closed for a snapshot.
@@ -366,6 +407,14 @@ export class ControllerRole implements Leadership {
     this.#fitness ??= new Fitness(home, clock, hasSpace);
     const step = () => this.#supervise().then(() => superviseMs);
     this.#supervisor ??= repeat(clock, step, () => superviseMs);
+    // This loop is separate, because its commit may hang on a faulty disk.
+    const applySettings = async () => {
+      const isChanged = this.#isOpen && (await this.#clusterSettings?.update());
+      if (isChanged && clock.now() > this.#grownMs + joinMs)
+        await this.#election?.resignFor(this.#deps.nodeId);
+      return superviseMs;
+    };
+    this.#settingsLoop ??= repeat(clock, applySettings, () => superviseMs);
   }
 
   /** Moves file transfers and the leadership away from a faulty disk, if there is a better one. */
@@ -569,6 +618,7 @@ export class ControllerRole implements Leadership {
         hasEtcdMember: Boolean(this.#etcd?.member.record),
         isEtcdReady: this.#etcd?.member.isReady ?? false,
         settings: this.#settings,
+        ...(this.#ownSettings && { sharedSettings: this.#ownSettings }),
         diskFault: this.#fitness?.fault ?? null,
         problem:
           (this.#diskProblem() ?? this.#followProblem ?? this.#etcd?.member.problem)?.slice(

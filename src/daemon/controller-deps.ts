@@ -12,6 +12,7 @@ import { ArchiveDirectory, sizeSetting } from '../controllers/backups/archive-di
 import { createArchiver } from '../controllers/backups/archiver.ts';
 import { secretsDirectory } from '../controllers/backups/backup.ts';
 import type { BackupSettings } from '../controllers/backups/controller.ts';
+import type { SettingsSource } from '../controllers/cluster-settings.ts';
 import type { ControllerRole } from '../controllers/role.ts';
 import type { JoinAnswer } from '../domain/cluster/join-messages.ts';
 import { acmeIssuerOf } from '../gateway/acme-issuer.ts';
@@ -48,6 +49,8 @@ type NodeCallbacks = Pick<
 /** The controller's adapters, and the means to release them. */
 export interface OpenControllerDeps {
   readonly controllerDeps: ControllerDeps;
+  /** The node's configuration, with the cluster-wide settings. */
+  readonly config: Config;
   /** The control link listener. Its port is known once the controller has started. */
   listener(): TlsListener | null;
   release(): Promise<void>;
@@ -61,11 +64,22 @@ export async function openControllerDeps(
   { role, store }: { readonly role: ControllerRole; readonly store: ControllerStore },
   callbacks: NodeCallbacks,
 ): Promise<OpenControllerDeps> {
-  const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
+  const { clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
   const { env } = process;
+  const secretBox = await openSecretBox(join(home, secretsDirectory));
+  const settings = await role.openSettings({
+    secretBox,
+    async check({ config, readSecretSetting }) {
+      await alertChannels(config, clock, env, readSecretSetting);
+      oidcProviderOf(config, await readSecretSetting('oidc.client_secret_file'));
+      if (config['files.s3'].text !== null)
+        bucketOptions(config, await readSecretSetting('files.s3_credentials_file'));
+    },
+  });
+  const { config, readSecretSetting } = settings;
   const handover = new HandoverServer(nodeSocketPath(home), clock);
   const ownBlobs = role.newBlobs();
-  const s3Blobs = await openS3Blobs(home, context, host, {
+  const s3Blobs = await openS3Blobs(home, context, settings, {
     previous: ownBlobs,
     holdsLease: () => role.holdsLease,
   });
@@ -91,16 +105,16 @@ export async function openControllerDeps(
     commandLine: commandProcesses(clock),
     node: () => ({ ...membership().node, version }),
     passwords: new ScryptPasswords(),
-    secretBox: await openSecretBox(join(home, secretsDirectory)),
+    secretBox,
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
-    oidcProvider: oidcProviderOf(config, await host.readSecretSetting('oidc.client_secret_file')),
+    oidcProvider: oidcProviderOf(config, await readSecretSetting('oidc.client_secret_file')),
     consoleUrl: config['console.url'].text?.replace(/\/$/, '') ?? null,
     baseDomain: config['gateway.domain'].text,
     acmeIssuer: acmeIssuerOf(config, env),
     fileRetention: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
     metricsDirectory: join(home, 'metrics'),
-    alertChannels: await alertChannels(config, clock, env, host.readSecretSetting),
+    alertChannels: await alertChannels(config, clock, env, readSecretSetting),
     alertWatcher: config['alerts.watcher'].text,
     stateFile: stateFileIn(home, membership().cluster.id),
     archiver: createArchiver({
@@ -119,7 +133,7 @@ export async function openControllerDeps(
       resolveName: (name) => lookUpHost(name, clock),
     },
     createRelay: (deps) => new RelayServer(clock, deps),
-    nodesMax: Number(textOf(context.config, 'controllers.nodes_max')),
+    nodesMax: Number(textOf(config, 'controllers.nodes_max')),
     dialBack: {
       ownAddress,
       succeeds: (to, token) => dialBack(ownAddress(), to, token, clock),
@@ -156,6 +170,7 @@ export async function openControllerDeps(
   handover.start();
   return {
     controllerDeps,
+    config,
     listener: () => listener,
     async release() {
       ownProcess.stop();
@@ -187,12 +202,12 @@ function backupSettings(
 /** Resolves with null unless `files.s3` is set. Rejects with INVALID_CONFIG. */
 async function openS3Blobs(
   home: string,
-  { config, clock, log, membership }: NodeContext,
-  host: Host,
+  { clock, log, membership }: NodeContext,
+  { config, readSecretSetting }: SettingsSource,
   deps: Pick<S3BlobsDeps, 'previous' | 'holdsLease'>,
 ): Promise<S3Blobs | null> {
   if (config['files.s3'].text === null) return null;
-  const options = bucketOptions(config, await host.readSecretSetting('files.s3_credentials_file'));
+  const options = bucketOptions(config, await readSecretSetting('files.s3_credentials_file'));
   // Append the cluster id, so that clusters with the same bucket prefix do not delete each other's
   // files.
   const url = `${options.url.replace(/\/$/, '')}/${membership().cluster.id}`;

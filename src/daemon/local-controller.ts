@@ -158,7 +158,7 @@ export class LocalController {
     if (!this.#controller) throw backupNeedsLeader();
     const { createBackup } = await import('../controllers/backups/backup.ts');
     const target = resolve(directory);
-    const { text: bucket } = context.config['files.s3'];
+    const { text: bucket } = (this.#controllerDeps ?? context).config['files.s3'];
     const warnings =
       bucket === null ? [] : [`the task files in ${bucket} are not part of the backup`];
     const files = await createBackup(home, this.#store, target, context.clock, async () => {
@@ -318,6 +318,7 @@ export class LocalController {
       nodeId: context.identity.nodeId,
       identity: context.identity,
       store: this.#store,
+      localSettings: this.#deps.host,
       leaseMs: leaderLeaseMs(config),
       settings: Object.fromEntries(settings.map(([key, { text }]) => [key, text])),
       clock: context.clock,

@@ -24,6 +24,8 @@ export interface ControllerStatus {
   readonly address: ControllerAddress | null;
   /** The keys of the controller settings whose values differ from the leader's. */
   readonly differingSettings: readonly string[];
+  /** Why some cluster-wide settings in its configuration are not in effect. */
+  readonly settingsProblem?: string | null;
   readonly problem: string | null;
 }
 
@@ -76,7 +78,9 @@ export function describeControllers(
   const warnings = controllers.flatMap(({ id, name, problem }, at) => {
     const fileProblem = files.problems.get(id);
     const differing = statuses[at]?.differingSettings ?? [];
+    const ignored = statuses[at]?.settingsProblem;
     return [
+      ...(ignored ? [`Some settings of ${name} are not in effect: ${ignored}.`] : []),
       ...(problem === null ? [] : [`Controller ${name}: ${problem}.`]),
       ...(fileProblem === undefined
         ? []
