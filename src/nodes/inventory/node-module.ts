@@ -40,7 +40,7 @@ export function probesModule({ probe, gpus }: InventoryAdapters): NodeModule {
 
 interface InventoryDeps {
   readonly link: LinkClient;
-  later(): { readonly worker: { running(): readonly AttemptKey[] } };
+  later(): { readonly worker: { readonly isDiskHung: boolean; running(): readonly AttemptKey[] } };
 }
 
 /**
@@ -67,7 +67,7 @@ export function inventoryModule(
     heartbeatMs: defaultTiming.heartbeatMs,
     clockDrift: () => drift.seconds,
     droppedRecords: telemetry.dropped,
-    canWrite: () => directories.isWritable,
+    canWrite: () => directories.isWritable && !later().worker.isDiskHung,
     running: () => later().worker.running(),
     send: (message) => link.send(message),
   });

@@ -98,6 +98,8 @@ const retryableCodes: ReadonlySet<ErrorCode> = new Set([
  */
 const endAllTimeoutMs = 20_000;
 const stopAllPollMs = 50;
+/** A disk that takes this long to create the directory of an attempt is hung. */
+const hungDiskMs = 30_000;
 /** How long `stopAll` waits for acknowledgements. The next daemon resends the remaining results. */
 const acknowledgementMsMax = 5000;
 
@@ -110,6 +112,7 @@ export class Worker {
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
+  #hungCreations = 0;
   #lastActivityAt: number | null = null;
   #isStopped = true;
   #isHandingBack = false;
@@ -461,7 +464,7 @@ export class Worker {
   }
 
   async #launch(assigned: Assignment, restarts = 0): Promise<void> {
-    const { log, clock, directories } = this.#deps;
+    const { log, clock } = this.#deps;
     const { taskId, spec } = assigned;
     if (restarts > 0) {
       const fields = { name: spec.name, taskId, attempt: assigned.attempt, restarts };
@@ -482,8 +485,9 @@ export class Worker {
         [...this.#attempts.values()].filter((it) => it !== attempt).map((it) => it.assignment);
       attempt.assignment = await this.#hooks.reserve(attempt.assignment, { network, others });
       // The files of the run before the sleep would be in the way when this one is retired.
-      if (saved?.isAsleep && earlierDirectory === null) await directories.delete(keyOf(assigned));
-      attempt.directory = await directories.create(attempt.assignment);
+      if (saved?.isAsleep && earlierDirectory === null)
+        await this.#deps.directories.delete(keyOf(assigned));
+      attempt.directory = await this.#createDirectory(attempt.assignment);
       const prepared = await this.#prepareAndLaunch(
         attempt,
         attempt.directory,
@@ -501,6 +505,31 @@ export class Worker {
       if (error instanceof InitFailure) await this.#initFailed(attempt, error);
       else this.#launchFailed(attempt.assignment, toMusterError(error));
     }
+  }
+
+  get isDiskHung(): boolean {
+    return this.#hungCreations > 0;
+  }
+
+  /** Rejects with TIMEOUT on a hung disk, so that the task is retried on another node. */
+  #createDirectory(assignment: Assignment): Promise<string> {
+    const { clock, directories } = this.#deps;
+    const { promise, resolve, reject } = Promise.withResolvers<string>();
+    const creation = directories.create(assignment);
+    const cancel = clock.after(hungDiskMs, () => {
+      this.#hungCreations += 1;
+      reject(new MusterError('TIMEOUT', 'the disk of the node is not responding'));
+      const cleanup = creation
+        .finally(() => (this.#hungCreations -= 1))
+        .then(async (directory) => {
+          const attempt = this.#find(assignment);
+          if (attempt) attempt.directory = directory;
+          else await directories.retire(assignment, { output: false, work: false });
+        });
+      void this.#logErrors(assignment, cleanup);
+    });
+    creation.finally(cancel).then(resolve, reject);
+    return promise;
   }
 
   /** Runs the `prepare` hooks, and then launches the task's command. */

@@ -51,6 +51,10 @@ export function statusModule(
   function heartbeat(): DataOf<'heartbeat'> {
     return {
       ...measuring.latest,
+      // A hung disk can also block the measurement. Without free space, the node receives no tasks.
+      ...(worker.isDiskHung && {
+        system_metrics: { ...measuring.latest.system_metrics, disk_free_bytes: 0 },
+      }),
       status: 'online',
       active_tasks: worker.activeCount,
       last_activity: isoTimeOrNull(worker.lastActivityAt),
