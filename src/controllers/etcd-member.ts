@@ -177,13 +177,14 @@ export class EtcdMember {
   }
 
   /** Deletes a member that keeps crashing, so that the leader replaces it. There must be a leader. */
-  async discardIfDamaged(): Promise<void> {
+  async discardIfDamaged(): Promise<boolean> {
     const { clock, log } = this.#deps;
-    if (this.#crashCount < crashesMax || this.#child !== null) return;
-    if (clock.now() - this.#discardedMs < discardIntervalMs) return;
+    if (this.#crashCount < crashesMax || this.#child !== null) return false;
+    if (clock.now() - this.#discardedMs < discardIntervalMs) return false;
     this.#discardedMs = clock.now();
     log.warn('the etcd member is damaged, and will be replaced', { problem: this.problem });
     await this.destroy();
+    return true;
   }
 
   /** Listens for etcd's connections to exactly these controllers. */

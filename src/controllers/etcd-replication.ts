@@ -195,7 +195,8 @@ export class EtcdReplication {
   noteReport(nodeId: string, report: Report): void {
     const member = this.#memberOf(nodeId);
     // etcd cannot restart a member without its data, because the member has forgotten its votes.
-    if (member?.name && !report.hasEtcdMember) this.#lostMembers.add(member.ID);
+    if (member && (member.name || !member.isLearner) && !report.hasEtcdMember)
+      this.#lostMembers.add(member.ID);
   }
 
   async updateFor(nodeId: string, report: Report): Promise<JournalUpdate> {

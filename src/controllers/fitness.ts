@@ -10,14 +10,17 @@ import type { DiskFault } from './model/fitness.ts';
 const checkMs = 1000;
 /** One block is written this often, which is 3 MB per hour. */
 const writeIntervalMs = 5000;
-const stallMs = 4000;
+/** A stall is counted in timer ticks, so that a blocked event loop is not mistaken for a slow disk. */
+const tickMs = 200;
+const stallTicks = 20;
 /** A fault is reported for this long after it ends, so that the leadership does not move back and forth. */
 const recoveryMs = 10_000;
 
 export class Fitness {
   readonly #clock: Clock;
   readonly #loop: Repeater;
-  #pendingSinceMs = Number.POSITIVE_INFINITY;
+  #pendingTicks = 0;
+  #cancelTick = () => {};
   #last: { readonly fault: DiskFault; readonly atMs: number } | null = null;
 
   /** @param hasSpace Also counts as a stall if it is slow, as it is behind a commit that hangs. */
@@ -25,7 +28,7 @@ export class Fitness {
     this.#clock = clock;
     let writeAtMs = 0;
     const check = async () => {
-      this.#pendingSinceMs = clock.now();
+      this.#countTicks();
       if (!(await hasSpace())) return this.#finish('full');
       if (clock.now() >= writeAtMs) {
         await writeBlock(join(home, 'disk-check'));
@@ -49,11 +52,18 @@ export class Fitness {
   }
 
   #isStalled(): boolean {
-    return this.#clock.now() - this.#pendingSinceMs > stallMs;
+    return this.#pendingTicks >= stallTicks;
+  }
+
+  #countTicks(): void {
+    this.#cancelTick = this.#clock.after(tickMs, () => {
+      if (++this.#pendingTicks < stallTicks) this.#countTicks();
+    });
   }
 
   #finish(fault: DiskFault | null): number {
-    this.#pendingSinceMs = Number.POSITIVE_INFINITY;
+    this.#cancelTick();
+    this.#pendingTicks = 0;
     if (fault) this.#last = { fault, atMs: this.#clock.now() };
     return checkMs;
   }

@@ -105,7 +105,7 @@ export class Peers {
       if (this.#addressesOf(nodeId).length === 0) socket.destroy();
   }
 
-  /** Closes the connections to a controller, which TCP's backoff would otherwise stall long after an outage. */
+  /** Closes the connections to a controller, which TCP's backoff would stall long after an outage. */
   disconnect(nodeId: string): void {
     for (const [socket, id] of this.#sockets)
       if (id === nodeId) socket.destroy(new Error('the other controller is unreachable'));

@@ -77,6 +77,8 @@ const resignDelayMs = 200;
 const failoverMs = 10_000;
 /** New settings wait this long after a controller was added, so that its request gets a response. */
 const joinMs = 45_000;
+/** Keeps controllers whose disks stall in turn from passing the leadership around. */
+const stallHandoverIntervalMs = 300_000;
 const superviseMs = 500;
 const applyRetryMs = 2000;
 const leaderQueryMs = 5000;
@@ -139,6 +141,7 @@ export class ControllerRole implements Leadership {
   #supervisor: Repeater | null = null;
   #responsiveIds: readonly string[] = [];
   #followsOutage = false;
+  #stallHandoverMs = Number.NEGATIVE_INFINITY;
   #grownMs = Number.NEGATIVE_INFINITY;
   #ownSettings: SettingValues | undefined;
   #clusterSettings: ClusterSettings | null = null;
@@ -431,6 +434,10 @@ export class ControllerRole implements Leadership {
     const fault = this.#fitness?.fault;
     const successorId = fault && this.#isOpen && ids.find((id) => this.#leader?.canTakeOver(id));
     if (!successorId) return;
+    if (fault === 'stalled') {
+      if (this.#deps.clock.now() < this.#stallHandoverMs + stallHandoverIntervalMs) return;
+      this.#stallHandoverMs = this.#deps.clock.now();
+    }
     this.#deps.log.warn('this controller is unfit to lead, and hands over', {
       problem: this.#diskProblem(),
     });
@@ -619,7 +626,7 @@ export class ControllerRole implements Leadership {
         isEtcdReady: this.#etcd?.member.isReady ?? false,
         settings: this.#settings,
         ...(this.#ownSettings && { sharedSettings: this.#ownSettings }),
-        diskFault: this.#fitness?.fault ?? null,
+        ...(this.#fitness?.fault && { diskFault: this.#fitness.fault }),
         problem:
           (this.#diskProblem() ?? this.#followProblem ?? this.#etcd?.member.problem)?.slice(
             0,
@@ -660,7 +667,8 @@ export class ControllerRole implements Leadership {
     try {
       if (keys) await addKeys(home, keys);
       // A leader exists, so a majority has the journal without this member.
-      if (journal && !this.#fitness?.fault) await this.#etcd?.member.discardIfDamaged();
+      // Report the loss before following again, or this update would recreate the same member.
+      if (!this.#fitness?.fault && (await this.#etcd?.member.discardIfDamaged())) return 0;
       if (journal) await this.#etcd?.follow(report.position, journal, { generation, snapshot });
       if (keys) {
         // Only the controller writes this document.

@@ -64,7 +64,7 @@ interface TransfersModuleDeps
   readonly volumes: Volumes;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
-  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged'>;
+  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged' | 'leaseExpired'>;
   readonly admission: Admission;
   readonly tasks: TaskOperations;
   readonly logs: Logs;

@@ -1,11 +1,11 @@
-/** Lets a controller certify itself, because an election needs valid certificates and renewals need a leader. */
+/** Lets a controller certify itself: an election needs valid certificates, and a renewal needs a leader. */
 import { trustedCas } from '../../../domain/cluster/ca-rotation.ts';
 import type { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { readAuthorityFiles } from '../../identity/authority-files.ts';
 import { openAuthority } from './authority.ts';
 
-/** A certificate lasts 90 days. One that is backdated this far lasts a day, and is due for renewal at once. */
+/** A certificate lasts 90 days. Backdated this far, it lasts a day and is due for renewal at once. */
 const backdatedMs = 89 * 86_400_000;
 
 /**

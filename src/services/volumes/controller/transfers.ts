@@ -40,7 +40,7 @@ export interface TransferDeps extends TaskCreators {
   readonly staleCopies: StaleCopies;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
-  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged'>;
+  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged' | 'leaseExpired'>;
   readonly admission: Admission;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
