@@ -28,6 +28,8 @@ import {
   loadConfig,
   textOf,
 } from '../platform/config/model/config.ts';
+import { limitWriteCache } from '../lib/linux/write-cache.ts';
+import { writeCacheBytesOf } from '../platform/config/model/config.ts';
 import { readSecretSetting, type SecretFileSetting } from '../platform/config/secret-file.ts';
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
@@ -52,6 +54,8 @@ export interface Host {
   /** See `SleepAdapters`. */
   suspend(this: void): Promise<void>;
   readonly offerVirtualIp: OfferVirtualIp;
+  /** Applies `controllers.write_cache_max`. Rejects if a limit is needed but cannot be set. */
+  limitWriteCache(): Promise<void>;
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
@@ -99,6 +103,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     approvedLendingRules: () => connection.call('node.approvedLendingRules', {}),
     suspend: async () => await (await connection.channel()).call('node.suspend', {}),
     offerVirtualIp: () => connection.call('node.offerVirtualIp', {}),
+    limitWriteCache: () => connection.call('node.limitWriteCache', {}),
     servers: {
       socketUid: serviceUids.daemon,
       start: async (kind) => await (await connection.channel()).call('server.start', { kind }),
@@ -164,6 +169,7 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
     suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
     offerVirtualIp: () =>
       Promise.reject(new MusterError('UNSATISFIABLE', 'the node must be started as root')),
+    limitWriteCache: () => limitWriteCache(home, writeCacheBytesOf(config)),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     registries: new RegistryClient(

@@ -50,7 +50,8 @@ const retryMs = 2000;
  */
 const checkMs = 3_600_000;
 /** The settings that only the leader applies, and that should therefore be equal on all controllers. */
-const leaderSettings = /^(alerts|pam|oidc|files|controllers|console|gateway|acme)\./;
+const leaderSettings =
+  /^(alerts|pam|oidc|files|controllers|console|gateway|acme)\.(?!write_cache)|^backups\.directory/;
 
 export interface LocalControllerDeps {
   readonly home: string;
@@ -305,6 +306,13 @@ export class LocalController {
     const { ControllerRole } = await import('../controllers/role.ts');
     // Load the controller's code now, so that a failover does not wait for it.
     await importController();
+    await this.#deps.host.limitWriteCache().catch((error: unknown) => {
+      context.log.warn('cannot limit the write cache, so large writes can stall this controller', {
+        details: toMusterError(error).details,
+        suggestion:
+          'start the node as root on Linux 6.2 or later, or lower the sysctl vm.dirty_bytes',
+      });
+    });
     this.#store ??= await this.#openIntactStore();
     // Stop if the controller set has changed in the meantime. The handler for that change gives up the
     // role.

@@ -170,6 +170,8 @@ export const privilegedOperations = {
   'node.suspend': operation(Nothing).returns<void>(),
   /** `OfferVirtualIp`. The address comes from root's configuration. */
   'node.offerVirtualIp': operation(Nothing).returns<boolean>(),
+  /** Applies root's `controllers.write_cache_max` to the disk of the data directory. */
+  'node.limitWriteCache': operation(Nothing).returns<void>(),
   /** See `StartRegistryProcess`. */
   'node.startRegistryProcess': operation(
     fields({ name: Text, login: Type.Optional(nullable(Text)), socket }),

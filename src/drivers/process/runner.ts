@@ -2,6 +2,7 @@
 
 import type { ChildProcess } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
+import { getPriority, setPriority } from 'node:os';
 import { uptime } from 'node:os';
 import type { Readable, Writable } from 'node:stream';
 import type { AttemptGroup, UidMeter } from '../../lib/linux/cgroups.ts';
@@ -307,7 +308,7 @@ export async function startRunner(
     release();
     throw error;
   }
-  raiseOomScore(runner.pid);
+  yieldToDaemon(runner.pid);
   if (uid !== undefined && host.cgroups && runner.pid > 0) {
     // The runner works without the cgroup, and the self-test detects which features are then
     // missing.
@@ -338,11 +339,13 @@ export async function startRunner(
 
 /**
  * Makes the OOM killer prefer attempts over the daemon. The daemon sets the score instead of the
- * runner, because an attempt cannot lower a value that root has set.
+ * runner, because an attempt cannot lower a value that root has set. Also lowers the CPU priority, which
+ * matters where attempts share a scheduling group with the daemon, as in a container.
  */
-function raiseOomScore(pid: number): void {
+function yieldToDaemon(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/oom_score_adj`, attemptOomScore);
+    setPriority(pid, Math.min(19, getPriority() + 10));
   } catch {
     // The process has already exited, or the system has no oom_score_adj.
   }

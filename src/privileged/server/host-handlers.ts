@@ -12,7 +12,9 @@ import {
   commandOf,
   listOf,
   textOf,
+  writeCacheBytesOf,
 } from '../../platform/config/model/config.ts';
+import { limitWriteCache } from '../../lib/linux/write-cache.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import { runSuspendCommand } from '../../sleep/suspend.ts';
 import { readApprovedRules } from '../approved-rules.ts';
@@ -52,6 +54,7 @@ export function hostHandlers(
       config['gateway.virtual_ip'].text,
       clock,
     )),
+    'node.limitWriteCache': () => limitWriteCache(home, writeCacheBytesOf(config)),
     'node.suspend': async () => {
       if (!(await readApprovedRules(home, config)).sleep_after_ms)
         throw new MusterError('PERMISSION_DENIED', 'root has not allowed this machine to sleep');

@@ -378,6 +378,12 @@ export function transferRateOf(config: Config): number | undefined {
   return text === null ? undefined : parseSize(text);
 }
 
+export function writeCacheBytesOf(config: Config): number | null {
+  const { text } = config['controllers.write_cache_max'];
+  if (text === null) return null;
+  return text.trim() === '0' ? 0 : parseSize(text);
+}
+
 /** Throws INVALID_CONFIG if the setting is outside the range that etcd's timeouts allow. */
 export function leaderLeaseMs(config: Config): number {
   const leaseMs = parseDuration(textOf(config, 'controllers.lease'));

@@ -275,6 +275,13 @@ const table = [
       'how long the leader lease lasts, from 2s to 1m; a longer lease tolerates slower machines but delays failover',
   },
   {
+    key: 'controllers.write_cache_max',
+    kind: 'size-or-none',
+    default: null,
+    description:
+      'unwritten data that the kernel may cache for the disk of a controller, so that large writes do not delay commits; 0 for no limit; default: 4m on an SD card or eMMC',
+  },
+  {
     key: 'backups.enabled',
     kind: { oneOf: ['on', 'off'] },
     default: 'on',
