@@ -399,6 +399,7 @@ export const stages = [
       'curl',
       'e2fsprogs',
       'etcd-server',
+      'faketime',
       'nginx',
       'postgresql',
       'python3',

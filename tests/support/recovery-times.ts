@@ -7,6 +7,8 @@ import { isSoak } from './soak.ts';
 /** Each bound is read from its page, so that the tests and the documentation cannot disagree. */
 const promises = {
   'controller failover': ['guides/high-availability.md', /takes over within (\d+) seconds/],
+  'network recovery': ['guides/high-availability.md', /Work resumes within (\d+) seconds/],
+  handover: ['guides/high-availability.md', /hands over within (\d+) seconds/],
   'region failover with the leader': [
     'guides/remote-memory.md',
     /also the leader, this takes at most (\d+) seconds/,

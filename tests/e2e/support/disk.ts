@@ -5,8 +5,6 @@ import { cutPowerCommand } from '../../../src/platform/store/testing/disk.ts';
 import { until } from '../../support/until.ts';
 import { execute } from './execute.ts';
 
-/** The image is sparse, so it uses only the space that is written. */
-const imageSize = '2G';
 /**
  * A journal commit every ten minutes instead of every five seconds, so that a missing fsync loses
  * data however slowly a test runs.
@@ -29,8 +27,8 @@ export class Disk {
     this.directory = join(this.#mountPoint, 'files');
   }
 
-  /** Creates and formats a disk whose image is in `parent`. */
-  static async create(parent: string): Promise<Disk> {
+  /** Creates and formats a disk whose image is in `parent`. The image is sparse. */
+  static async create(parent: string, imageSize = '2G'): Promise<Disk> {
     const disk = new Disk(parent);
     await mkdir(disk.#mountPoint);
     await run('mkfs.ext4', '-q', '-E', 'lazy_journal_init=1', disk.#image, imageSize);

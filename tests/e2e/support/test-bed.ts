@@ -14,6 +14,8 @@ import { MusterNode, type StartOptions } from './muster-node.ts';
 export interface MachineOptions {
   /** Gives the machine its own disk, for the data directory. See `testDiskSkipReason`. */
   readonly hasDisk?: boolean;
+  /** Sizes such as `1G`, by the name of the machine. Default: 2G. */
+  readonly diskSizes?: Readonly<Record<string, string>>;
 }
 
 /** A set of machines on one LAN, and the nodes that run on them. */
@@ -36,12 +38,15 @@ export class TestBed {
   }
 
   /** Adds a machine without Muster to the LAN. */
-  async machine(name: string, { hasDisk = false }: MachineOptions = {}): Promise<Machine> {
+  async machine(
+    name: string,
+    { hasDisk = false, diskSizes }: MachineOptions = {},
+  ): Promise<Machine> {
     const directory = await createSubdirectory(this.directory, name);
     const machine = new Machine(
       name,
       directory,
-      hasDisk ? await Disk.create(directory) : undefined,
+      hasDisk ? await Disk.create(directory, diskSizes?.[name]) : undefined,
     );
     this.#machines.push(machine);
     await machine.powerOn();
