@@ -66,8 +66,10 @@ export class ClusterSettings {
     const text = typeof sealed === 'string' ? secretBox.open(settingsDocument.id, sealed) : null;
     // Only `update` writes this document.
     this.#stored = text === null ? null : (JSON.parse(text) as SharedSettings);
-    // A single controller fails to start with an unreadable secret file. Several keep the stored secret.
-    if (configured().size === 1) this.#applied = await readOwnSettings(local);
+    // An unreadable secret file is an error, unless the other controllers rely on its stored content.
+    const [ownId = '', ...otherIds] = configured().keys();
+    if (otherIds.length === 0 || !this.#stored?.seen[ownId])
+      this.#applied = await readOwnSettings(local);
     await this.update();
     if (this.#stored === null) return local;
     this.#applied = this.#stored.values;
