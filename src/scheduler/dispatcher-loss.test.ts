@@ -381,3 +381,15 @@ test('a task is not blamed if its nodes reconnect, ran it for a while or also st
     assert.notEqual(cluster.state(id), 'failed', why);
   }
 });
+
+test('the delayed end of a link after an outage is not taken for a crash', () => {
+  const { cluster, where } = running();
+  cluster.advance(60_000);
+  cluster.handle({ type: 'gossip', verdicts: new Map([['a', 'failed']]) });
+  cluster.heartbeat('a');
+  cluster.disconnect('a');
+  cluster.advanceWith(['b'], 40_000);
+  assert.deepEqual(where(), ['running', 'a']);
+  cluster.advanceWith(['b'], 10_000);
+  assert.deepEqual(where(), ['assigned', 'b']);
+});

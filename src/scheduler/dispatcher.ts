@@ -701,6 +701,7 @@ export class Dispatcher {
         node.observations.decay(at.nowMs);
         this.#nodes.measured(node);
         if (message.data.status === 'stopping') node.stopping = true;
+        if (at.nowMs - node.lastContactMs > node.silentMs) node.resumedMs = at.nowMs;
         this.#nodes.markSeen(at, node);
         this.#afterContact(at, node, wasOnline);
         return this.#renewLease(node, message.message_id);

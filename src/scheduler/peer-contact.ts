@@ -51,8 +51,13 @@ export class PeerContact {
 
   /** Returns the time before which a silent node's attempts must not be marked lost. */
   holdUntilMs(node: Readonly<SchedulerNode>): number {
-    if (node.id === this.#ownNodeId || node.wasActiveAtClose) return Number.NEGATIVE_INFINITY;
+    if (node.id === this.#ownNodeId) return Number.NEGATIVE_INFINITY;
     const { isolationMs, reconnectMs } = this.#timing;
+    if (node.wasActiveAtClose) {
+      // After an outage, TCP delivers the old heartbeats of a link that the node gave up, and then its end.
+      const wasAbandoned = node.disconnectedMs - node.resumedMs < overdueMs(node);
+      return wasAbandoned ? node.resumedMs + reconnectMs : Number.NEGATIVE_INFINITY;
+    }
     const limitMs = node.lastContactMs + isolationMs;
     const silentSinceMs = node.lastContactMs + (node.hasRegistered ? overdueMs(node) : 0);
     if (this.#lastContactMs <= silentSinceMs) {

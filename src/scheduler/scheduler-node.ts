@@ -250,6 +250,8 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
    * shows that the network works.
    */
   wasActiveAtClose = false;
+  /** When a heartbeat last ended a silence on the current link. */
+  resumedMs = Number.NEGATIVE_INFINITY;
   /** When the node will have been online for long enough that replicas may be moved to it. */
   stableAtMs = Number.NEGATIVE_INFINITY;
   #recentOutages = 0;
@@ -412,6 +414,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
     this.stopping = false;
     this.isAsleep = false;
     this.wasActiveAtClose = false;
+    this.resumedMs = Number.NEGATIVE_INFINITY;
     this.lostOnLink.clear();
     // The addresses reach exported proxy configurations and the environment of other nodes' tasks.
     const addresses = data.addresses.flatMap((text) => canonicalAddress(text) ?? []);
