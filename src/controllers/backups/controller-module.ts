@@ -1,9 +1,13 @@
 /** Controller module for automatic backups. */
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Leadership } from '../ports.ts';
 import { backups as backupEndpoints, recoveryKey } from './api.ts';
 import { Backups, type BackupsDeps, backupOperations } from './controller.ts';
 
-export type BackupsAdapters = Pick<BackupsDeps, 'archiver' | 'backupSettings' | 'secretBox'>;
+export interface BackupsAdapters
+  extends Pick<BackupsDeps, 'archiver' | 'backupSettings' | 'secretBox'> {
+  readonly leadership: Leadership;
+}
 
 export function backupsModule(
   context: ControllerContext & BackupsAdapters,
