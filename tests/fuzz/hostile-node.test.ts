@@ -57,7 +57,7 @@ after(() => honest.http.close());
  * Endpoints that stream or block, or that only relay the response of a node.
  * retained-files.integration.test.ts covers hostile listings of files.
  */
-const endless = /stream|attach|wait|logs|upgrade|retained-files/;
+const endless = /stream|attach|wait|logs|upgrade|retained-files|disk$/;
 
 /**
  * Opens a link for the hostile node. It responds to half of the access log requests and to nothing
