@@ -95,6 +95,7 @@ describe('container images', () => {
     registry.requests.length = 0;
     await home.muster('services', 'restart', 'private');
     assert.deepEqual(registry.requests, [], 'a replica with a pinned image resolves no tag');
+    assert.match(await home.muster('services', 'outdated'), /private +closed .* current/);
     await home.muster('projects', 'remove', 'closed');
   });
 

@@ -141,6 +141,22 @@ test('an admin cannot use a provider that the owner of the node has not defined'
     await assert.rejects(muster('pools', 'add', name, '--node', 'main'), /has not defined this/);
 });
 
+test('an export restores a removed pool', async () => {
+  await addLocalPool('saved', '--max', '1');
+  await muster('pools', 'pause', 'saved');
+  const git = join(directory, 'git');
+  await muster('export', '--into', git);
+  assert.match(await muster('apply', '-f', git), /keep pool saved/);
+  const file = join(git, 'pools/saved.yaml');
+  const text = await readFile(file);
+  await rm(file);
+  assert.match(await muster('apply', '-f', git, '--prune'), /remove pool saved/);
+  await writeFile(file, text);
+  await muster('apply', '-f', git);
+  assert.equal((await pool('saved')).state, 'paused');
+  await muster('pools', 'remove', 'saved');
+});
+
 test('a failing pool keeps trying, and shows the output without the join code', async () => {
   const program = join(directory, 'broken');
   await writeFile(program, '#!/bin/sh\necho "no route for $MUSTER_JOIN"\n', { mode: 0o755 });
