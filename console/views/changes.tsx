@@ -63,6 +63,7 @@ export function PlannedForm({
   values,
   makePlan,
   onApplied,
+  onCancel = closePanel,
   children,
 }: {
   readonly action?: string;
@@ -70,6 +71,7 @@ export function PlannedForm({
   readonly values: unknown;
   readonly makePlan: () => Promise<PlannedChange>;
   readonly onApplied: () => void;
+  readonly onCancel?: () => void;
   readonly children: ComponentChildren;
 }) {
   const input = JSON.stringify(values);
@@ -96,7 +98,7 @@ export function PlannedForm({
       action={shown ? 'Apply changes' : action}
       isLocked={shown?.plan.action === 'keep' || (losses.length > 0 && !isConfirmed.value)}
       cancel="Close"
-      onCancel={closePanel}
+      onCancel={onCancel}
       onSubmit={submit}
     >
       {children}

@@ -20,7 +20,7 @@ export function ImageUpdates() {
   const { error, isBusy, run } = useAction();
   if (!data.value?.images.length) return null;
   const { images, schedule } = data.value;
-  const check = () => void run(() => request('POST /image-updates/check')).then(refresh);
+  const check = () => void run(() => request('POST /image-updates/check', {})).then(refresh);
   return (
     <>
       <div class="title second">

@@ -11,13 +11,13 @@ import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
 import { query, search } from '../api/location.ts';
 import { useAction } from '../api/use-action.ts';
-import { RemoveButton } from '../components/dialog.tsx';
+import { Dialog, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { Panel, PropertyList } from '../components/panel.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
 import { duration, escapeInvisible, sanitise, size, timestamp } from '../model/format.ts';
-import { History } from './changes.tsx';
+import { History, type PlannedChange, PlannedForm } from './changes.tsx';
 import { GatewaySettingsForm } from './gateway-fields.tsx';
 import { GrantsButton } from './grants.tsx';
 import { ServiceCharts } from './service-charts.tsx';
@@ -238,41 +238,61 @@ function PreviousVersions({
   readonly service: ServiceView;
   readonly onChanged: () => void;
 }) {
-  const { error, isBusy, run } = useAction();
-  const rollBack = (version: number) =>
-    run(() => request('POST /services/:id/rollback', { id: name, version })).then(onChanged);
   if (versions.length === 0) return null;
   return (
-    <>
-      {error === null ? null : <ErrorMessage error={error} />}
-      <PlainTable
-        label="Previous versions"
-        rows={versions}
-        keyOf={({ version }) => String(version)}
-        columns={[
-          { title: 'Version', cell: ({ version }) => version },
-          {
-            title: 'First ready',
-            cell: (row) => (row.ready_at === null ? '–' : timestamp(row.ready_at, Date.now())),
-          },
-          {
-            title: 'Image and command',
-            cell: ({ image, command }) => (
-              <code>{sanitise([image ?? '', ...command].join(' ').trim())}</code>
-            ),
-          },
-          {
-            title: '',
-            cell: ({ version }) => (
-              <button type="button" disabled={isBusy} onClick={() => void rollBack(version)}>
-                Roll back to {version}
-              </button>
-            ),
-          },
-        ]}
-        empty={null}
-      />
-    </>
+    <PlainTable
+      label="Previous versions"
+      rows={versions}
+      keyOf={({ version }) => String(version)}
+      columns={[
+        { title: 'Version', cell: ({ version }) => version },
+        {
+          title: 'First ready',
+          cell: (row) => (row.ready_at === null ? '–' : timestamp(row.ready_at, Date.now())),
+        },
+        {
+          title: 'Image and command',
+          cell: ({ image, command }) => (
+            <code>{sanitise([image ?? '', ...command].join(' ').trim())}</code>
+          ),
+        },
+        {
+          title: '',
+          cell: ({ version }) => (
+            <RollbackButton id={name} version={version} onChanged={onChanged} />
+          ),
+        },
+      ]}
+      empty={null}
+    />
+  );
+}
+
+function RollbackButton({
+  onChanged,
+  ...input
+}: {
+  readonly id: string;
+  readonly version?: number;
+  readonly onChanged: () => void;
+}) {
+  const makePlan = async (): Promise<PlannedChange> => ({
+    plan: await request('POST /services/:id/rollback/plan', { ...input, show_values: true }),
+    apply: (consent) => request('POST /services/:id/rollback', { ...input, ...consent }),
+  });
+  return (
+    <DialogButton
+      label={input.version ? `Roll back to ${input.version}…` : 'Roll back…'}
+      onClosed={onChanged}
+    >
+      {(close) => (
+        <Dialog title={`Roll back ${input.id}`} onClose={close}>
+          <PlannedForm values={input} makePlan={makePlan} onApplied={close} onCancel={close}>
+            <p>This restores the configuration of an earlier version, but not its data.</p>
+          </PlannedForm>
+        </Dialog>
+      )}
+    </DialogButton>
   );
 }
 
@@ -308,11 +328,6 @@ function AccessLog({ service }: { readonly service: string }) {
   );
 }
 
-const changes = [
-  ['restart', 'Restart'],
-  ['rollback', 'Roll back'],
-] as const;
-
 function ServiceActions({
   service: { name, replicas, state },
   onChanged,
@@ -329,10 +344,7 @@ function ServiceActions({
   const buttons: readonly (readonly [string, () => Promise<void>])[] = [
     ...(isStopped || state === 'sleeping' ? [] : [['Scale up', scale(replicas + 1)] as const]),
     ...(replicas > 1 ? [['Scale down', scale(replicas - 1)] as const] : []),
-    ...changes.map(
-      ([action, label]) =>
-        [label, act(() => request(`POST /services/:id/${action}`, { id: name }))] as const,
-    ),
+    ['Restart', act(() => request('POST /services/:id/restart', { id: name }))],
     [
       isStopped ? 'Start' : 'Stop',
       act(() => request(`POST /services/:id/${toggle}`, { id: name })),
@@ -346,6 +358,7 @@ function ServiceActions({
             {label}
           </button>
         ))}
+        <RollbackButton id={name} onChanged={onChanged} />
         <GrantsButton kind="service" name={name} />
         <RemoveButton
           name={name}

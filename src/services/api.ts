@@ -156,6 +156,13 @@ const deployFields = {
   ...storageConsent,
   ...planFields,
 };
+const rollbackFields = {
+  id: Id,
+  version: Type.Optional(Version),
+  allow_storage_change: storageConsent.allow_storage_change,
+  ...planFields,
+};
+
 const updateFields = {
   id: Id,
   ...optional({
@@ -303,6 +310,13 @@ export const services = defineEndpoints('services', {
     }),
   }),
   restart: change('POST /services/:id/restart', 'Restart the replicas of a service'),
+  planRollback: endpoint({
+    route: 'POST /services/:id/rollback/plan',
+    summary: 'Plan a rollback, without changing anything',
+    role: 'owner',
+    input: rollbackFields,
+    output: ChangePlan,
+  }),
   rollback: endpoint({
     route: 'POST /services/:id/rollback',
     summary: 'Roll back a service',
@@ -310,11 +324,7 @@ export const services = defineEndpoints('services', {
       'Deploys the given version, or the latest previous version that worked, under a new version number. ' +
       'The replaced version joins the history, so a second rollback undoes the first.',
     role: 'owner',
-    input: {
-      id: Id,
-      version: Type.Optional(Version),
-      allow_storage_change: storageConsent.allow_storage_change,
-    },
+    input: rollbackFields,
     output: refTo(Service),
     audit: ({ id, version }) => ({
       action: 'service.rollback',

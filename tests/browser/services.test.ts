@@ -187,6 +187,8 @@ test('rolls a service back with the button and from the version list', async () 
     isExpected: (bytes: unknown) => boolean,
   ) => {
     await press();
+    for (const name of ['Review changes', 'Apply changes'])
+      await page.getByRole('dialog').getByRole('button', { name }).click();
     await until('the service is rolled back', async () => isExpected(await memory()));
     assert.deepEqual(pageErrors, []);
   };
@@ -197,13 +199,13 @@ test('rolls a service back with the button and from the version list', async () 
   });
   await muster.muster('services', 'update', 'app', '--memory', '200m');
   await page.goto(`${muster.origin}/services/app`);
-  const back = page.getByRole('button', { name: 'Roll back', exact: true });
+  const back = page.getByRole('button', { name: 'Roll back…', exact: true });
   await expectRollback(
     () => back.click(),
     (bytes) => bytes === 300 * 2 ** 20,
   );
   await page.goto(`${muster.origin}/services/app?tab=history`);
-  const first = page.getByRole('button', { name: 'Roll back to 1', exact: true });
+  const first = page.getByRole('button', { name: 'Roll back to 1…', exact: true });
   await expectRollback(
     () => first.click(),
     (bytes) => bytes !== 300 * 2 ** 20,

@@ -89,9 +89,10 @@ class Service:
         """Replaces the replicas one at a time."""
         return self._change("restart", {})
 
-    def rollback(self, version: Optional[int] = None) -> "Service":
+    def rollback(self, version: Optional[int] = None, *, confirmed_losses: Sequence[str] = ()) -> "Service":
         """Deploys ``version``, or the latest earlier version that worked."""
-        return self._change("rollback", {} if version is None else {"version": version})
+        target = {} if version is None else {"version": version}
+        return self._change("rollback", {**target, "confirmed_losses": list(confirmed_losses)})
 
     def stop(self) -> "Service":
         """Stops the replicas and keeps the definition."""
@@ -129,6 +130,7 @@ class Services:
         auth: Union[bool, Mapping[str, Any], None] = None,
         idle_seconds: Optional[float] = None,
         models: Optional[Sequence[str]] = None,
+        confirmed_losses: Sequence[str] = (),
         **options: Unpack[TaskOptions],
     ) -> Service:
         """Creates a service, or starts a rolling update of an existing one. Call ``wait`` on the result.
@@ -137,6 +139,7 @@ class Services:
         ``$PORT``. ``health`` is an HTTP path. ``auth`` requires sign-in, and can be a rule such as
         ``{"role": "operator"}``. ``idle_seconds`` scales the service to zero, and 0 turns that off. ``models`` are
         served at the OpenAI-compatible endpoint. These three and ``replicas`` keep their values if they are omitted.
+        An update that drops a volume, a secret or sign-in fails, and names the ``confirmed_losses`` that allow it.
         """
         words = command_of(command)
         spec = {**spec_of(self._api, options), "command": words}
@@ -146,6 +149,8 @@ class Services:
         if health is not None:
             spec["health"] = {**spec.get("health", {}), "http": health}
         body: dict[str, Any] = {"name": name, "spec": spec}
+        if confirmed_losses:
+            body["confirmed_losses"] = list_of("confirmed_losses", confirmed_losses)
         if replicas is not None:
             body["replicas"] = replicas
         if auth is not None:

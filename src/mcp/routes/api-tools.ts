@@ -20,6 +20,7 @@ const resources = [
   ...([
     'files',
     'grants',
+    'imageUpdates',
     'memory',
     'nodes',
     'orphans',
@@ -33,7 +34,7 @@ const resources = [
 ];
 /** These return the values of variables, or have a tool that shows the plan first. */
 const excluded =
-  /\/(source|history)$|\/receipts|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update)?$/;
+  /\/(source|history)$|\/receipts|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
 
 const endpoints = resources
   .flatMap((name) => Object.values<ApiEndpoint>(apiResources[name]))

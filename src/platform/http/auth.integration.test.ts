@@ -139,6 +139,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/services/none/update', 'submitter', { change: {} }],
   ['POST', '/api/v1/services/none/scale', 'submitter', { replicas: 1 }],
   ['POST', '/api/v1/services/none/restart', 'submitter', {}],
+  ['POST', '/api/v1/services/none/rollback/plan', 'submitter', {}],
   ['POST', '/api/v1/services/none/rollback', 'submitter', {}],
   ['POST', '/api/v1/services/none/stop', 'submitter', {}],
   ['POST', '/api/v1/services/none/start', 'submitter', {}],

@@ -3,13 +3,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { invalidFlagValue } from '../../cli/command.ts';
-import { reviewPlan, valueFields } from '../../cli/plan.ts';
+import { type PlanFlags, reviewPlan, valueFields } from '../../cli/plan.ts';
 import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, sparseViewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { deleteService } from '../../client/services.ts';
-import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountText, volumeText } from '../../domain/tasks/mount-options.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AccessLogEntryView } from '../../gateway/api.ts';
 import { describeAccess } from '../../gateway/model/access-text.ts';
@@ -259,14 +259,20 @@ export async function scaleService(
 export async function rollBack(
   cli: Cli,
   [id = '']: Arguments,
-  { to: version, ...flags }: StorageFlags & { readonly to?: number },
+  { to: version, ...flags }: StorageFlags & PlanFlags & { readonly to?: number },
 ): Promise<number> {
   const client = await cli.client();
   const input = { id, ...(version !== undefined && { version }), ...storageFields(flags) };
+  const plan = await client.request('POST /services/:id/rollback/plan', {
+    ...input,
+    ...valueFields(cli),
+  });
+  const consent = await reviewPlan(cli, `service ${id}`, plan, flags);
+  if (typeof consent === 'number') return consent;
   return await showUntilReady(
     cli,
     client,
-    await client.request('POST /services/:id/rollback', input),
+    await client.request('POST /services/:id/rollback', { ...input, ...consent }),
   );
 }
 

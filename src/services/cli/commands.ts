@@ -123,6 +123,9 @@ function defineRollback(services: MusterCommand, run: Run): void {
   ])
     .number('--to <version>', 'version to roll back to', { min: 1, max: 1_000_000_000 })
     .option(...allowStorageChange)
+    .option('--dry-run', 'print the plan, and change nothing')
+    .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')
+    .option('-y, --yes', 'confirm what the plan drops, without a prompt')
     .remoteAction(run(async () => (await import('./actions.ts')).rollBack));
 }
 

@@ -10,6 +10,7 @@ import { droppedVolumes, volumeLoss } from '../../domain/changes/spec-changes.ts
 import { type AdmittedSpec, derivedSpec } from '../../domain/tasks/admitted-spec.ts';
 import { withoutTimes } from '../../domain/tasks/file-tree.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
+import { registrySecretOf } from '../../domain/tasks/registry-secret.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf, writtenVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
@@ -20,7 +21,6 @@ import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
 import { settingsOtherThan } from '../../gateway/model/settings.ts';
 import { compareNames } from '../../lib/compare-names.ts';
-import { registrySecretOf } from '../../domain/tasks/registry-secret.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type Owned, ownedBy } from '../../lib/principals.ts';
@@ -244,26 +244,16 @@ export class ServiceOperations {
         commit,
       });
     },
-    rollback: async ({ id, version, ...consent }, { caller, commit }) => {
-      const known = this.#findAuthorised(caller, id);
-      const [last] = known.earlier;
-      const isLast = version === undefined || version === last?.generation;
-      if (!known.isProven && last !== undefined && isLast) {
-        const { services, queue } = this.#deps;
-        checkServiceRemoval({ services, tasks: queue.dispatcher }, known.name, { caller });
-        const reason = `rolled back by ${caller.principal.actor}`;
-        const next = rolledBack(known, reason, this.#deps.clock.wallNow());
-        return await this.#save(next, { caller, commit });
-      }
-      const { spec, image = null } = versionOf(known, version);
-      // Validate the old version again, because its input files or secrets may have been deleted.
-      await this.#admit(caller, known.name, spec, known);
-      const next = withNewVersion(
-        this.#findAuthorised(caller, id),
-        derivedSpec(spec, inheritImageVolumes(spec, known)),
-        image,
-      );
-      return await this.#save(this.#withStorageChecked(next, consent), { caller, commit });
+    planRollback: async (request, { caller }) =>
+      this.#planOf(
+        caller,
+        (await this.#prepareRollback({ ...request, isPlan: true }, caller))(),
+        request,
+      ),
+    rollback: async (request, { caller, commit }) => {
+      const service = (await this.#prepareRollback(request, caller))();
+      checkPlan(service.name, this.#planOf(caller, service, request), request);
+      return await this.#save(service, { caller, commit });
     },
     stop: async ({ id }, { caller, commit }) =>
       await this.#save({ ...this.#findOperable(caller, id), isStopped: true }, { caller, commit }),
@@ -371,6 +361,43 @@ export class ServiceOperations {
       checkVolumeProjects(this.#deps, next, next.project);
       this.#checkRecord(caller, next);
       return next;
+    };
+  }
+
+  /** Like `prepare`, for a rollback. */
+  async #prepareRollback(
+    request: Input<typeof endpoints.rollback> & Planned,
+    caller: AuthenticatedCaller,
+  ): Promise<() => ServiceRecord> {
+    const { id, version } = request;
+    const { services, queue, volumes, clock } = this.#deps;
+    const known = this.#findAuthorised(caller, id);
+    const [last] = known.earlier;
+    const isLast = version === undefined || version === last?.generation;
+    if (!known.isProven && last !== undefined && isLast) {
+      checkServiceRemoval({ services, tasks: queue.dispatcher }, known.name, { caller });
+      return () => rolledBack(known, `rolled back by ${caller.principal.actor}`, clock.wallNow());
+    }
+    const { spec, image = null } = versionOf(known, version);
+    // Validate the old version again, because its input files or secrets may have been deleted.
+    await this.#admit(caller, known.name, spec, known);
+    return () => {
+      const removed = writtenVolumesOf(spec).find((name) => !volumes.find(name));
+      if (removed !== undefined && !request.allow_storage_change)
+        throw new MusterError(
+          'CONFLICT',
+          `that version uses the volume ${removed}, which has been removed`,
+          {
+            suggestion:
+              'restore the volume, or pass --allow-storage-change to start with an empty one',
+          },
+        );
+      const next = withNewVersion(
+        this.#findAuthorised(caller, id),
+        derivedSpec(spec, inheritImageVolumes(spec, known)),
+        image,
+      );
+      return this.#withStorageChecked(next, request);
     };
   }
 

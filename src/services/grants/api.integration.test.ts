@@ -1,4 +1,5 @@
 /** Tests what grants on services, volumes and secrets allow, and how they end. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
@@ -6,6 +7,7 @@ import { runCli } from '../../cli/testing/run-cli.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import type { GrantChangeView, GrantView } from './api.ts';
 
@@ -251,6 +253,26 @@ test('a rollback cannot bring back a revoked grant', async () => {
     }
     assert.deepEqual([services.find(name)?.earlier, services.find(name)?.isStopped], [[], false]);
   }
+});
+
+test('a rollback drops a secret only with confirmation, and does not recreate a removed volume', async () => {
+  const { services } = cluster;
+  await shareSecret('OWN');
+  for (const spec of [base, withSecret('OWN')]) {
+    await bob(200, 'POST services', { name: 'back', spec });
+    await services.save(
+      { ...(services.find('back') ?? assert.fail()), isProven: true },
+      commitWith(),
+    );
+  }
+  const consent = { confirmed_losses: ['the secret OWN of back'] };
+  await bob(409, 'POST services/back/rollback', {});
+  const stored = services.find('back') ?? assert.fail();
+  const spec = admitted({ ...stored.spec, volumes: { gone: '/data' } });
+  await services.save({ ...stored, earlier: [{ generation: 1, spec }] }, commitWith());
+  await bob(409, 'POST services/back/rollback', consent);
+  await services.save(stored, commitWith());
+  await bob(200, 'POST services/back/rollback', consent);
 });
 
 test('a grant does not survive the re-creation of its grantee or resource', async () => {
