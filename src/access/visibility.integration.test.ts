@@ -6,14 +6,17 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { until } from '../../tests/support/until.ts';
 import { startCluster } from '../daemon/testing/setup.ts';
-import { outputTail, TestWorker } from '../daemon/testing/worker.ts';
+import { forServices, outputTail, TestWorker } from '../daemon/testing/worker.ts';
 import type { ApiRole } from '../domain/roles.ts';
 import { type TestCall, TestClient } from '../platform/http/testing/client.ts';
 import { documentedRoutes } from '../platform/http/testing/routes.ts';
 import { commitWith } from '../platform/store/controller/collection.ts';
 
 const { cluster, client } = await startCluster();
-const worker = new TestWorker(cluster, await cluster.join('nas'), { heartbeat_ms: 600_000 });
+const worker = new TestWorker(cluster, await cluster.join('nas'), {
+  ...forServices,
+  heartbeat_ms: 600_000,
+});
 after(() => worker.http.close());
 
 async function newKey(name: string, role: ApiRole, fields: object = {}): Promise<string> {
@@ -42,6 +45,10 @@ worker.end(await worker.run(), output, 'failed');
 const array = await create(owner, 'arrays', { spec, array: { first: 1, last: 1 } });
 worker.end(await worker.run(), output, 'failed');
 await client.call('GET', `/api/v1/arrays/${array}/wait`, { key: owner });
+const files = {
+  'compose.yaml': `services: { app: { image: '127.0.0.1:9/app', command: ${canary} } }`,
+};
+await create(owner, 'projects', { name: 'shop', files });
 // The operations that query a node would wait for this one to respond.
 worker.disconnect();
 const schedule = await create(owner, 'schedules', { spec, cron: '0 0 1 1 *' });
@@ -54,6 +61,7 @@ const idsByCollection: Readonly<Record<string, readonly string[]>> = {
   tasks: [task, replica.id],
   arrays: [array],
   services: ['web'],
+  projects: ['shop'],
   nodes: ['nas'],
 };
 
@@ -144,6 +152,13 @@ const tools: Readonly<Record<string, readonly [admitted: readonly Column[], args
   control_job_array: [owners, { job_array: array, action: 'cancel' }],
   control_schedule: [owners, { schedule, action: 'pause' }],
   deploy_service: [owners, { service: 'web', command: ['true'] }],
+  update_service: [owners, { service: 'web', dry_run: true }],
+  project_source: [['owner'], { project: 'shop' }],
+  deploy_project: [['owner'], { project: 'shop', files, dry_run: true }],
+  exec_command: [owners, { name: task, command: ['true'] }],
+  list_endpoints: [[...everyone, 'out of scope']],
+  read_endpoint: [owners, { route: 'GET /tasks/:id/why', input: { id: task } }],
+  call_endpoint: [owners, { route: 'POST /tasks/:id/cancel', input: { id: task } }],
   scale_service: [owners, { service: 'web', replicas: 1 }],
   control_service: [owners, { service: 'web', action: 'stop' }],
 };

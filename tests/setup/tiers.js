@@ -23,6 +23,7 @@ export const endToEndPaths = {
   client: ['e2e/clients'],
   cluster: ['e2e/joining'],
   compat: ['interop/hypercore'],
+  configuration: ['e2e/pools'],
   controllers: ['e2e/controllers'],
   drivers: ['e2e/images'],
   events: ['e2e/alerts'],
