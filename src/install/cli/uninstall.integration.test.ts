@@ -65,6 +65,14 @@ test('uninstall rejects a controller with other nodes and a node with running ta
   assert.equal((await state()).state, 'running');
 });
 
+test('uninstall does not leave the tasks of a stopped node running', async () => {
+  await expect('second', 'down');
+  const { stderr } = await on('second', 'uninstall --force --yes');
+  await expect('second', `up --detach --bind ${address(2)}`);
+  assert.match(stderr, /its workloads or its gateway still run/);
+  await expect('second', 'status');
+});
+
 test('a forced uninstall leaves the cluster, deletes all data and records the reason on tasks', async () => {
   const { code, stderr } = await on('second', 'uninstall --data --force --yes');
   assert.equal(code, 0, stderr);

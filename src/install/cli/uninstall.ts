@@ -46,6 +46,7 @@ export async function uninstall(
   const node = await inspectLocalNode(cli, membership);
   if (!force && membership) assertNotOneOfSeveralControllers(membership);
   if (!force) assertSafeToRemove(node);
+  if (!node.isUp) await assertNothingRuns(cli.home);
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation();
   const service = await serviceRemovals(cli);
@@ -147,6 +148,28 @@ function assertSafeToRemove({ isController, otherNodeNames: others, tasks }: Loc
       suggestion: 'wait for the tasks to finish, or pass --force to stop and reschedule them',
     });
   }
+}
+
+/** Workloads and the gateway outlive the daemon, and only a daemon can stop them. */
+async function assertNothingRuns(home: string): Promise<void> {
+  const active = `${await realpath(home).catch(() => home)}/attempts/active/`;
+  const marks = [`\0__gateway\0${home}\0`, `\0${home}/attempts/active/`];
+  const pids: string[] = [];
+  for (const pid of (await readdir('/proc')).filter(Number)) {
+    const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+    const directory = await readlink(`/proc/${pid}/cwd`).catch(() => '');
+    if (directory.startsWith(active) || marks.some((mark) => command.includes(mark)))
+      pids.push(pid);
+  }
+  if (pids.length === 0) return;
+  throw new MusterError(
+    'CONFLICT',
+    'the node is down, but its workloads or its gateway still run',
+    {
+      details: `processes ${abbreviate(pids)}`,
+      suggestion: `start the node, so that uninstall can stop them: ${commandName()} up --detach; if it cannot start, reboot`,
+    },
+  );
 }
 
 function abbreviate(all: readonly string[]): string {
