@@ -215,4 +215,5 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
 }
 
 export { readProvider, saveProvider } from '../pools/provider-files.ts';
+export { adoptionObstacle, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

@@ -1,6 +1,6 @@
 /** Plans the changes of `muster setup` for the user who ran sudo: adoption of their node, and access. */
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, readdir, readlink, realpath, rename, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { connect } from '../../client/connect.ts';
@@ -8,12 +8,13 @@ import { membershipPath, musterHome, nodeSocketPath } from '../../lib/data-direc
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { programArguments } from '../../lib/subprocess.ts';
 import { findProgram, helperEnvironment, runProgram } from '../../lib/system/programs.ts';
-import { type Config, textOf } from '../../platform/config/model/config.ts';
+import type { Config } from '../../platform/config/model/config.ts';
 import { applyReversible, type Change } from './setup-machine.ts';
 import { unitDirectory, unitName } from './systemd.ts';
 
 export interface User {
   readonly name: string;
+  readonly uid: number;
   readonly directory: string;
   /** The data directory of the user's own node, if there is one. */
   readonly nodeHome: string | undefined;
@@ -28,7 +29,12 @@ export async function invokingUser({ env }: Cli): Promise<User | undefined> {
   ).split(':');
   if (uid === '0') return undefined;
   const home = musterHome({ ...env, MUSTER_HOME: undefined, HOME: directory }, Number(uid));
-  return { name, directory, nodeHome: existsSync(membershipPath(home)) ? home : undefined };
+  return {
+    name,
+    uid: Number(uid),
+    directory,
+    nodeHome: existsSync(membershipPath(home)) ? home : undefined,
+  };
 }
 
 export async function isNodeRunning(home: string): Promise<boolean> {
@@ -37,9 +43,6 @@ export async function isNodeRunning(home: string): Promise<boolean> {
   await client.close();
   return isRunning;
 }
-
-/** Caches and records of processes, whose owners and formats differ on a node that is started as root. */
-const discarded = ['attempts/.exec', 'attempts/accounts', 'run', 'ports', 'containers'];
 
 /** An unused id outside those of containers. The next container that mounts such a volume takes it over. */
 const sandboxOwner = '1999999999:1999999999';
@@ -50,35 +53,19 @@ const sandboxOwner = '1999999999:1999999999';
  *
  * @throws CONFLICT if the move would overwrite files, or give the cluster more than the user has allowed.
  */
-export async function adoption(
-  cli: Cli,
-  user: User,
-  from: string,
-  config: Config,
-): Promise<Change> {
+export async function adoption(cli: Cli, user: User, from: string): Promise<Change> {
+  const { adoptionObstacle, discarded, restrictModes } = await cli.daemonCode.commands();
   const refuse = (details: string, suggestion: string) =>
     new MusterError('CONFLICT', `cannot adopt the node in ${from}`, { details, suggestion });
   const [kept, staging] = [`${from}.before-setup`, `${cli.home}.adopting`];
   for (const path of [cli.home, kept])
     if ((await readdir(path).catch(() => [])).length > 0)
       throw refuse(`${path} is not empty`, 'move that directory away, and try again');
-  for (const path of [join(from, 'attempts'), join(from, 'attempts', 'volumes')])
-    if (await succeeds(readlink(path)))
-      throw refuse(
-        `${path} is a symbolic link`,
-        'stop the node and its tasks, and replace the link with its target',
-      );
-  for (const key of ['worker.shell', 'upgrade.remote'] as const)
-    if (textOf(config, key) === 'on')
-      throw refuse(
-        `${key} = "on" would let cluster admins run code as root`,
-        `remove the setting from ${from}/muster.toml; to allow that, add it again after the setup`,
-      );
-  if (textOf(config, 'store').startsWith('sqlite:/'))
-    throw refuse(
-      'its store has an absolute path',
-      `stop the node, move the store to ${from}/store.sqlite, and remove the setting`,
-    );
+  const check = async (home: string) => {
+    const obstacle = await adoptionObstacle(home, user.uid);
+    if (obstacle) throw refuse(...obstacle);
+  };
+  await check(from);
   const apply = async () => {
     const slow = { timeoutMs: null };
     if (await isNodeRunning(from)) {
@@ -88,11 +75,18 @@ export async function adoption(
         env: { ...helperEnvironment, MUSTER_HOME: from },
       });
     }
-    const copy = join(staging, 'data');
+    const [original, copy] = [join(staging, 'original'), join(staging, 'data')];
     await rm(staging, { recursive: true, force: true });
     await mkdir(staging, { recursive: true, mode: 0o700 });
     try {
-      await runProgram('cp', ['-a', await realpath(from), copy], slow);
+      await runProgram('cp', ['-a', `${from}/.`, original], slow);
+      // The user's programs could change the files after the first check.
+      await check(original);
+      // A new directory has none of the user's ACLs.
+      await mkdir(copy, { mode: 0o700 });
+      for (const name of await readdir(original))
+        await rename(join(original, name), join(copy, name));
+      await restrictModes(copy);
       await runProgram('chown', ['-hR', '0:0', copy], slow);
       for (const name of discarded) await rm(join(copy, name), { recursive: true, force: true });
       const volumes = join(copy, 'attempts', 'volumes');
@@ -102,10 +96,17 @@ export async function adoption(
       }
       await runProgram('sync', ['-f', copy], slow);
       await rename(copy, cli.home);
+      await rename(from, kept).catch(async (error: unknown) => {
+        // Two nodes must not have one identity.
+        await rename(cli.home, copy);
+        throw refuse(
+          `it cannot be renamed: ${String(error)}`,
+          'move it to a directory that is not a mount point, link to that, and try again',
+        );
+      });
     } finally {
       await rm(staging, { recursive: true, force: true });
     }
-    await rename(from, kept);
     // At the next login, the user's unit would create another cluster.
     const units = unitDirectory('user', { HOME: user.directory });
     for (const directory of [units, join(units, 'default.target.wants')])

@@ -59,7 +59,7 @@ export async function setup(
   const node: Change[] = [];
   if (start) {
     await assertCanStart(cli, adopted ?? cli.home);
-    if (user && adopted) node.push(await adoption(cli, user, adopted, config));
+    if (user && adopted) node.push(await adoption(cli, user, adopted));
     if (user) node.push(...(await accessChanges(cli, user, config)));
     node.push(await startChange(cli, [...machine, ...node], { isNew: !isMember && !adopted }));
     if (user?.nodeHome && !adopted)
