@@ -67,6 +67,9 @@ async function setUp(owner: Owner): Promise<void> {
     assert.match((await owner.attempt(`${setup} --yes`)).output, /would lose.*--memory-port/s);
     await asUser(`muster down; muster up --detach
       muster run --volume early:/data -- sh -c 'echo adopted >/data/file'`);
+    await asUser('ln -s /etc ~/.local/share/muster/planted');
+    assert.match((await owner.attempt(`${setup} --yes`)).output, /planted is a symbolic link/);
+    await asUser('rm ~/.local/share/muster/planted');
   }
   const before = await owner.run(systemState(owner));
   assert.match(await owner.run(`${setup} --dry-run`), /run the node now and at every boot/);
@@ -191,7 +194,8 @@ async function deployOther(owner: Owner, settings: object): Promise<string> {
 
 async function checkEngineNetworks(owner: Owner): Promise<void> {
   assert.match(await deployOther(owner, { scale: 2 }), /with only Docker.*sudo muster setup/s);
-  const deployed = await deployOther(owner, { networks: ['back'] });
+  const sysctls = { 'net.ipv6.conf.all.disable_ipv6': 0 };
+  const deployed = await deployOther(owner, { networks: ['back'], sysctls });
   const reaches = async (from: string, host: string, port: number) => {
     const busybox = from === 'host' ? '/usr/local/lib/busybox' : `muster exec ${from} -- busybox`;
     return (await owner.attempt(`${busybox} nc -w 2 ${host} ${port} -e /bin/sh -c :`)).status === 0;
@@ -206,6 +210,12 @@ async function checkEngineNetworks(owner: Owner): Promise<void> {
     ['other-db', '10.45.0.2', 8080, false],
   ] as const)
     assert.equal(await reaches(from, host, port), expected, `${from} to ${host}\n${deployed}`);
+  const [linkLocal] =
+    /fe80[\da-f:]+/.exec(await owner.run('muster exec other-db -- busybox ip a')) ?? [];
+  for (const bridge of linkLocal
+    ? (await owner.run('cd /sys/class/net; ls -d br-*')).split('\n')
+    : [])
+    assert.ok(!(await reaches('host', `${linkLocal}%${bridge}`, 6379)), 'IPv6 passes the firewall');
   await owner.run('muster projects remove other --yes');
   await owner.machine.until(
     'only the network of the shop is left',

@@ -105,5 +105,8 @@ function firewallScript(links: readonly BridgeLink[], isInternal = false): strin
     ...peersOnly('INPUT', '-s'),
     ...(isInternal ? ['OUTPUT -o lo -j ACCEPT', ...peersOnly('OUTPUT', '-d')] : []),
   ];
-  return rules.map((rule) => `iptables -A ${rule}`).join('\n');
+  // A service's sysctls can enable IPv6, whose link-local addresses would bypass these rules.
+  const ipv6 = `if grep -qs 0 /proc/sys/net/ipv6/conf/eth*/disable_ipv6; then
+    ip6tables -A INPUT -i eth+ -j DROP; ip6tables -A OUTPUT -o eth+ -j DROP; fi`;
+  return [...rules.map((rule) => `iptables -A ${rule}`), ipv6].join('\n');
 }
