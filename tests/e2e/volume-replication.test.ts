@@ -54,6 +54,14 @@ describe('a replicated project', () => {
     );
   });
 
+  test('a volume with the name of a service is not replicated in its place', async () => {
+    await main.expect('run', '--on=main', '--volume=tied:/v', '--', 'true');
+    assert.match(
+      await volumes(false, 'replicate', 'tied', '--to=nas'),
+      /both a volume and a service/,
+    );
+  });
+
   test('an export of a busy database is consistent, unless it is live', async () => {
     const file = join(bed.directory, 'data.tar');
     assert.equal(await volumes(true, 'export', 'shop_data', file, '--max-pause=60s'), '');
@@ -132,5 +140,44 @@ describe('a replicated project', () => {
         'no copy is left',
         async () => (await readdir(join(home, 'attempts/volumes/.copies'))).length === 0,
       );
+  });
+});
+
+describe('a node that is lost just after a promotion to it', () => {
+  let bed: TestBed;
+  let main: MusterNode;
+  let nas: MusterNode;
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [main, nas] = await bed.cluster(['main', 'nas'], { hasDisk: true });
+  });
+
+  test('the previous files are set aside', async () => {
+    await main.expect('run', '--on=main', '--volume=notes:/v', '--', 'touch', '/v/precious');
+    await main.expect('volumes', 'replicate', 'notes', '--to=nas');
+    // Keep every copy in the other direction from completing.
+    await main.machine.expect(
+      'sh',
+      '-ec',
+      `cd ${main.home}/attempts/volumes/.copies/*; mkdir -p incoming/x; chattr +i incoming`,
+    );
+    try {
+      await main.expect('volumes', 'promote', 'notes', '--yes');
+      await nas.powerOff();
+    } finally {
+      await main.machine.expect(
+        'sh',
+        '-c',
+        `chattr -i ${main.home}/attempts/volumes/.copies/*/incoming`,
+      );
+    }
+    await untilOnline(main, 1);
+    const { stderr } = await main.muster(['volumes', 'replicate', 'notes', '--off']);
+    await main.expect('nodes', 'remove', 'nas', '--yes');
+    const { name } = await until('the files are listed', async () =>
+      (await main.json<VolumeView[]>('volumes', 'list')).find((it) => it.set_aside_from),
+    );
+    assert.match(await main.expect('run', `--volume=${name}:/v`, '--', 'ls', '/v'), /precious/);
+    assert.match(stderr, /offline before its first copy/);
   });
 });

@@ -143,9 +143,31 @@ export class VolumeReplications {
 
   #anchorOf(name: string): Anchor {
     const { volumes, services } = this.#deps;
-    if (volumes.find(name)) return { kind: 'volume', name };
-    if (services.findProject(name)) return { kind: 'project', name };
-    if (services.find(name)) return { kind: 'service', name };
+    const found = {
+      volume: volumes.find(name),
+      project: services.findProject(name),
+      service: services.find(name),
+    };
+    const [anchor, ...others] = (['volume', 'project', 'service'] as const).flatMap((kind) =>
+      found[kind] ? { kind, name } : [],
+    );
+    if (anchor) {
+      const covered = this.#applicationOf({ anchor }).services;
+      for (const other of others) {
+        const missed = this.#applicationOf({ anchor: other }).services.filter(
+          (it) => !covered.includes(it),
+        );
+        if (!missed.some(({ spec }) => hasLocalData(spec))) continue;
+        throw new MusterError(
+          'CONFLICT',
+          `${name} is both a ${anchor.kind} and a ${other.kind} with other data`,
+          {
+            suggestion: 'name another volume or service of the application that you mean',
+          },
+        );
+      }
+      return anchor;
+    }
     throw noSuch(
       'volume',
       name,
@@ -309,7 +331,9 @@ export class VolumeReplications {
   ): Promise<Operation> {
     const { transfers, copier, volumes, store, clock, controllerStates } = this.#deps;
     const known = this.#find(name);
-    const anchor = known?.anchor ?? this.#anchorOf(name);
+    // Reject an ambiguous name even if it has a replication, which may be that of another user.
+    const named = this.#anchorOf(name);
+    const anchor = known?.anchor ?? named;
     const application = this.#applicationOf({ anchor });
     const parts = this.#partsOf(application);
     const [[first], [homeId]] = [parts, this.homesOf(application)];
@@ -389,11 +413,25 @@ export class VolumeReplications {
       throw new MusterError('CONFLICT', `the promotion of ${anchor.name} is still running`);
   }
 
+  /** Rejects if the node was lost after a promotion to it, and before its first copy. */
+  #assertNotStranded({ anchor, fromId, copy, promotion }: ReplicationRecord): void {
+    const from = this.#node(fromId);
+    if (copy !== null || promotion === null || from?.online !== false) return;
+    throw new MusterError(
+      'CONFLICT',
+      `${anchor.name} has moved to ${from.name}, which went offline before its first copy`,
+      {
+        suggestion: `start that node; if it is lost, run muster nodes remove ${from.name}, and muster volumes lists the earlier files as set aside`,
+      },
+    );
+  }
+
   async turnOff(name: string, { caller, commit }: Call): Promise<void> {
     const { volumes, jobs, staleCopies, store, stopping } = this.#deps;
     const record = this.#require(name);
     const { id, fromId, toId, copy } = record;
     this.#authorise(caller, record);
+    this.#assertNotStranded(record);
     if (copy && this.#node(toId)) {
       const { paths: mounts } = this.#applicationOf(record);
       const names = copy.volumes.filter((one) => volumes.find(one)?.nodeId === fromId);
@@ -433,6 +471,7 @@ export class VolumeReplications {
   promote(caller: AuthenticatedCaller, name: string, usesLastCopy = false): Operation {
     const record = this.#require(name);
     this.#authorise(caller, record);
+    this.#assertNotStranded(record);
     this.#assertNotPromoting(record);
     if (!usesLastCopy && !this.#node(record.fromId)?.online) {
       throw new MusterError(

@@ -43,14 +43,26 @@ export class StaleCopies {
 
   start(clock: Clock): void {
     const step = async () => {
-      const { staleCopies, replications } = this.#deps.volumes;
-      // Keep the previous files until the new node has created the volume.
-      const activating = replications.all().flatMap(([, record]) => record.activating ?? []);
-      const isNeeded = ({ name }: StaleCopy) => this.inUse.has(name) || activating.includes(name);
-      for (const copy of staleCopies) if (!isNeeded(copy)) this.clear(copy).catch(() => undefined);
+      const { staleCopies } = this.#deps.volumes;
+      for (const copy of staleCopies)
+        if (!this.#isNeeded(copy)) this.clear(copy).catch(() => undefined);
       return staleCopies.length > 0 ? retryMs : unusedRetryMs;
     };
     this.#loop = repeat(clock, step, () => retryMs);
+  }
+
+  /** After a promotion, the previous files stay until the new node has sent a copy back, or is removed. */
+  #isNeeded({ name, nodeId, disposal }: StaleCopy): boolean {
+    const { volumes, nodeDirectory } = this.#deps;
+    if (this.inUse.has(name)) return true;
+    return volumes.replications.all().some(([, { fromId, toId, activating, copy }]) => {
+      const isSecondCopy =
+        disposal === 'moved' &&
+        copy === null &&
+        toId === nodeId &&
+        volumes.find(name)?.nodeId === fromId;
+      return nodeDirectory.live(fromId) && (isSecondCopy || activating?.includes(name));
+    });
   }
 
   async stop(): Promise<void> {
