@@ -1,6 +1,7 @@
 /** End-to-end tests of services whose controller is lost, and is replaced from an older backup. */
 import assert from 'node:assert/strict';
-import { readdir, rename } from 'node:fs/promises';
+import { randomBytes } from 'node:crypto';
+import { readdir, rename, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { until } from '../support/until.ts';
@@ -127,5 +128,50 @@ describe('services that are newer than the backup', () => {
     await bed.lan.cut(two.machine);
     assert.match((await move).stderr, /two did not finish the operation/);
     assert.match(await one.expect('volumes'), /^big .* one /m);
+  });
+});
+
+describe('without automatic backups, and with records that are too large to copy', () => {
+  const env = { MUSTER_BACKUPS_ENABLED: 'off' };
+  let main: MusterNode;
+  let worker: MusterNode;
+  useTestBed(async (bed) => {
+    [main, worker] = await bed.cluster(['main', 'worker'], { env });
+  });
+
+  const deploy = (name: string, version: string, ...padding: readonly string[]) =>
+    main.expect(
+      ...['deploy', name, '--on=worker', '--cpus=0.05', `--volume=${name}:/data`, '--', 'sh', '-c'],
+      ...[`printf ${version} >>/data/starts; exec sleep 999`, ...padding],
+    );
+
+  test('a restore does not start an old version on newer data', async () => {
+    await deploy('db', 'v1');
+    await deploy('large', 'v1', ...[1, 2, 3, 4].map(() => randomBytes(85_000).toString('base64')));
+    await main.expect('backup', `${main.home}.backup`);
+    await deploy('db', 'v2');
+    const deployedMs = Date.now();
+    await deploy('later', 'v1');
+    await until('the worker has the state', async () => {
+      const directory = join(worker.home, 'services');
+      const name = (await readdir(directory)).find((it) => it.startsWith('state-'));
+      return name !== undefined && (await stat(join(directory, name))).mtimeMs > deployedMs;
+    });
+    await main.stop();
+    await worker.stop();
+    await rename(main.home, `${main.home}.lost`);
+    await main.expect('restore', `${main.home}.backup`);
+    await main.up({ env });
+    await worker.up({ env });
+    await untilOnline(main, 2);
+    await until('the unchanged service runs', async () =>
+      /large.*1\/1/.test(await main.expect('services')),
+    );
+    const starts = join(worker.home, 'attempts/volumes/db/files/starts');
+    assert.match(await worker.machine.expect('cat', starts), /^v1(v2)+$/);
+    assert.match(
+      await main.expect('services', 'show', 'db'),
+      /stopped[^]*changed after the restored backup/,
+    );
   });
 });

@@ -791,6 +791,11 @@ export class ServiceOperations {
       name: service.name,
       ...status,
       reason: wait?.reason ?? status.reason ?? problems[0] ?? null,
+      ...(service.isStopped &&
+        service.outdatedGeneration === service.generation && {
+          reason:
+            'it changed after the restored backup; check where its volumes are, and deploy it again',
+        }),
       ...(wait?.isBlocked && { reason_code: 'dependency_blocked' as const }),
       replicas,
       each_node: service.isEach ?? false,

@@ -11,11 +11,15 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { Store, Write } from '../../platform/store/ports.ts';
 import type { Volumes } from '../volumes/controller.ts';
+import { hasLocalData } from '../volumes/model/replication.ts';
 import { type SealedState, sealedLengthMax } from './model/link-messages.ts';
 import {
   isNewerState,
+  mergeOutline,
   mergeState,
   noVersion,
+  type Outline,
+  outlineOf,
   type ServiceState,
   type StateVersion,
   stateCollections,
@@ -41,6 +45,7 @@ interface Baseline {
   readonly version: StateVersion;
   readonly caFingerprint: string;
   readonly digests: Readonly<Record<string, string>>;
+  readonly outline?: Outline;
 }
 
 interface Stored {
@@ -51,7 +56,7 @@ interface Stored {
 }
 
 const collection = 'service_state';
-/** This many trusted workers keep the state, and all that have a volume. */
+/** This many trusted workers keep the state, and all that have a volume or a service's bind mount. */
 const keepersMin = 16;
 const pauseMsMin = 200;
 /** Limits the average rate at which the state is encoded and sent. */
@@ -94,6 +99,8 @@ export function recoveryModule(
 
   function keepers(): readonly string[] {
     const withData = new Set(volumes.all.map(({ nodeId }) => nodeId));
+    for (const { nodeId, spec } of state.replicas.values())
+      if (nodeId && hasLocalData(spec)) withData.add(nodeId);
     return trustedWorkers().flatMap(({ id }, at) =>
       at < keepersMin || withData.has(id) ? id : [],
     );
@@ -104,14 +111,14 @@ export function recoveryModule(
     return offered.generation < generation && isNewerState(offered, baseline.version);
   }
 
-  function open(offered: SealedState): ServiceState | null {
+  function open(offered: SealedState): ServiceState | { readonly outline: Outline } | null {
     const text = isWanted(offered) ? secretBox.open(nameOf(offered), offered.sealed) : null;
     if (text === null) return null;
     // The decryption proves that `publish` wrote the text.
-    const [documents, replicas] = JSON.parse(String(gunzipSync(Buffer.from(text, 'base64')))) as [
-      [string, unknown][],
-      [string, TaskRecord][],
-    ];
+    const [documents, replicas, outline] = JSON.parse(
+      String(gunzipSync(Buffer.from(text, 'base64'))),
+    ) as [[string, unknown][], [string, TaskRecord][], Outline?];
+    if (outline) return { outline };
     return { documents: new Map(documents), replicas: new Map(replicas) };
   }
 
@@ -119,10 +126,22 @@ export function recoveryModule(
     const newer = open(offered);
     if (!newer || !baseline) return;
     const [before, now] = [baseline.digests, digestsOf(state)];
-    const merged = mergeState(state, newer, (key) => before[key] !== now[key], clock.wallNow());
+    const [restored, current] = [baseline.outline, outlineOf(state)];
+    const merged =
+      'outline' in newer
+        ? mergeOutline(state, newer.outline, (key) => restored?.[key] !== current[key])
+        : mergeState(state, newer, (key) => before[key] !== now[key], clock.wallNow());
     const untouched = Object.entries(before).filter(([key]) => !merged.documents.has(key));
+    const adopted = outlineOf({
+      ...state,
+      documents: new Map([...state.documents, ...merged.documents]),
+    });
     baseline = {
       ...baseline,
+      outline: {
+        ...restored,
+        ...Object.fromEntries(Object.entries(adopted).filter(([key]) => merged.documents.has(key))),
+      },
       version: { generation: offered.generation, sequence: offered.sequence },
       digests: { ...Object.fromEntries(untouched), ...digestsOf(merged) },
     };
@@ -132,7 +151,8 @@ export function recoveryModule(
       { kind: 'document.delete', collection, id: 'received' },
     ]);
     state = await readState(store);
-    log.warn('adopted services and volumes that are newer than the backup', {
+    const action = 'outline' in newer ? 'stopped the services' : 'adopted services and volumes';
+    log.warn(`${action} that are newer than the backup`, {
       ...baseline.version,
     });
   }
@@ -145,19 +165,23 @@ export function recoveryModule(
     await store.commit([put('version', version)]);
     hasChanges = false;
     let bytes = 0;
-    const seal = (documents: readonly unknown[]) => {
-      const text = JSON.stringify([documents, [...state.replicas]]);
+    const seal = (...parts: readonly unknown[]) => {
+      const text = JSON.stringify(parts);
       bytes += text.length;
       return secretBox.seal(nameOf(version), gzipSync(text).toString('base64'));
     };
-    let sealed = seal([...state.documents]);
+    const [all, replicas] = [[...state.documents], [...state.replicas]];
+    const withoutSecrets = all.filter(([key]) => !key.startsWith('secrets/'));
+    // Without automatic backups, no secret is stored on workers, but a manual backup can still be restored.
+    let sealed = seal(backupSettings.isEnabled ? all : withoutSecrets, replicas);
     if (sealed.length > sealedLengthMax) {
-      sealed = seal([...state.documents].filter(([key]) => !key.startsWith('secrets/')));
+      sealed = seal(withoutSecrets, replicas);
       const omitted = sealed.length > sealedLengthMax ? 'services' : 'secrets';
       log.warn(
         `the ${omitted} are too large to copy to workers; a restore loses their latest changes`,
       );
     }
+    if (sealed.length > sealedLengthMax) sealed = seal([], [], outlineOf(state));
     if (sealed.length <= sealedLengthMax) {
       published = { ...version, sealed };
       for (const id of keepers().filter(
@@ -177,13 +201,17 @@ export function recoveryModule(
       version = (await read('version')) ?? noVersion;
       baseline = await read('baseline');
       if (version.generation < generation) {
-        baseline = { version, caFingerprint: caFingerprint(), digests: digestsOf(state) };
+        baseline = {
+          version,
+          caFingerprint: caFingerprint(),
+          digests: digestsOf(state),
+          outline: outlineOf(state),
+        };
         version = { generation, sequence: 0 };
         await store.commit([put('baseline', baseline), put('version', version)]);
       }
       for (const offered of [await read('received'), await context.stateFile.read()])
         if (offered) await adopt(offered);
-      if (!backupSettings.isEnabled) return;
       hasChanges = state.documents.size > 0 || version.sequence > 0;
       unsubscribe = archiver.onCommit((writes) => {
         if (writes.filter((write) => follow(state, write)).length === 0) return;

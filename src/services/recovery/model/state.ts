@@ -1,5 +1,6 @@
 /** The records that describe services and volumes, and their merge into an older store. */
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { publishedPortsOf } from '../../model/published-ports.ts';
 import { gatewaySettingsOf, type ServiceRecord } from '../../model/service.ts';
 
@@ -79,4 +80,37 @@ export function mergeState(
     replicas.set(id, { ...task, cancelReason: reason, ...end });
   }
   return { documents, replicas };
+}
+
+/** By key, the version of each service and the nodes of its data. It replaces a state that is too large. */
+export type Outline = Readonly<Record<string, string>>;
+
+export function outlineOf(state: ServiceState): Outline {
+  const nodeOf = (key: string) =>
+    // Only a controller writes the volumes.
+    (state.documents.get(key) as { nodeId?: string } | undefined)?.nodeId;
+  const outline: Record<string, string> = {};
+  for (const key of state.documents.keys()) {
+    const service = serviceAt(state, key);
+    if (service === undefined) continue;
+    const { id, generation, spec, dataNode } = service;
+    const nodes = new Set(mountedVolumesOf(spec).map((name) => nodeOf(`volumes/${name}`)));
+    outline[key] = [id, generation, dataNode?.nodeId, ...nodes].join();
+  }
+  return outline;
+}
+
+/** Like `mergeState`, without the newer records: it can only stop the services that are outdated. */
+export function mergeOutline(
+  stored: ServiceState,
+  newer: Outline,
+  isRedeployed: (key: string) => boolean,
+): ServiceState {
+  const documents = new Map<string, unknown>();
+  for (const [key, line] of Object.entries(outlineOf(stored))) {
+    const service = serviceAt(stored, key);
+    if (service && line !== newer[key] && !isRedeployed(key))
+      documents.set(key, { ...service, isStopped: true, outdatedGeneration: service.generation });
+  }
+  return { documents, replicas: new Map() };
 }
