@@ -214,6 +214,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
   return await examineMachine(machine, tools);
 }
 
+export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 export { readProvider, saveProvider } from '../pools/provider-files.ts';
 export { adoptionObstacle, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

@@ -58,6 +58,15 @@ interface CommandsModule {
   /** Returns the key that verifies upgrades of an installed executable, or null if none is pinned. */
   readPinnedKey(executable: string): Promise<PinnedKey | null>;
   pinKey(executable: string, key: string): Promise<void>;
+  /** Returns why root must not adopt the data directory of this user, or undefined. */
+  adoptionObstacle(
+    home: string,
+    uid: number,
+  ): Promise<readonly [details: string, suggestion: string] | undefined>;
+  /** The entries that an adoption omits. */
+  readonly discarded: readonly string[];
+  restrictModes(home: string): Promise<void>;
+  externalAttemptsDirectory(home: string): string;
   /** Whether root has already run this command, and has recorded the owner's decisions. */
   hasDroppedRoot(): boolean;
   /** Changes a setting, by default to `on`, and returns the path of the configuration file. */

@@ -54,7 +54,7 @@ const sandboxOwner = '1999999999:1999999999';
  * @throws CONFLICT if the move would overwrite files, or give the cluster more than the user has allowed.
  */
 export async function adoption(cli: Cli, user: User, from: string): Promise<Change> {
-  const { adoptionObstacle, discarded, restrictModes } = await cli.daemonCode.commands();
+  const commands = await cli.daemonCode.commands();
   const refuse = (details: string, suggestion: string) =>
     new MusterError('CONFLICT', `cannot adopt the node in ${from}`, { details, suggestion });
   const [kept, staging] = [`${from}.before-setup`, `${cli.home}.adopting`];
@@ -62,7 +62,7 @@ export async function adoption(cli: Cli, user: User, from: string): Promise<Chan
     if ((await readdir(path).catch(() => [])).length > 0)
       throw refuse(`${path} is not empty`, 'move that directory away, and try again');
   const check = async (home: string) => {
-    const obstacle = await adoptionObstacle(home, user.uid);
+    const obstacle = await commands.adoptionObstacle(home, user.uid);
     if (obstacle) throw refuse(...obstacle);
   };
   await check(from);
@@ -86,9 +86,10 @@ export async function adoption(cli: Cli, user: User, from: string): Promise<Chan
       await mkdir(copy, { mode: 0o700 });
       for (const name of await readdir(original))
         await rename(join(original, name), join(copy, name));
-      await restrictModes(copy);
+      await commands.restrictModes(copy);
       await runProgram('chown', ['-hR', '0:0', copy], slow);
-      for (const name of discarded) await rm(join(copy, name), { recursive: true, force: true });
+      for (const name of commands.discarded)
+        await rm(join(copy, name), { recursive: true, force: true });
       const volumes = join(copy, 'attempts', 'volumes');
       for (const name of await readdir(volumes).catch(() => [])) {
         const files = join(volumes, name, 'files');

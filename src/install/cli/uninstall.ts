@@ -46,7 +46,9 @@ export async function uninstall(
   const node = await inspectLocalNode(cli, membership);
   if (!force && membership) assertNotOneOfSeveralControllers(membership);
   if (!force) assertSafeToRemove(node);
-  if (!node.isUp) await assertNothingRuns(cli.home);
+  const commands = await cli.daemonCode.commands();
+  const attempts = [join(cli.home, 'attempts'), commands.externalAttemptsDirectory(cli.home)];
+  if (!node.isUp) await assertNothingRuns(cli.home, attempts);
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation();
   const service = await serviceRemovals(cli);
@@ -74,7 +76,7 @@ export async function uninstall(
     'The following will be removed:',
     removals.map(({ description }) => description),
   );
-  const volumes = data ? await storedVolumes(cli.home) : [];
+  const volumes = data ? (await Promise.all(attempts.map(storedVolumes))).flat() : [];
   await printList(cli, 'These volumes will be deleted permanently:', volumes);
   await printList(cli, 'The following will be kept:', stays);
   if (removals.length === 0) return 0;
@@ -151,14 +153,18 @@ function assertSafeToRemove({ isController, otherNodeNames: others, tasks }: Loc
 }
 
 /** Workloads and the gateway outlive the daemon, and only a daemon can stop them. */
-async function assertNothingRuns(home: string): Promise<void> {
-  const active = `${await realpath(home).catch(() => home)}/attempts/active/`;
-  const marks = [`\0__gateway\0${home}\0`, `\0${home}/attempts/active/`];
+async function assertNothingRuns(home: string, attempts: readonly string[]): Promise<void> {
+  const real = await realpath(home).catch(() => home);
+  const active = [join(real, 'attempts'), ...attempts].map((it) => `${it}/active/`);
+  const marks = [`\0__gateway\0${home}\0`, ...active.map((it) => `\0${it}`)];
   const pids: string[] = [];
   for (const pid of (await readdir('/proc')).filter(Number)) {
     const command = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
     const directory = await readlink(`/proc/${pid}/cwd`).catch(() => '');
-    if (directory.startsWith(active) || marks.some((mark) => command.includes(mark)))
+    if (
+      active.some((it) => directory.startsWith(it)) ||
+      marks.some((mark) => command.includes(mark))
+    )
       pids.push(pid);
   }
   if (pids.length === 0) return;
@@ -227,9 +233,9 @@ async function dataRemoval(cli: Cli): Promise<Removal> {
   return { description: `${home} (keys, results, volumes and all other data)`, remove };
 }
 
-/** Names the volumes and backup repositories in the data directory. Needs no running node. */
-async function storedVolumes(home: string): Promise<readonly string[]> {
-  const directory = join(home, 'attempts', 'volumes');
+/** Names the volumes and backup repositories in an attempts directory. Needs no running node. */
+async function storedVolumes(attempts: string): Promise<readonly string[]> {
+  const directory = join(attempts, 'volumes');
   // List nothing if the directory is a symbolic link, because deleting the data directory leaves its
   // target intact.
   if (!(await lstat(directory).catch(() => undefined))?.isDirectory()) return [];
