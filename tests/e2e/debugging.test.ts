@@ -345,6 +345,14 @@ describe('debugging', { skip }, () => {
     });
   }
 
+  test('prune keeps the image for a rollback, also after a restart', async (t) => {
+    const earlier = await makeImage(t, { files: { earlier: '' } });
+    await sh(`for image in ${earlier} ${image}; do muster deploy back --on main --image $image --grace 1s -- sleep 600; done
+      muster services restart back; muster stop back; muster prune --yes --on main`);
+    const items = await node.json<{ kind: string; bytes: number }[]>('df', '-v', '--on', 'main');
+    assert.equal(items.filter(({ kind, bytes }) => kind === 'image' && bytes > 500_000).length, 2);
+  });
+
   test('the verbs accept a project', async () => {
     const service = {
       image: 'tool',

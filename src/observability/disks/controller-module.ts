@@ -10,6 +10,7 @@ import type { Links } from '../../platform/link/controller/links.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
+import { earlierVersions } from '../../services/model/service.ts';
 import type { Volumes } from '../../services/volumes/controller.ts';
 import { disks, type NodeDiskView } from './api.ts';
 import { bytesOf, classify, type DiskKind } from './model/kinds.ts';
@@ -28,7 +29,7 @@ export function disksModule(deps: Deps): ControllerModule {
   /** All work that may yet start, on any node. A restart, a rollback or a failover then needs no registry. */
   function* storedWork(): Iterable<{ readonly spec: TaskSpec; readonly owner: string }> {
     for (const service of services.all)
-      for (const { spec, image } of [service, ...service.earlier.slice(0, 1)])
+      for (const { spec, image } of [service, ...earlierVersions(service).slice(0, 1)])
         yield { spec: { ...spec, ...(image && { image }) }, owner: service.owner };
     yield* arrays.unfinished();
     yield* schedules.all;
