@@ -32,9 +32,9 @@ const resources = [
   ] as const),
   ...(['secrets', 'services', 'taskInsights', 'tasks', 'timeouts', 'usage', 'volumes'] as const),
 ];
-/** These return the values of variables, or have a tool that shows the plan first. */
+/** These return credentials or the values of variables, give others access, or have a narrower tool. */
 const excluded =
-  /\/(source|history)$|\/receipts|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
+  /\/(source|history)$|\/receipts|^POST \/(memory\/access|grants|arrays)$|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
 
 const endpoints = resources
   .flatMap((name) => Object.values<ApiEndpoint>(apiResources[name]))
@@ -77,7 +77,9 @@ async function call(context: ToolContext, isRead: boolean, route: string, input:
   // The route exists, and the API server validates the input.
   const result = await client.request(route as Route, input);
   const withoutValues = JSON.stringify(result, (key, value: unknown) =>
-    key === 'env' && value ? Object.keys(value) : value,
+    (key === 'env' || key === 'args') && value && !Array.isArray(value)
+      ? Object.keys(value)
+      : value,
   );
   return [json(JSON.parse(withoutValues))];
 }

@@ -94,6 +94,8 @@ test('the endpoint tools keep to the role, the scopes and the schemas, and retur
   );
   assert.match(await text('call_endpoint', 'POST /tasks/:id/cancel', { id }), /"cancelled"/);
   assert.match(await text('call_endpoint', 'POST /keys', { name: 'mine' }), /^NOT_FOUND/);
+  for (const route of ['POST /memory/access', 'POST /grants', 'POST /arrays'])
+    assert.match(await text('call_endpoint', route), /does not offer/);
   const reader = await assistant(await cluster.key('admin'), 'auto', '?role=viewer');
   assert.match(
     await text('read_endpoint', 'GET /files/prunable', {}, reader),
