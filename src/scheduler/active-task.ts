@@ -1,5 +1,6 @@
 /** The scheduler's in-memory state for one unfinished task. */
 
+import { timedSpec } from '../domain/tasks/assignment.ts';
 import type { Rendezvous } from '../domain/tasks/multi-node.ts';
 import type { AttemptOutcome, Readiness } from '../domain/tasks/outcome.ts';
 import { reportsReadiness } from '../domain/tasks/port-spec.ts';
@@ -125,20 +126,18 @@ export class ActiveTask implements ReadyTask {
     this.isStored = isStored;
   }
 
-  extendTimeout(timeoutMs: number): void {
+  extendTimeout(timeoutMs: number, policy: ClusterPolicy | null): void {
     this.record.extendedTimeoutMs = timeoutMs;
-    // The ready queue indexes a waiting task by its demand.
-    if (!this.isPlaced) return;
     this.demand = { ...this.demand, timeoutMs };
-    this.demandKey = demandKey(this.demand, this.record.priority);
+    this.setPolicy(policy);
   }
 
   /** Evaluates a new policy for the task. The caller must rebuild the ready queue. */
   setPolicy(policy: ClusterPolicy | null): void {
-    const { spec, owner, priority } = this.record;
+    const { owner, priority } = this.record;
     this.demand = {
       ...this.demand,
-      policy: policy?.forTask(spec, owner, this.demand.role) ?? null,
+      policy: policy?.forTask(timedSpec(this.record), owner, this.demand.role) ?? null,
     };
     this.demandKey = demandKey(this.demand, priority);
   }

@@ -136,6 +136,15 @@ export class ActiveTasks {
     }
   }
 
+  /** A waiting task moves to the bucket of its new demand. */
+  extendTimeout(id: string, timeoutMs: number): void {
+    const task = this.#tasks.get(id);
+    if (task === undefined || timeoutMs <= task.demand.timeoutMs) return;
+    this.#ready.markRemoved(task);
+    task.extendTimeout(timeoutMs, this.#policy);
+    if (task.isReady) this.#ready.push(task);
+  }
+
   /** Adds a task that was loaded from the store. */
   restore(at: Moment, record: TaskRecord, votes?: readonly Vote[]): ActiveTask {
     const task = this.#make({ ...record }, true);

@@ -469,3 +469,13 @@ test('the wait summary estimates how long the resources will be held, if possibl
   reportProgress(other, 'nearly there');
   assert.match(why(), /held by .*\)$/);
 });
+
+test('a task that has backfilled the reservation of another account cannot be extended', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { cpus: 2 });
+  const earlier = submitOf(cluster, 'eve', { timeout_ms: 60_000 });
+  submitOf(cluster, 'ann', { resources: { cpus: 2 } });
+  const quick = submitOf(cluster, 'eve', { timeout_ms: 1000 });
+  assert.equal(cluster.dispatcher.view.extensionRefusal(earlier, 120_000), null);
+  assert.match(cluster.dispatcher.view.extensionRefusal(quick, 120_000) ?? '', /is reserved/);
+});

@@ -230,7 +230,8 @@ export class Dispatcher {
       case 'cancel':
         return this.#cancel(at, input.taskId, input.reason, input.signal ?? 'SIGTERM');
       case 'extend':
-        return this.#tasks.get(input.taskId)?.extendTimeout(input.timeoutMs);
+        this.#isPlacementDue = true;
+        return this.#tasks.extendTimeout(input.taskId, input.timeoutMs);
       case 'ended':
         return this.#tasks.ended(input.id, input.state, input.name);
       case 'enrolled':

@@ -25,6 +25,7 @@ import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
 import { type Estimate, kindOf } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import { mayPreempt, type Preemption } from './preemption.ts';
+import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
 import type { Reservation } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 import { explainPreemption, whyWaiting } from './wait-reason.ts';
@@ -138,6 +139,27 @@ export class DispatcherView {
       policy,
       this.#state.tasks.history.profileOf(known.account, spec),
     );
+  }
+
+  /** Explains why a placed task would not have got its node with this timeout, or returns null. */
+  extensionRefusal(id: string, timeoutMs: number): string | null {
+    const task = this.#state.tasks.get(id);
+    const node = task?.isPlaced ? this.#state.nodeSet.get(task.record.nodeId ?? '') : undefined;
+    if (task === undefined || node === undefined) return null;
+    const { spec, owner } = task.record;
+    const demand = this.demandFor({ ...spec, timeout_ms: timeoutMs }, owner);
+    // A rule about load may fail with either timeout, because of the task itself.
+    const refusal = policyRefusal(node, demand);
+    if (refusal !== null && refusal !== policyRefusal(node, task.demand)) return refusal;
+    const waiting = this.#state.reservation.taskFor(node);
+    if (
+      waiting &&
+      waiting.account !== task.account &&
+      waiting.order < task.order &&
+      waiting.priority >= task.priority
+    )
+      return `it has overtaken a task for which ${node.name} is reserved`;
+    return permanentPolicyRefusal(node, demand);
   }
 
   /** The attempts that the node must kill, because it has lost trust. */

@@ -231,3 +231,40 @@ test('a controller loads the CEL library only when a policy is applied', async (
   const { stdout } = await promisify(execFile)(process.execPath, ['-e', script], options);
   assert.equal(stdout, 'false true\n');
 });
+
+test('an extended timeout obeys the place rules, whether the task is placed or waiting', async () => {
+  const short = rule('place', 'node.name != "first" || task.timeout_ms <= 60000');
+  await apply(short);
+  const pinned = {
+    ...spec,
+    timeout_ms: 60_000,
+    requirements: { node: 'first' },
+    queue_if_unsatisfiable: true,
+  };
+  const stateOf = async (id: string) => (await ok<{ state: string }>('GET', `/tasks/${id}`)).state;
+  const extend = (id: string) => call('POST', `/tasks/${id}/timeout`, { timeout_ms: 600_000 });
+  const placed = await ok('POST', '/tasks', pinned);
+  await until('the task is placed', async () => (await stateOf(placed.id)) !== 'queued');
+  assert.match((await extend(placed.id)).text, /may not run that long.*of policy p/);
+
+  await apply(rule('place', 'task.timeout_ms == 600000'));
+  const released = await ok('POST', '/tasks', pinned);
+  assert.equal((await extend(released.id)).status, 200);
+  await until('the new timeout decides', async () => (await stateOf(released.id)) !== 'queued');
+});
+
+test('the retry of a job array validates its new resources', async () => {
+  const limited = {
+    ...spec,
+    limits: { cpus: 0.5 },
+    requirements: { node: 'none' },
+    queue_if_unsatisfiable: true,
+  };
+  const { id } = await ok('POST', '/arrays', { spec: limited, array: { first: 1, last: 1 } });
+  await ok('POST', `/arrays/${id}/cancel`, {});
+  await ok('GET', `/arrays/${id}/wait`);
+  assert.match(
+    (await call('POST', `/arrays/${id}/retry`, { resources: { cpus: 1 } })).text,
+    /limit is below/,
+  );
+});

@@ -65,14 +65,14 @@ function fallbackPolicy(node: Candidate, demand: Demand) {
   return onHost && isolationGap(node, demand) !== null ? onHost : null;
 }
 
-function permanentPolicyRefusal(node: Candidate, demand: Demand): string | null {
+export function permanentPolicyRefusal(node: Candidate, demand: Demand): string | null {
   const onHost = fallbackPolicy(node, demand);
   if (onHost === null) return demand.policy?.permanentRefusal(node) ?? null;
   const refusal = onHost.rejection ?? onHost.permanentRefusal(node);
   return refusal && `the node would run the task on the host network: ${refusal}`;
 }
 
-function policyRefusal(node: Candidate, demand: Demand): string | null {
+export function policyRefusal(node: Candidate, demand: Demand): string | null {
   const { policy } = demand;
   return policy && (policy.rejection ?? (fallbackPolicy(node, demand) ?? policy).refusal(node));
 }

@@ -12,7 +12,7 @@ import type { TaskOperations } from '../controller/tasks.ts';
 import { timeouts } from './api.ts';
 
 interface Deps {
-  readonly queue: Pick<Queue, 'dispatcher' | 'extendTimeout'>;
+  readonly queue: Pick<Queue, 'dispatcher' | 'extendTimeout' | 'checkPolicies'>;
   readonly links: Pick<Links, 'request'>;
   readonly admission: Admission;
   readonly tasks: TaskOperations;
@@ -37,6 +37,15 @@ export function timeoutsModule(
         'CONFLICT',
         `the wall time of ${node?.name} ends in ${formatDuration(remainingMs)}`,
       );
+  }
+
+  function checkPlacement({ id }: Readonly<TaskRecord>, timeoutMs: number): void {
+    const details = dispatcher.extensionRefusal(id, timeoutMs);
+    if (details === null) return;
+    throw new MusterError('CONFLICT', 'the task may not run that long on its node', {
+      details,
+      suggestion: `run it again with: muster tasks retry ${id} --timeout DURATION`,
+    });
   }
 
   /** Each new attempt gets the extension with its assignment. */
@@ -73,7 +82,11 @@ export function timeoutsModule(
             task.spec.nodes !== undefined && task.group
               ? dispatcher.tasksInGroup(task.group.id).map(({ record }) => record)
               : [task];
-          for (const rank of ranks) checkWallTime(rank, timeoutMs);
+          for (const rank of ranks) {
+            checkWallTime(rank, timeoutMs);
+            checkPlacement(rank, timeoutMs);
+          }
+          queue.checkPolicies({ ...task.spec, timeout_ms: timeoutMs }, task.owner);
           await Promise.all(ranks.map((rank) => extend(rank, timeoutMs)));
           const obsolete = extensions.all().filter(([other]) => !dispatcher.task(other));
           await commit.commit(

@@ -27,6 +27,7 @@ import { waitMsMax } from '../../api/tasks.ts';
 import type { BlobAccess } from '../../controller/blob-access.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
+import { checkFields } from '../../admission/steps.ts';
 import { withRetryChanges } from '../../model/retry-changes.ts';
 import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
 import { resultsMax } from '../limits.ts';
@@ -183,6 +184,7 @@ export class ArrayOperations {
         request,
         skipped,
       );
+      if (changes.resources) checkFields(spec, request);
       this.#deps.admission.check(['restart'], spec, request);
       this.#deps.queue.checkPolicies(spec, array.owner);
       const retried = { ...array, spec, cancelReason: null, repeats: array.repeats + 1 };
