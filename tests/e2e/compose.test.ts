@@ -208,6 +208,13 @@ describe('Compose projects', () => {
     const unconfirmed = await deploy('player', file);
     assert.equal(unconfirmed.exitCode, 7);
     assert.match(unconfirmed.stderr, /media on the node, writable.*muster deploy --yes/);
+    const claimed = await (await controller.client()).request('POST /projects/plan', {
+      name: 'claim',
+      directory: media,
+      withheld: {},
+      files: { 'compose.yaml': `services: {a: {command: a, volumes: ["${media}:/media"]}}` },
+    });
+    assert.match(claimed.outside_access.join(), /media on the node/, 'an export claims the share');
     await deployed('player', file, ['--yes']);
     assert.equal(await readFile(join(media, 'file'), 'utf8'), 'written\n');
   });

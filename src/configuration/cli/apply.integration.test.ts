@@ -175,6 +175,68 @@ test('only --prune removes objects, and it keeps volumes, secrets and the work o
   assert.match(await old.muster('secrets list -q'), /shop_pw/);
 });
 
+test('a document cannot read its neighbours, or take the secrets and data of others unconfirmed', async () => {
+  write('evil/.git/config', 'A=canary');
+  write('evil/p/compose.yaml', 'services: {a: {command: a, scale: 0}}');
+  const attempt = (document: string, code: number) => {
+    write('evil/p.yaml', document);
+    return fresh.muster(`apply -f ${at('evil/p.yaml')}`, code);
+  };
+  assert.match(
+    await attempt('kind: project\nname: p\nfiles: [../.git/config]', 1),
+    /is not allowed/,
+  );
+  symlinkSync('../.git/config', at('evil/p/.env'));
+  assert.match(await attempt('kind: project\nname: p', 1), /links are not followed/);
+  await fresh.post('secrets', { name: 'THEIRS', value: 'a' }, await fresh.cluster.key('submitter'));
+  assert.match(
+    await attempt('kind: service\nname: p\nspec: {command: [a], secrets: {THEIRS: A}}', 7),
+    /the secret THEIRS of key:/,
+  );
+  assert.match(
+    await attempt('kind: backup\nname: data\nto: rest:https://example.org/\nkeep: 1', 7),
+    /all but 1 snapshots.*the repository rest:/,
+  );
+});
+
+test('--prune needs confirmation to remove everything, or the work of another operator', async () => {
+  write('blank/muster.schema.json', '{}');
+  assert.match(await fresh.muster(`apply -f ${at('blank')} --prune`, 7), /drops the service web/);
+  write('blank/web.yaml', '');
+  assert.match(await fresh.muster(`apply -f ${at('blank')} --prune --yes`, 2), /file is empty/);
+  const spec = { command: ['a', '--password', 'b'] };
+  await fresh.post(
+    'services',
+    { name: 'other', replicas: 0, spec },
+    await fresh.cluster.key('operator'),
+  );
+  assert.match(
+    await fresh.muster(`apply -f ${at('copy')} --prune`, 7),
+    /the service other of key:/,
+  );
+});
+
+test('an export saves what it replaces, reports passwords, and writes none of Git’s files', async () => {
+  const text = 'services: {a: {command: a, scale: 0, env_file: "/_/e[1]"}}';
+  for (const [name, file] of [
+    ['hook', '.git/config'],
+    ['glob', 'compose.yaml'],
+  ] as const)
+    await fresh.post('projects', {
+      name,
+      compose_files: [file],
+      files: { [file]: text, 'e[1]': 'A=1' },
+    });
+  write('copy/services/draft.yaml', `${read('copy/services/web.yaml')}# unapplied`);
+  edit('copy/projects/shop/compose.yaml', 'The shop', 'unapplied');
+  assert.match(
+    await fresh.muster(`export --into ${at('copy')}`),
+    /hook is not exported[^]*value of --password/,
+  );
+  assert.equal(JSON.stringify(filesIn('copy/.previous')).match(/unapplied/g)?.length, 2);
+  assert.ok(read('copy/projects/glob/.gitignore').includes('/e\\[1]'));
+});
+
 test('a task file is submitted, except in a dry run', async () => {
   write('jobs.toml', '[one]\ncommand = ["date"]\n');
   assert.equal(

@@ -11,7 +11,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type KindName, kindNames, schemaFile } from '../api.ts';
 import { type Located, readDocuments } from './files.ts';
-import type { PlanContext, Planned } from './kind.ts';
+import { otherOwners, type PlanContext, type Planned } from './kind.ts';
 import { kinds } from './kinds.ts';
 
 export type ApplyFlags = PlanFlags & PlanContext['flags'] & { readonly prune?: boolean };
@@ -88,12 +88,15 @@ export async function applyDocuments(
 /** Only a whole export describes the kinds of which it has no document. */
 async function removals(cli: Cli, located: readonly Located[], isExport: boolean): Promise<Step[]> {
   const steps: Step[] = [];
+  const other = await otherOwners(cli);
+  let keepsAny = false;
   for (const kind of kindNames.toReversed()) {
     const names = located.flatMap(({ document }) => (document.kind === kind ? document.name : []));
     if (names.length === 0 && !isExport) continue;
     const list = () => kinds[kind].list(cli, () => undefined);
-    for (const { document, files } of await list()) {
+    for (const { document, files, owner } of await list()) {
       const { name } = document;
+      keepsAny ||= names.includes(name);
       if (names.includes(name)) continue;
       const id = digestOf([document, files]);
       const apply = async () => {
@@ -101,10 +104,13 @@ async function removals(cli: Cli, located: readonly Located[], isExport: boolean
         if (current === undefined) throw stalePlan(name);
         await current.remove();
       };
-      steps.push({ kind, name, action: 'remove', changes: [], plan_id: id, apply });
+      const losses = other(owner) ? [`the ${kind} ${name} of ${owner}`] : [];
+      steps.push({ kind, name, action: 'remove', changes: [], losses, plan_id: id, apply });
     }
   }
-  return steps;
+  if (keepsAny || steps.length < 2) return steps;
+  // The directory is probably empty by accident, or describes another cluster.
+  return steps.map((step) => ({ ...step, losses: [`the ${step.kind} ${step.name}`] }));
 }
 
 function failureText({ kind, name, error }: Failure): string {

@@ -1,7 +1,7 @@
 /** Handler for `muster export`. */
 import { existsSync } from 'node:fs';
 import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import type { Readable } from 'node:stream';
 import { stringify } from 'yaml';
 import type { Cli } from '../../cli/cli.ts';
@@ -10,13 +10,24 @@ import { fileError } from '../../client/errors.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Documents, type KindName, kindNames, schemaFile, schemaText } from '../api.ts';
-import { inside, isProjectDirectory, projectMarker, readText, uploadsDirectory } from './files.ts';
+import { credentialsIn } from './credentials.ts';
+import {
+  withoutLinks,
+  inside,
+  isProjectDirectory,
+  projectMarker,
+  readText,
+  uploadsDirectory,
+} from './files.ts';
 import type { Exported } from './kind.ts';
 import { kinds } from './kinds.ts';
 
 /** Also marks the files that a later export may replace or delete. */
 const header = '# Written by muster export, which replaces or deletes this file.\n';
 const schemaLine = `# yaml-language-server: $schema=../${schemaFile}\n`;
+
+/** Holds what an export has replaced or deleted, which may never have been applied or committed. */
+const previousDirectory = '.previous';
 
 const fileNameOf = (name: string) => `${encodeURIComponent(name).replace(/^\./, '%2E')}.yaml`;
 
@@ -33,11 +44,13 @@ export async function exportConfiguration(
 ): Promise<void> {
   const notes: string[] = [];
   const kept = new Set<string>();
+  const incomplete = new Set<KindName>();
   const objects: (Exported<Documents[KindName]> & Row)[] = [];
   for (const kind of kindNames) {
     const pathOf = (name: string) => join(root, kinds[kind].directory, fileNameOf(name));
     const listed = await kinds[kind].list(cli, (name, error) => {
       kept.add(pathOf(name));
+      incomplete.add(kind);
       notes.push(
         `${kind} ${name} is not exported: ${[errorText(error), error.suggestion].filter(Boolean).join('; ')}`,
       );
@@ -65,20 +78,30 @@ export async function exportConfiguration(
         },
       );
   }
-  await write(root, join(root, schemaFile), schemaText());
-  await ignore(root, root, ['*.env', `${uploadsDirectory}/`]);
+  const previous = join(root, previousDirectory, new Date().toISOString().replaceAll(':', ''));
+  const save = (path: string) =>
+    write(root, join(previous, relative(root, path)), readText(withoutLinks(root, path)));
+  const replace = async (path: string, text: string) => {
+    if (existsSync(path) && readText(path) !== text) await save(path);
+    await write(root, path, text);
+  };
+  await ignore(root, root, ['*.env', `${uploadsDirectory}/`, `${previousDirectory}/`]);
   for (const object of objects) {
     const { kind, name, path, document, files, privateFiles = [], uploads = [] } = object;
     const own = join(dirname(path), name);
     kept.add(path);
-    await write(
-      root,
-      path,
-      header + schemaLine + stringify(document, { lineWidth: 0, aliasDuplicateObjects: false }),
-    );
+    const yaml = stringify(document, { lineWidth: 0, aliasDuplicateObjects: false });
+    await replace(path, header + schemaLine + yaml);
+    // The map of secrets has only names.
+    const found =
+      'spec' in document ? credentialsIn(stringify({ ...document.spec, secrets: undefined })) : [];
+    if (found.length > 0)
+      notes.push(
+        `${path} contains the value of ${found.join(', ')}; move it to a secret before you commit`,
+      );
     for (const [file, text] of Object.entries(files ?? {}))
-      await write(root, inside(own, join(own, file)), text);
-    if (files) await ignore(root, own, [projectMarker, ...privateFiles.map((file) => `/${file}`)]);
+      await replace(inside(own, join(own, file)), text);
+    if (files) await ignore(root, own, [projectMarker, ...privateFiles.map(ignorePattern)]);
     for (const { sha256 } of withUploads ? uploads : []) {
       const file = join(dirname(path), uploadsDirectory, encodeURIComponent(sha256));
       if (!existsSync(file)) await write(root, file, await (await cli.client()).readBlob(sha256));
@@ -93,10 +116,19 @@ export async function exportConfiguration(
     for (const name of await readdir(join(root, directory)).catch(() => [])) {
       const path = join(root, directory, name);
       if (kept.has(path) || !name.endsWith('.yaml') || !readText(path).startsWith(header)) continue;
-      await rm(inside(root, path));
+      // The name of another account's schedule may be hidden.
+      if (incomplete.has('schedule') && directory === kinds.schedule.directory) {
+        notes.push(`kept ${path}; delete it unless it describes a schedule that is not exported`);
+        continue;
+      }
+      await save(path);
+      await rm(path);
       notes.push(`deleted ${path}, because the cluster has no such object`);
     }
   }
+  // This comes last, because `apply --prune` takes it as the mark of a complete export.
+  await write(root, join(root, schemaFile), schemaText());
+  if (existsSync(previous)) notes.push(`the replaced and deleted files are in ${previous}`);
   const rows = objects.map(({ kind, name, path }) => ({ kind, name, path }));
   await cli.showList(
     viewOf<Row>('path', { kind: {}, name: {}, path: {} }),
@@ -107,7 +139,7 @@ export async function exportConfiguration(
 }
 
 async function write(root: string, path: string, content: string | Readable): Promise<void> {
-  const temporary = `${inside(root, path)}.${process.pid}.tmp`;
+  const temporary = `${withoutLinks(root, path)}.${process.pid}.tmp`;
   try {
     await mkdir(dirname(path), { recursive: true });
     await writeFile(temporary, content, { mode: 0o600, flag: 'wx' });
@@ -117,6 +149,8 @@ async function write(root: string, path: string, content: string | Readable): Pr
     throw fileError(error, path);
   }
 }
+
+const ignorePattern = (file: string) => `/${file.replaceAll(/[\\*?[ ]/g, '\\$&')}`;
 
 /** Adds the missing lines to the `.gitignore` of a directory. */
 async function ignore(root: string, directory: string, lines: readonly string[]): Promise<void> {

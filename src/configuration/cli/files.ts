@@ -1,6 +1,6 @@
 /** Reads configuration documents, and the files beside them. */
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { dirname, join, resolve, sep } from 'node:path';
+import { dirname, join, relative, resolve, sep } from 'node:path';
 import { parseAllDocuments } from 'yaml';
 import { fileError } from '../../client/errors.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -53,9 +53,19 @@ export function readText(path: string): string {
   }
 }
 
+/** Like `inside`, but allows no link at all, which could lead to a neighbour such as `.git/config`. */
+export function withoutLinks(directory: string, path: string): string {
+  const expected = join(
+    realPathOf(resolve(directory)),
+    relative(directory, inside(directory, path)),
+  );
+  if (realPathOf(resolve(path)) === expected) return path;
+  throw invalid(path, 'symbolic links are not followed', 'replace the link with the file itself');
+}
+
 /** Returns undefined if the file does not exist. */
 export function readBeside(document: string, path: string): string | undefined {
-  return existsSync(path) ? readText(inside(dirname(document), path)) : undefined;
+  return existsSync(path) ? readText(withoutLinks(dirname(document), path)) : undefined;
 }
 
 /** The variables in the file NAME.env beside a document. */
@@ -84,7 +94,10 @@ export async function restoreUploads(
   const missing = [];
   for (const file of files) {
     if (await client.hasBlob(file.sha256)) continue;
-    const localPath = inside(dirname(path), join(dirname(path), uploadsDirectory, file.sha256));
+    const localPath = withoutLinks(
+      dirname(path),
+      join(dirname(path), uploadsDirectory, file.sha256),
+    );
     if (existsSync(localPath)) await uploadInputs(cli, client, [{ localPath, file }]);
     else missing.push(file.path);
   }
@@ -103,7 +116,12 @@ function documentsIn(directory: string): Located[] {
   const own = entries
     .filter((entry) => !entry.isDirectory() && extension.test(entry.name))
     .map(({ name }) => inside(directory, join(directory, name)))
-    .flatMap((path) => parseDocuments(path, readText(path)));
+    .flatMap((path) => {
+      const text = readText(path);
+      // A failed write leaves such a file, and `--prune` would remove its object.
+      if (text.trim() === '') throw invalid(path, 'the file is empty', 'restore or delete it');
+      return parseDocuments(path, text);
+    });
   const taken = own.flatMap(({ document: { kind, name } }) => (kind === 'project' ? name : []));
   const nested = entries
     .filter(({ name }) => !taken.includes(name))

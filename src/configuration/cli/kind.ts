@@ -12,6 +12,7 @@ export interface StoredFile {
 /** An object of the cluster. */
 export interface Exported<Document> {
   readonly document: Document;
+  readonly owner?: string | undefined;
   /** Texts by path, for the directory beside the document. */
   readonly files?: Readonly<Record<string, string>>;
   /** The paths in that directory that must stay out of Git. */
@@ -75,7 +76,9 @@ export async function requireValues(
   if (missing.length > 0) throw new MusterError('NOT_FOUND', `missing: ${missing.join('; ')}`);
 }
 
-/** Whether a variable is probably a credential, although it is not stored as a secret. */
-export const looksSecret = (name: string, value: string): boolean =>
-  /pass|pwd|secret|token|key|credential|auth|salt|dsn|webhook|(^|_)pw($|_)/i.test(name) ||
-  /:\/\/[^/\s]*@|PRIVATE KEY|(password|token|key)=/i.test(value);
+/** Returns a function that passes on the name of an owner, unless that is the caller. */
+export async function otherOwners(cli: Cli) {
+  // A key with scopes cannot read its own name, so it confirms for every owner.
+  const { actor } = (await cli.request('GET /session').catch(skipping(''))) ?? {};
+  return (owner: string | undefined) => (owner === actor ? undefined : owner);
+}

@@ -12,18 +12,21 @@ import { describeDiagnostic } from '../../services/compose/model/loader/value.ts
 import { allowPrivilegedCommand } from '../../services/compose/model/project.ts';
 import { invalidProject, missingPermissions } from '../../services/compose/model/refusal.ts';
 import type { Documents } from '../api.ts';
+import { credentialsIn } from './credentials.ts';
 import { inside, isDirectory, readBeside, restoreUploads, variablesBeside } from './files.ts';
-import {
-  type Kind,
-  looksSecret,
-  type PlanContext,
-  requireValues,
-  type StoredFile,
-  skipping,
-} from './kind.ts';
+import { type Kind, type PlanContext, requireValues, type StoredFile, skipping } from './kind.ts';
 
 /** Where the export keeps a file of the project. Those outside its directory have absolute paths. */
 const exportedPath = (path: string) => (path.startsWith('/') ? `_outside${path}` : path);
+
+/** Whether the path leaves the project's directory, or is one of Git's own files, which can run commands. */
+const isUnsafe = (path: string) =>
+  /(^|[/\\])(\.\.|\.git(ignore|attributes|modules)?)([/\\]|$)|\p{Cc}/iu.test(path);
+
+const unsafePath = (path: string) =>
+  new MusterError('INVALID_ARGUMENT', `the file name ${JSON.stringify(path)} is not allowed`, {
+    suggestion: 'use a name inside the project’s directory that has no meaning to Git',
+  });
 
 function uploadsOf({
   paths = {},
@@ -60,26 +63,26 @@ function driftNotes(plan: ProjectPlanView): string[] {
 
 function passwordNotes(files: ProjectSourceView['files']): string[] {
   return Object.entries(files).flatMap(([path, text]) => {
-    const names = [
-      ...text.matchAll(/\b([A-Z][A-Z0-9_]{1,80})["']?[:=] *["']?([^\s"'/?-]\S*)/g),
-    ].flatMap(([, name = '', value = '']) =>
-      !value.includes('$') && looksSecret(name, value) ? name : [],
-    );
+    const names = credentialsIn(text);
     if (names.length === 0) return [];
-    return `${path} contains the value of ${[...new Set(names)].join(', ')}; move it to .env before you commit`;
+    return `${path} contains the value of ${names.join(', ')}; move it to .env before you commit`;
   });
 }
 
 /** Builds the deployment request. Throws with all values that neither the files nor the cluster have. */
-async function requestOf(document: Documents['project'], context: PlanContext) {
+async function requestOf(
+  document: Documents['project'],
+  stored: ProjectSourceView | undefined,
+  context: PlanContext,
+) {
   const { cli, path, flags } = context;
   const { kind: _kind, files: listed = [], origin, withheld = {}, ...options } = document;
   const { name: id, compose_files: composeFiles = ['compose.yaml'] } = options;
-  const stored = await cli.request('GET /projects/:id/source', { id }).catch(skipping(id));
   const missing: string[] = [];
   const files: Record<string, string> = {};
   const required = [...composeFiles, ...listed, ...(withheld.files ?? [])];
   for (const name of new Set([...required, '.env'])) {
+    if (isUnsafe(name)) throw unsafePath(name);
     const file = join(dirname(path), id, exportedPath(name));
     const text = readBeside(path, file);
     const isKept = withheld.files?.includes(name) && stored?.withheld?.files?.includes(name);
@@ -144,14 +147,20 @@ export const project: Kind<Documents['project']> = {
   async list(cli, skip) {
     const client = await cli.client();
     const found = [];
-    for (const { name: id } of await client.all('GET /projects')) {
+    for (const { name: id, owner } of await client.all('GET /projects')) {
       const source = await client
         .request('GET /projects/:id/source', { id })
         .catch(skipping(id, skip));
       if (source === undefined) continue;
       const { name, files, environment: _environment, ...options } = source;
+      const unsafe = [...Object.keys(files), ...(options.withheld?.files ?? [])].find(isUnsafe);
+      if (unsafe !== undefined) {
+        skip(id, unsafePath(unsafe));
+        continue;
+      }
       const others = Object.keys(files).filter((path) => !options.compose_files?.includes(path));
       found.push({
+        owner,
         document: {
           kind: 'project' as const,
           name,
@@ -180,7 +189,9 @@ export const project: Kind<Documents['project']> = {
   },
   async plan(document, context) {
     const { cli } = context;
-    const request = await requestOf(document, context);
+    const id = document.name;
+    const stored = await cli.request('GET /projects/:id/source', { id }).catch(skipping(id));
+    const request = await requestOf(document, stored, context);
     const plan = await cli.request('POST /projects/plan', { ...request, ...valueFields(cli) });
     const { plan_id, losses, outside_access: access } = plan;
     const apply = async () => {

@@ -153,7 +153,7 @@ export const backup: Kind<Documents['backup']> = {
       ].flat(),
     );
     const read = () => cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id));
-    return await planLocally(id, settings, read, async () => {
+    const plan = await planLocally(id, settings, read, async () => {
       for (
         let polls = 0;
         !(await cli.request('GET /volumes')).some(({ name }) => name === id);
@@ -167,5 +167,12 @@ export const backup: Kind<Documents['backup']> = {
       }
       await cli.request('POST /volumes/:id/backup-settings', { id, ...settings });
     });
+    const changeOf = (field: string) => plan.changes.find((it) => it.field === field);
+    const keepsFewer = settings.keep < Number(changeOf('keep')?.before ?? 0);
+    return {
+      ...plan,
+      losses: keepsFewer ? [`all but ${settings.keep} snapshots of ${id}`] : [],
+      access: changeOf('to') && /[:/]/.test(settings.to) ? [`the repository ${settings.to}`] : [],
+    };
   },
 };

@@ -1,14 +1,16 @@
 /** Exports and applies services and schedules. */
+import { isDeepStrictEqual } from 'node:util';
 import { valueFields } from '../../cli/plan.ts';
 import type { ChangePlan } from '../../domain/changes/plan.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { outsideAccessOf } from '../../services/compose/model/access.ts';
+import { type AccessContext, outsideAccessOf } from '../../services/compose/model/access.ts';
 import type { Documents } from '../api.ts';
+import { looksSecret } from './credentials.ts';
 import { restoreUploads, variablesBeside } from './files.ts';
-import { type Kind, looksSecret, type PlanContext, requireValues, skipping } from './kind.ts';
+import { type Kind, otherOwners, type PlanContext, requireValues, skipping } from './kind.ts';
 
 type Workload = Pick<Documents['service'], 'spec' | 'withheld'>;
 
@@ -48,18 +50,30 @@ async function completed(
 }
 
 /** Like a Compose file, a document gets privileges and new access to the node only with consent. */
-function newAccess(
+async function newAccess(
   plan: ChangePlan,
   spec: Workload['spec'],
   stored: Workload['spec'] | undefined,
-  { flags }: PlanContext,
+  { cli, flags }: PlanContext,
 ) {
-  if (plan.action !== 'keep' && spec.allow_privileged && !flags.allowPrivileged)
+  if (plan.action === 'keep') return [];
+  if (spec.allow_privileged && !flags.allowPrivileged)
     throw new MusterError('PERMISSION_DENIED', 'it has privileged access to its node', {
       suggestion: 'pass --allow-privileged',
     });
-  // No mount is inside this directory.
-  const context = { directory: '/dev/null', otherOwnerOf: () => undefined };
+  const other = await otherOwners(cli);
+  const changes = (field: keyof typeof spec) =>
+    spec[field] && !isDeepStrictEqual(spec[field], stored?.[field]);
+  const existing = {
+    secret: changes('secrets') ? await cli.request('GET /secrets') : [],
+    volume: changes('volumes') ? await cli.request('GET /volumes') : [],
+    service: changes('links') ? await (await cli.client()).all('GET /services') : [],
+  };
+  const context: AccessContext = {
+    // No mount is inside this directory.
+    directory: '/dev/null',
+    otherOwnerOf: (kind, name) => other(existing[kind].find((it) => it.name === name)?.owner),
+  };
   const current = stored ? outsideAccessOf(asSpec(stored), context) : [];
   return outsideAccessOf(asSpec(spec), context).filter((one) => !current.includes(one));
 }
@@ -70,13 +84,14 @@ export const service: Kind<Documents['service']> = {
   directory: 'services',
   async list(cli, skip) {
     const found = [];
-    for (const { name: id, project } of await (await cli.client()).all('GET /services')) {
+    for (const { name: id, project, owner } of await (await cli.client()).all('GET /services')) {
       if (project !== null) continue;
       const definition = await cli
         .request('GET /services/:id/definition', { id })
         .catch(skipping(id, skip));
       if (definition === undefined) continue;
       found.push({
+        owner,
         document: {
           kind: 'service' as const,
           ...definition,
@@ -106,7 +121,7 @@ export const service: Kind<Documents['service']> = {
     const plan = await cli.request('POST /services/plan', { ...request, ...valueFields(cli) });
     return {
       ...plan,
-      access: newAccess(plan, request.spec, stored?.spec, context),
+      access: await newAccess(plan, request.spec, stored?.spec, context),
       apply: () => cli.request('POST /services', { ...request, ...consentTo(plan) }),
     };
   },
@@ -116,11 +131,13 @@ export const schedule: Kind<Documents['schedule']> = {
   directory: 'schedules',
   async list(cli, skip) {
     const definitions = await cli.request('GET /schedules/definitions');
-    for (const { id, owner } of await (await cli.client()).all('GET /schedules')) {
+    const all = await (await cli.client()).all('GET /schedules');
+    for (const { id, owner } of all) {
       if (!definitions.some((one) => one.id === id))
         skip(id, new MusterError('PERMISSION_DENIED', `it belongs to ${owner}`));
     }
     return definitions.map(({ id, spec: { name = id, ...spec }, ...timing }) => ({
+      owner: all.find((it) => it.id === id)?.owner,
       document: { kind: 'schedule', name, ...timing, ...withoutCredentials(spec) },
       uploads: blobsOf(asSpec(spec)),
       remove: () => cli.request('DELETE /schedules/:id', { id }),
@@ -139,7 +156,7 @@ export const schedule: Kind<Documents['schedule']> = {
     const plan = await cli.request('POST /schedules/plan', { ...request, ...valueFields(cli) });
     return {
       ...plan,
-      access: newAccess(plan, request.spec, stored?.spec, context),
+      access: await newAccess(plan, request.spec, stored?.spec, context),
       apply: () => cli.request('POST /schedules', { ...request, ...consentTo(plan) }),
     };
   },

@@ -425,7 +425,8 @@ export class Deployment {
     const { services, secrets, volumes, access } = this.#deps;
     const stores = { secret: secrets, volume: volumes, service: services };
     const context: AccessContext = {
-      directory: this.#scope.source.directory,
+      // The file of an exported source can claim any directory, so no mount counts as inside it.
+      directory: this.#request.withheld ? '/dev/null' : this.#scope.source.directory,
       otherOwnerOf: (kind, name) => {
         const found = stores[kind].find(name);
         return found && !access.owns(this.#caller, found) ? found.owner : undefined;
