@@ -245,7 +245,7 @@ function givenTwice({ flags }: Option, ...values: readonly string[]): MusterErro
 /** A flag that may be given several times. */
 class ListOption extends Option {}
 
-function withFlagName<T>(flags: string, parse: (text: string) => T): (text: string) => T {
+export function withFlagName<T>(flags: string, parse: (text: string) => T): (text: string) => T {
   const name = /--[a-z-]+/.exec(flags)?.[0] ?? flags;
   return (text) => {
     try {

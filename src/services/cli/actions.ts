@@ -1,5 +1,6 @@
 /** Handlers for `muster deploy` and `muster services`. */
 
+import { boundedLinesOf } from '../../tasks/cli/log-flags.ts';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { invalidFlagValue } from '../../cli/command.ts';
@@ -344,14 +345,16 @@ export async function serviceLogs(
   [id]: Arguments,
   options: ServiceLogOptions,
 ): Promise<void> {
-  const { follow = false, access, lines = options.tail } = options;
+  const { follow = false, access } = options;
   const client = await cli.client();
   if (access && options.since !== undefined)
     throw new MusterError('INVALID_ARGUMENT', '--since cannot be used with --access', {
       suggestion: 'use --lines',
     });
-  if (access)
+  if (access) {
+    const lines = boundedLinesOf(options, platformLimits.accessLogEntriesMax);
     return await accessLog(cli, client, id, { follow, ...(lines !== undefined && { lines }) });
+  }
   if (id === undefined) {
     throw new MusterError('INVALID_ARGUMENT', 'expected a service name or --access', {
       suggestion:

@@ -44,7 +44,7 @@ export interface ListOptions {
   readonly array?: string;
   /** The deprecated name of `array`. */
   readonly group?: string;
-  readonly since?: number;
+  readonly since?: Date;
   readonly limit?: number;
 }
 
@@ -59,7 +59,7 @@ async function ownerOf(cli: Cli, { owner, mine }: ListOptions): Promise<string |
 export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): Promise<void> {
   const { state, node, name, array = options.group, since } = options;
   const owner = await ownerOf(cli, options);
-  const from = since === undefined ? undefined : new Date(Date.now() - since).toISOString();
+  const from = since?.toISOString();
   // Machine-readable output has no default limit: a truncated list would be mistaken for a complete
   // one.
   const isTable = cli.format === 'table' && !cli.quiet;

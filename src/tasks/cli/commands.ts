@@ -3,7 +3,7 @@ import { Option } from 'commander';
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
-import { withLogFlags } from './log-flags.ts';
+import { sinceOption, withLogFlags } from './log-flags.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
 
@@ -100,7 +100,7 @@ function withListFlags(command: MusterCommand): MusterCommand {
     .addOption(
       new Option('--group <id>', 'deprecated name of --array').conflicts('array').hideHelp(),
     )
-    .duration('--since <duration>', 'show only tasks created within this period')
+    .addOption(sinceOption('show only tasks created since a time or within a duration'))
     .number('-n, --limit <n>', 'maximum number of tasks (default: 50 in a table, otherwise all)', {
       min: 1,
       max: taskLimits.finishedTasksMax + taskLimits.activeTasksMax,

@@ -1,4 +1,5 @@
 /** Prints the output of all attempts of some tasks as one log, with the reason for each restart. */
+import { type LineCount, linesOf } from './log-flags.ts';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import {
@@ -23,11 +24,11 @@ export interface LogOptions {
   readonly stdout?: boolean;
   readonly stderr?: boolean;
   readonly attempt?: number;
-  readonly lines?: number;
+  readonly lines?: LineCount;
   /** Alias of `lines`. */
-  readonly tail?: number;
+  readonly tail?: LineCount;
   /** An age in ms. */
-  readonly since?: number;
+  readonly since?: Date;
   readonly timestamps?: boolean;
 }
 
@@ -109,9 +110,7 @@ export class LogPrinter {
     this.#cli = cli;
     this.#client = client;
     this.#options = options;
-    this.since = new Date(
-      options.since === undefined ? 0 : Math.max(0, Date.now() - options.since),
-    );
+    this.since = options.since ?? new Date(0);
   }
 
   /**
@@ -122,7 +121,8 @@ export class LogPrinter {
     groups: readonly LogGroup[],
     listAgain?: () => Promise<readonly LogGroup[]>,
   ): Promise<void> {
-    const { follow = false, lines = this.#options.tail } = this.#options;
+    const { follow = false } = this.#options;
+    const lines = linesOf(this.#options);
     const sources: TimedSource<Entry>[] = [];
     for (const group of groups) {
       const runs = await this.#findRuns(group);
@@ -191,7 +191,8 @@ export class LogPrinter {
     stream: OutputStreamName,
     read: (query: StreamQuery) => AsyncIterable<TimedLines> | Promise<TimedLines[]>,
   ): AsyncGenerator<Entry> {
-    const { since, lines = this.#options.tail } = this.#options;
+    const { since } = this.#options;
+    const lines = linesOf(this.#options);
     const position = this.#positions.get(id);
     let skippedBytes: number | undefined;
     const onChunk = (startBytes: number, endBytes: number) => {

@@ -1,5 +1,6 @@
 /** Handlers for `muster logs` and `muster tasks logs`: task output and daemon logs. */
 
+import { boundedLinesOf, type LineCount, linesOf } from './log-flags.ts';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
@@ -48,7 +49,8 @@ export async function showLogs(
   [id = '']: readonly string[],
   options: LogOptions,
 ): Promise<void> {
-  const { follow = false, attempt, lines = options.tail } = options;
+  const { follow = false, attempt } = options;
+  const lines = linesOf(options);
   const local = await replicasWithoutController(
     cli,
     (replica) =>
@@ -97,7 +99,8 @@ export async function showLocalLogs(
   replicas: readonly { readonly task_id: string }[],
   options: LogOptions,
 ): Promise<void> {
-  const { follow = false, lines = options.tail } = options;
+  const { follow = false } = options;
+  const lines = linesOf(options);
   if (options.since !== undefined || options.timestamps) {
     throw new MusterError('UNAVAILABLE', '--since and --timestamps need a controller', {
       suggestion: 'use --lines instead',
@@ -221,9 +224,9 @@ interface NodeLogOptions {
   readonly follow?: boolean;
   readonly node?: string;
   readonly level?: LogLevel;
-  readonly since?: number;
-  readonly lines?: number;
-  readonly tail?: number;
+  readonly since?: Date;
+  readonly lines?: LineCount;
+  readonly tail?: LineCount;
 }
 
 const linesDefault = 100;
@@ -307,12 +310,12 @@ const requestEntryView = viewOf<RequestEntryView>('time', {
 
 async function showNodeLog(cli: Cli, options: NodeLogOptions): Promise<void> {
   const { follow = false, node, level = 'info', since } = options;
-  const lines = options.lines ?? options.tail ?? linesDefault;
+  const lines = boundedLinesOf(options, taskLimits.logLinesShownMax) ?? linesDefault;
   const query: NodeLogQuery = {
     level,
     lines,
     ...(node !== undefined && { node }),
-    ...(since !== undefined && { sinceMs: since }),
+    ...(since !== undefined && { sinceMs: Math.max(0, Date.now() - since.getTime()) }),
   };
   if (follow) return await followNodeLog(cli, query);
   const read = async () => (await cli.client()).nodeLog(query);
