@@ -245,3 +245,23 @@ test('a task file is submitted, except in a dry run', async () => {
   );
   assert.match(await old.muster(`apply -f ${at('jobs.toml')}`), /^\w{20,}\n$/);
 });
+
+test('an export that has to skip every object fails', async () => {
+  const { cluster, post, muster } = await newCluster();
+  const service = { name: 'theirs', replicas: 0, spec: { command: ['a'] } };
+  await post('services', service, await cluster.key('submitter'));
+  assert.match(await muster(`export --into ${at('empty')}`, 7), /theirs is not exported/);
+});
+
+test('a project takes over an existing volume only with --adopt', async () => {
+  const { muster } = await newCluster();
+  await muster('run -d --volume blog_data:/data -- serve');
+  write('moved/blog.yaml', 'kind: project\nname: blog\n');
+  write(
+    'moved/blog/compose.yaml',
+    'services: {db: {command: serve, scale: 0, volumes: ["data:/data"]}}\nvolumes: {data: }',
+  );
+  const line = `apply -f ${at('moved/blog.yaml')}`;
+  assert.match(await muster(line, 1), /`muster apply` with --adopt/);
+  assert.match(await muster(`${line} --adopt`), /1 changed/);
+});

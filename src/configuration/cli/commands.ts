@@ -24,6 +24,7 @@ export function define(program: MusterCommand, run: Run): void {
       '-y, --yes',
       'confirm what the plan drops and the access that it lists, without a prompt',
     )
+    .option('--adopt', 'take over existing services and volumes, such as imported ones')
     .option('--allow-privileged', 'allow builds and the settings that give power over a node')
     .option('--allow-storage-change', 'replace or remove mounts that hold data, without copying it')
     .optionsGroup('Policy file:')

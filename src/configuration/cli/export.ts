@@ -64,6 +64,10 @@ export async function exportConfiguration(
       })),
     );
   }
+  if (objects.length === 0 && notes.length > 0)
+    throw new MusterError('PERMISSION_DENIED', 'nothing could be exported', {
+      details: notes.join('\n'),
+    });
   for (const { path, name, files } of objects) {
     const own = join(dirname(path), name);
     const isForeign = existsSync(path)

@@ -28,7 +28,11 @@ export interface PlanContext {
   readonly cli: Cli;
   /** The file that contains the document. */
   readonly path: string;
-  readonly flags: { readonly allowPrivileged?: boolean; readonly allowStorageChange?: boolean };
+  readonly flags: {
+    readonly adopt?: boolean;
+    readonly allowPrivileged?: boolean;
+    readonly allowStorageChange?: boolean;
+  };
 }
 
 export interface Planned {

@@ -114,6 +114,7 @@ async function requestOf(
     environment: Object.fromEntries(local.values),
     withheld,
     allow_privileged: flags.allowPrivileged ?? false,
+    ...(flags.adopt && { adopt: true }),
     allow_storage_change: flags.allowStorageChange ?? false,
   };
 }

@@ -116,6 +116,7 @@ export const service: Kind<Documents['service']> = {
       ...definition,
       spec: await completed(document, stored?.spec, context),
       pull: false,
+      ...(flags.adopt && { adopt: true }),
       allow_storage_change: flags.allowStorageChange ?? false,
     };
     const plan = await cli.request('POST /services/plan', { ...request, ...valueFields(cli) });
