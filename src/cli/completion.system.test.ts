@@ -107,7 +107,7 @@ test('fish completes with descriptions', { skip: isMissing('fish') }, async (t) 
     run('fish', ['-N', '-c', `${complete} '${text}'`], awaited);
   assert.equal(
     await line('muster nodes dr', 'drain'),
-    'drain\tstop scheduling new tasks on a node; running tasks continue\n',
+    'drain\tstop scheduling new tasks on a node, and move its replicated applications\n',
   );
   assert.equal(await line('muster nodes show ', 'lab-1'), 'lab-1\tonline\n');
   assert.equal(await line('muster run --input /etc/hostn', 'hostname'), '/etc/hostname\n');

@@ -47,7 +47,10 @@ describe('a replicated project', () => {
       /controllers add/,
     );
     await main.expect('deploy', 'tied', '--on=main', '--volume=own:/v', '--', 'sleep', '999');
-    assert.match(await volumes(false, 'replicate', 'own', '--to=nas'), /tied cannot run on nas/);
+    assert.match(
+      await volumes(false, 'replicate', 'own', '--to=nas'),
+      /tied cannot run on nas.*--on main/,
+    );
     assert.match(
       await main.expect('status'),
       /shop +no: its data is only on main\n +run: muster volumes replicate shop --to nas\n/,
@@ -92,6 +95,8 @@ describe('a replicated project', () => {
     const { found, acknowledged } = await untilShop(nas);
     const left = execFileSync('sqlite3', [join(directory, 'state/db'), 'select count(*) from t']);
     assert.equal(found, Number(left));
+    const { stdout, stderr } = await main.muster(['logs', 'shop-app', '--tail', 'all']);
+    assert.doesNotMatch(stdout + stderr, /psql:|FATAL/, 'the database stopped before its client');
     assert.deepEqual(await setAside(), []);
     await main.expect('nodes', 'undrain', 'main');
     await deployShop(main);
@@ -104,6 +109,7 @@ describe('a replicated project', () => {
     assert.match(await main.expect('status'), /shop +manual: /);
     await bed.cutPower(nas);
     await untilOnline(main, 1);
+    assert.match(await main.expect('why', 'shop'), /copy on main, run: muster volumes promote/);
     assert.match(
       await volumes(false, 'promote', 'shop_data'),
       /The copy on main is .* old[^]*--yes/,

@@ -37,9 +37,12 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineJoining(nodes, run);
 
-  leaf(nodes, 'drain <node>', 'stop scheduling new tasks on a node; running tasks continue', [
-    ['muster nodes drain laptop', 'for example, before a reboot'],
-  ]).remoteAction(run(async () => (await actions()).setDraining(true)));
+  leaf(
+    nodes,
+    'drain <node>',
+    'stop scheduling new tasks on a node, and move its replicated applications',
+    [['muster nodes drain laptop', 'for example, before a reboot']],
+  ).remoteAction(run(async () => (await actions()).setDraining(true)));
 
   leaf(nodes, 'undrain <node>', 'resume scheduling on a drained node', [
     ['muster nodes undrain laptop', 'undo muster nodes drain'],

@@ -122,6 +122,13 @@ async function explain(cli: Cli, service: ServiceView) {
     if (replicaState === 'queued')
       details.push(`a replica waits for a node; see: muster why ${id}`);
   }
+  // The explanation is useful without this hint, which the caller's scopes may not allow.
+  const replications = await cli.request('GET /volume-replications').catch(() => []);
+  for (const one of replications)
+    if (one.services.includes(name) && !one.is_source_online && one.to && one.copied_at)
+      details.push(
+        `to continue from the copy on ${one.to}, run: muster volumes promote ${one.name}`,
+      );
   if (hasCrashed)
     details.push(`see muster logs ${name} --since 1h, or muster exec --debug ${name}`);
   return { name, state, reason, details };

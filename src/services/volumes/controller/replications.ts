@@ -40,6 +40,7 @@ import {
   type ReplicationRecord,
   replicationState,
   withMovedPaths,
+  stopOrder,
 } from '../model/replication.ts';
 import { roundedDuration } from '../model/replication-text.ts';
 import { type ImageDeps, obstaclesTo, prepareImage } from './standby.ts';
@@ -755,7 +756,14 @@ export class VolumeReplications {
     volumes.promoting.add(id);
     for (const { name } of moved) locations.locks.set(name, 'a promotion');
     try {
-      await transfers.stopAll(replicas, `stopped for the promotion of ${anchor.name}`, signal);
+      const reason = `stopped for the promotion of ${anchor.name}`;
+      const application = this.#applicationOf({ anchor });
+      // A service may write to its database while it stops, and the final copy must have those writes.
+      for (const group of mode === 'complete' ? stopOrder(application.services) : []) {
+        const remaining = () => this.#replicasOf({ services: group }).map((task) => task.id);
+        await transfers.stopAll(remaining, reason, signal);
+      }
+      await transfers.stopAll(replicas, reason, signal);
       if (mode === 'complete') await this.#copy(id, signal, true);
       if (mode === 'automatic' && this.#node(fromId)?.online)
         throw new MusterError('CONFLICT', 'the node has returned, so the failover was cancelled');

@@ -26,9 +26,13 @@ export function obstaclesTo(
   const unfit = services.flatMap((service) => {
     const demand = demandOf(service);
     const rule = rules.find((one) => one.isPermanent && !one.passes(node, demand));
+    const selector = service.spec.requirements?.node;
+    const hint = selector === undefined ? '' : ` (it was deployed with --on ${selector})`;
     return (
       tieOf(service) ??
-      (rule ? `${service.name} cannot run on ${node.name}: ${rule.describe(node, demand)}` : [])
+      (rule
+        ? `${service.name} cannot run on ${node.name}: ${rule.describe(node, demand)}${hint}`
+        : [])
     );
   });
   const isTooLarge = (['milliCpus', 'memoryBytes'] as const).some(

@@ -123,6 +123,19 @@ export function tieOf({ name, spec, replicas, isEach }: ServiceRecord): string |
   return path ? `${name} writes to the privileged host path ${path.source}` : null;
 }
 
+/** Groups the services so that each one comes before those that it depends on. */
+export function stopOrder(
+  services: readonly ServiceRecord[],
+): readonly (readonly ServiceRecord[])[] {
+  const needed = new Set(
+    services.flatMap(({ member }) => member?.dependsOn.map(({ name }) => name) ?? []),
+  );
+  const later = services.filter(({ name }) => needed.has(name));
+  // Partial deployments can leave a cycle.
+  if (later.length === 0 || later.length === services.length) return [services];
+  return [services.filter(({ name }) => !needed.has(name)), ...stopOrder(later)];
+}
+
 /** The spec without the storage that a copy provides. */
 export function withoutLocalData({ volumes: _volumes, mounts, ...spec }: TaskSpec): TaskSpec {
   const kept = hostMountsOf({ ...(mounts && { mounts }) }).filter((mount) => !isCopied(mount));
