@@ -3,7 +3,11 @@
 import { type ApiRole, apiRoles } from '../domain/roles.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Owned } from '../lib/principals.ts';
-import { type AuthenticatedCaller, permissionDenied } from '../platform/http/api/caller.ts';
+import {
+  type AuthenticatedCaller,
+  permissionDenied,
+  sudoSuggestion,
+} from '../platform/http/api/caller.ts';
 import { owner } from './model/conditions.ts';
 import { allows, type Owners, type Subject } from './model/decide.ts';
 import { type Action, type FactsOf, rules } from './model/rules.ts';
@@ -51,7 +55,9 @@ export class Authoriser {
       'reading logs, outputs and specs requires ownership, a grant or the operator role',
       {
         details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}`,
-        suggestion: `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
+        suggestion:
+          sudoSuggestion({ actor }) ??
+          `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
       },
     );
   }

@@ -123,7 +123,7 @@ export function localFailure(error: unknown, socketPath: string): unknown {
       details: `permission denied on ${socketPath}`,
       suggestion:
         socketPath === groupSocketPath
-          ? "join the group set by socket_group in the node's muster.toml, then log in again"
+          ? "use sudo, or log in again if muster setup has just run; other users must join the socket_group of the node's muster.toml"
           : 'run as the user who started the node, or use an API key: muster login',
       cause: error,
     });

@@ -89,6 +89,7 @@ async function setUp(owner: Owner): Promise<void> {
   assert.match(report, /Compose projects get their own networks/);
   assert.doesNotMatch(report, /10\.45\.|\bbox\b/);
   if (!hasQuickStart) return;
+  assert.match(await asUser('! muster uninstall'), /repeat the command with sudo/);
   const read = `muster run --image ${image} --user redis --volume early:/data -- sh -c 'echo >>/data/file && cat /data/file'`;
   assert.match(await owner.run(read), /^adopted$/m);
 }
@@ -171,7 +172,7 @@ async function compose(owner: Owner): Promise<void> {
   if (owner.kind.installation === 'user')
     assert.match(
       await deployOther(owner, { user: '999' }),
-      /such as user need.*sudo muster setup/s,
+      /settings \(.*user.*\) need.*sudo muster setup/s,
     );
   if (owner.kind.packages.join() !== 'docker.io') return;
   assert.match(output, /uses Docker’s networks/);

@@ -119,7 +119,7 @@ export async function adoption(cli: Cli, user: User, from: string): Promise<Chan
       'the node is down, but its tasks may still be writing to their volumes',
       `start it as ${user.name} (muster up --detach), and try again`,
     );
-  const description = `adopt the node of ${user.name}: stop its workloads and memory regions, copy it to ${cli.home}, and keep the original as ${kept}`;
+  const description = `adopt the node of ${user.name}: stop its workloads and memory regions, copy it to ${cli.home}, and keep the original as ${kept}; its existing work is then managed with sudo muster`;
   return { description, apply };
 }
 

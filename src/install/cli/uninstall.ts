@@ -12,7 +12,7 @@ import { requireConfirmation } from '../../cli/prompt.ts';
 import { caTrustRemovals } from '../../cluster/pki/cli/actions.ts';
 import { down, leave, type Membership, readLocalMembership } from '../../daemon/cli/up-down.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { rootHome } from '../../lib/data-directory.ts';
+import { groupSocketPath, rootHome } from '../../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { pinnedKeyPath } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
@@ -67,6 +67,11 @@ export async function uninstall(
     ...(await linksTo(cli, program.path)),
     ...program.removals,
   ];
+  const isOtherUser = cli.home !== rootHome && !cli.env['MUSTER_HOME'];
+  if (removals.length === 0 && !hasData && isOtherUser && (await succeeds(stat(groupSocketPath))))
+    throw new MusterError('PERMISSION_DENIED', 'the node on this machine was installed by root', {
+      suggestion: 'repeat the command with sudo',
+    });
   const stays = [
     ...(hasData && !data ? [`${cli.home} (keys and data; pass --data to delete it too)`] : []),
     ...program.retained,

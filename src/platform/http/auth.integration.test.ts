@@ -730,6 +730,8 @@ test('group socket users can submit and cancel their own tasks, but cannot admin
   const root = autoClose(new TestClient(`${cluster.home}/muster.sock`));
   const other: TaskView = (await root.call('POST', '/api/v1/tasks', { json: spec })).json.data;
   assert.equal((await group.call('POST', `/api/v1/tasks/${other.id}/cancel`)).status, 403);
+  for (const route of ['keys', `tasks/${other.id}/logs`])
+    assert.match(JSON.stringify((await group.call('GET', `/api/v1/${route}`)).json), /with sudo/);
   assert.equal(
     (await group.call('POST', '/api/v1/backup', { json: { directory: '/x' } })).status,
     403,

@@ -16,6 +16,8 @@ import { chooseLevel } from './node-policy.ts';
 export interface ContainerDemand {
   /** What a node needs if it runs the task without a container engine. */
   readonly ociFeatures: readonly OciFeature[];
+  /** The names of the task's container settings. */
+  readonly settings: readonly string[];
   readonly isPrivileged: boolean;
   readonly confirmation?: TaskSpec['confirmation'];
 }
@@ -33,6 +35,7 @@ export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
   if (spec.container === undefined && !isPrivileged) return null;
   return {
     ociFeatures: ociFeaturesOf(spec.container ?? {}),
+    settings: Object.keys(spec.container ?? {}),
     isPrivileged,
     confirmation: spec.confirmation,
   };
@@ -48,7 +51,7 @@ export function containerRefusal(node: Candidate, demand: Demanded): string | nu
   const missing = demand.container.ociFeatures.find((name) => !available.includes(name));
   if (missing === undefined) return null;
   if (missing === 'container')
-    return `container settings such as user need Docker, Podman or ${ociRequirements[missing]}: remove them, or run sudo muster setup on the node`;
+    return `container settings (${demand.container.settings.join(', ') || 'privileges'}) need Docker, Podman or ${ociRequirements[missing]}: remove them, or run sudo muster setup on the node`;
   return `container settings need Docker, Podman or ${ociRequirements[missing]}: run muster doctor on the node`;
 }
 

@@ -1,4 +1,5 @@
 /** Handlers for `muster lend` and `muster shares`. */
+import { existsSync } from 'node:fs';
 import { realpath } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
@@ -30,7 +31,7 @@ interface NodeFlag {
 
 export async function showLending(cli: Cli, _: Arguments, { node }: NodeFlag): Promise<void> {
   if (node === undefined) {
-    const local = await (await cli.localClient()).request('GET /node/lending');
+    const local = await (await ownNodeClient(cli)).request('GET /node/lending');
     return await cli.showOne(lendingView, local);
   }
   const { name, lending } = await cli.request('GET /nodes/:id', { id: node });
@@ -127,7 +128,7 @@ export async function withdrawProject(cli: Cli, [project = '']: Arguments): Prom
 export async function changeProject(cli: Cli, change: ProjectChange): Promise<LendingView> {
   const { withApproval } = await cli.daemonCode.commands();
   return await withApproval(cli.home, change, async () => {
-    const client = await cli.localClient();
+    const client = await ownNodeClient(cli);
     const { rules } = await client.request('GET /node/lending');
     const known = confirmedDigest(rules, change.project) ?? projectPathsOf(rules, change.project);
     if (change.digest === null && known === undefined) {
@@ -158,7 +159,7 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     );
   if (directory === undefined && (isWritable || name !== undefined))
     throw invalid('no directory specified', 'for example: muster shares create /srv/media --write');
-  const client = await cli.localClient();
+  const client = await ownNodeClient(cli);
   const before = (await client.request('GET /node/lending')).rules;
   if (directory === undefined) return await showShares(cli, before);
   const path = await realpath(directory).catch(() => resolve(directory));
@@ -171,7 +172,7 @@ export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<vo
   const { withApproval } = await cli.daemonCode.commands();
   // Withdraw root's approval first, even if the daemon fails or no longer lists the directory.
   const { before, rules } = await withApproval(cli.home, change, async () => {
-    const client = await cli.localClient();
+    const client = await ownNodeClient(cli);
     const { rules: listed } = await client.request('GET /node/lending');
     const view = await client.request('POST /node/lending', changedShares(listed, change));
     return { before: listed, rules: view.rules };
@@ -211,7 +212,7 @@ async function changeLocally(
 ): Promise<LendingView> {
   const { withApproval } = await cli.daemonCode.commands();
   return await withApproval(cli.home, change, async () =>
-    (await cli.localClient()).request('POST /node/lending', update),
+    (await ownNodeClient(cli)).request('POST /node/lending', update),
   );
 }
 
@@ -283,3 +284,13 @@ const lendingView: View<LendingView> = {
     rules: columnsWithin(({ rules }) => rules, ruleColumns),
   }),
 };
+
+/** Throws on a machine that is only a client, where the usual advice would create a second cluster. */
+async function ownNodeClient(cli: Cli) {
+  const client = await cli.localClient();
+  if (existsSync(cli.home) || (await cli.isLocal())) return client;
+  throw new MusterError('UNAVAILABLE', 'this command applies only to the local node', {
+    details: 'you are signed in to a remote cluster, and have no node on this machine',
+    suggestion: 'run it on the node, as the user who started it',
+  });
+}

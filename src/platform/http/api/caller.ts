@@ -234,6 +234,13 @@ export function requireNode(caller: Caller): string {
   });
 }
 
+/** The next step for a member of a node's socket group, whose role cannot be raised. */
+export function sudoSuggestion({ actor }: Pick<Principal, 'actor'>): string | undefined {
+  return /^(node:[^/]+\/)?group$/.test(actor)
+    ? 'repeat the command with sudo; without it, you can only submit work and manage that work'
+    : undefined;
+}
+
 /** The error for a principal whose role is below `needed`. */
 export function permissionDenied(principal: Principal, needed: ApiRole): MusterError {
   return new MusterError('PERMISSION_DENIED', `this operation requires the ${needed} role`, {
@@ -241,9 +248,11 @@ export function permissionDenied(principal: Principal, needed: ApiRole): MusterE
       principal.role === null
         ? `${principal.actor} is a node and has no role`
         : `${principal.actor} has the role ${principal.role}`,
-    suggestion: isPasswordSession(principal)
-      ? 'ask an admin to run muster users role or, for a system account, to edit [pam] in muster.toml'
-      : `use a key with the role ${needed}; an admin can create one with: muster keys create`,
+    suggestion:
+      sudoSuggestion(principal) ??
+      (isPasswordSession(principal)
+        ? 'ask an admin to run muster users role or, for a system account, to edit [pam] in muster.toml'
+        : `use a key with the role ${needed}; an admin can create one with: muster keys create`),
   });
 }
 
