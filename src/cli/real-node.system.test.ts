@@ -318,7 +318,8 @@ test('prune requires confirmation, and keeps recent outputs unless --unused cove
   assert.equal(await readFile(join(cwd, 'a'), 'utf8'), 'a\n');
   const unconfirmed = await muster('prune --unused 0');
   assert.equal(unconfirmed.code, 2);
-  assert.match(unconfirmed.stderr, /cannot prompt without a terminal\n[^]*--yes/);
+  assert.match(unconfirmed.stderr, /delete \d+ inputs and outputs[^]*without a terminal\n.*--yes/);
+  assert.equal((await muster('tasks prune --yes')).code, 0);
   assert.equal((await muster('prune --yes')).code, 0);
   assert.equal((await muster(`fetch ${id}`, { cwd })).code, 0);
   assert.equal((await muster('prune --unused 0 --yes')).code, 0);
