@@ -149,11 +149,13 @@ test('only its own node removes the mounts of a job', {
   });
   MountStage.removeStale('/another/node', { isStarting: true });
   // This node has a mount namespace without the stage and without the first node's disk.
-  const script = `(await import('${import.meta.resolve('../mounts/mount-stage.ts')}')).MountStage.removeStale('/other')`;
-  const hide =
-    'umount -l "$1" && exec 3<"$3" && mount -t tmpfs disk "$2" && exec /proc/self/fd/3 -e "$4"';
-  const values = [join(entry, '..'), join(volumes.path, '../..'), process.execPath, script];
-  execFileSync('unshare', ['--mount', 'sh', '-c', hide, 'sh', ...values]);
+  // It loads its code first, because the checkout may be on that disk too.
+  const script = `import { execFileSync } from 'node:child_process';
+    import { MountStage } from '${import.meta.resolve('../mounts/mount-stage.ts')}';
+    execFileSync('umount', ['-l', '${join(entry, '..')}']);
+    execFileSync('mount', ['-t', 'tmpfs', 'disk', '${join(volumes.path, '../..')}']);
+    MountStage.removeStale('/other');`;
+  execFileSync('unshare', ['--mount', process.execPath, '-e', script]);
   const isKept = existsSync(entry);
   MountStage.removeStale(join(volumes.path, '..'), { isStarting: true });
   assert.deepEqual([isKept, existsSync(entry)], [true, false]);
