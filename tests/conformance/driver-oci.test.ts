@@ -362,6 +362,8 @@ describe('an image in an OCI container', () => {
 test(
   'the items of a job array get new containers from one mount helper',
   withImage(async (world, base) => {
+    // The helper of an earlier launch may still be exiting.
+    const earlier = await pidsWith('__mounts');
     const sightings = new Map<number, number>();
     for (const _ of [1, 2, 3]) {
       const script = 'mkdir /new /work/new && echo clean';
@@ -370,7 +372,7 @@ test(
         'clean\n',
       );
       for (const pid of await pidsWith('__mounts'))
-        if (readProcessStat(pid)?.parentPid === process.pid)
+        if (!earlier.includes(pid) && readProcessStat(pid)?.parentPid === process.pid)
           sightings.set(pid, (sightings.get(pid) ?? 0) + 1);
     }
     assert.equal([...sightings.values()].filter((count) => count > 1).length, 1);
