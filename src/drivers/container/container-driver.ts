@@ -311,7 +311,7 @@ export class ContainerDriver implements Driver {
     const name = nameOf(directory) + (containerId ? keptInfix + randomUUID().slice(0, 8) : '');
     const { volumes: directories } = this.#options;
     const user = basename(directory);
-    const caches = directories.claimCaches(launch.caches, user);
+    const caches = await directories.caches.claim(launch, user);
     const volumeNames = [...Object.values(volumes), ...Object.values(caches)];
     using _ = await directories.lock(volumeNames);
     try {

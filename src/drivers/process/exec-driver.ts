@@ -596,7 +596,7 @@ export class ExecDriver implements Driver {
     this.#volumes.assertExist(requested.existingVolumes);
     const launched = Promise.withResolvers<void>();
     const name = attemptName(requested.key);
-    const caches = this.#volumes.claimCaches(requested.caches, name);
+    const caches = await this.#volumes.caches.claim(requested, name);
     const launch = requested.caches
       ? { ...requested, volumes: { ...requested.volumes, ...caches } }
       : requested;

@@ -12,19 +12,37 @@ import { succeeds } from '../../lib/errors.ts';
 import { treeDepthMax } from '../../lib/linux/directory.ts';
 import { VolumeDirectories } from './volumes.ts';
 
-test('a cache is reused, never shared concurrently, and evicted when unused', async (context) => {
+/** Containers of different images cannot share a directory. */
+async function claim(
+  { caches }: VolumeDirectories,
+  cache: string,
+  attempt: string,
+  image = attempt,
+) {
+  const launch = {
+    caches: { '/work/.cache/pip': cache },
+    isolationLevel: 'container',
+    image,
+  } as const;
+  return Object.values(await caches.claim(launch, attempt));
+}
+
+test('a cache is shared or copied, reused, and evicted when unused', async (context) => {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
   context.after(() => rm(root, { recursive: true, force: true }));
   const directories = new VolumeDirectories(root);
-  const open = async (attempt: string, cache: string) => {
-    const names = Object.values(directories.claimCaches({ '/work/.cache/pip': cache }, attempt));
+  const open = async (attempt: string, cache: string, image?: string) => {
+    const names = await claim(directories, cache, attempt, image);
     await directories.open(names, attempt, undefined);
     return { names, files: directories.filesOf(names[0] ?? '') };
   };
   const first = await open('a.1', 'ada.pip');
   await writeFile(join(first.files, 'wheel'), '');
   const second = await open('b.1', 'ada.pip');
-  assert.deepEqual(await readdir(second.files), [], 'a concurrent attempt gets its own copy');
+  assert.deepEqual(await readdir(second.files), ['wheel'], 'another image gets a warm copy');
+  assert.notEqual(second.files, first.files);
+  assert.deepEqual(await open('same.1', 'ada.pip', 'a.1'), first);
+  await directories.close(first.names, 'same.1');
   await directories.close(first.names, 'a.1');
   assert.deepEqual(await readdir((await open('c.1', 'ada.pip')).files), ['wheel']);
   assert.deepEqual(
@@ -46,7 +64,7 @@ test('removing a cache deletes all its copies and no other cache', async (contex
   const directories = new VolumeDirectories(root);
   await directories.removeCache('ada.pip');
   for (const cache of ['ada.pip', 'ada.pip', 'ada.pip.1', 'bob.pip']) {
-    const names = Object.values(directories.claimCaches({ '/work/.cache/pip': cache }, 'a.1'));
+    const names = await claim(directories, cache, 'a.1', crypto.randomUUID());
     await directories.open(names, 'a.1', undefined);
   }
   const all = await readdir(join(root, 'volumes'));

@@ -7,6 +7,7 @@ import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
+import { CacheClaims } from './cache-claims.ts';
 import { ContainerLayers } from './container-layers.ts';
 
 /**
@@ -31,7 +32,7 @@ const containerMark = 'used-by-container';
 
 /**
  * Caches are stored as volumes with this name prefix. Users cannot give a volume such a name, so a
- * cache is reachable only through `claimCaches`.
+ * cache is reachable only through `CacheClaims`.
  */
 const cachePrefix = '_';
 const dayMs = 24 * 3_600_000;
@@ -53,6 +54,7 @@ export function volumeFiles(name: string): string {
  */
 export class VolumeDirectories {
   readonly claims = new PathClaims();
+  readonly caches: CacheClaims = new CacheClaims(this, cachePrefix);
   readonly layers: ContainerLayers;
   readonly #attemptsDirectory: string;
   /** Volume name → the attempts that are using it → whether its files were given to that attempt. */
@@ -196,21 +198,26 @@ export class VolumeDirectories {
     await volume.removeTreeSafely(fillDirectory);
   }
 
-  /**
-   * Claims a volume for each cache, to be released with the attempt's other volumes. Concurrent
-   * attempts get separate copies, because different uids cannot write to the same one and not every
-   * tool supports concurrent access.
-   * @param caches Mount path → cache id (owner and name).
-   */
-  claimCaches(caches: Readonly<Record<string, string>> = {}, attempt: string) {
-    const claimed = Object.entries(caches).map(([mountPath, cache]) => {
-      let copy = 0;
-      while (this.#users.has(`${cachePrefix}${cache}.${copy}`)) copy += 1;
-      const name = `${cachePrefix}${cache}.${copy}`;
-      this.adopt([name], attempt);
-      return [mountPath, name] as const;
-    });
-    return Object.fromEntries(claimed);
+  /** Fills an idle, empty cache. One `fill` runs at a time, so each sees the free space. */
+  async fillIfEmpty(name: string, fill: (path: string) => Promise<void>): Promise<void> {
+    using _ = await this.lock([name]);
+    if (this.isInUse(name)) return;
+    using volume = await this.#create(name);
+    const staging = await this.beginFill(name);
+    if (staging === undefined) return;
+    using _turn = await this.lock([cachePrefix]);
+    try {
+      await fill(staging);
+      if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
+      await volume.syncFileSystem();
+      await this.finishFill(name);
+    } finally {
+      await volume.removeTreeSafely(fillDirectory);
+    }
+  }
+
+  isInUse(name: string): boolean {
+    return this.#users.has(name);
   }
 
   /**
@@ -264,6 +271,7 @@ export class VolumeDirectories {
   async close(names: readonly string[], attemptDirectory: string): Promise<void> {
     const attempt = basename(attemptDirectory);
     this.claims.release(attempt);
+    this.caches.release(attempt);
     this.layers.release(attempt);
     if (process.getuid?.() === 0) MountStage.remove(attemptDirectory);
     for (const name of names) {
