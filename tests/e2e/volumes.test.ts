@@ -64,13 +64,29 @@ describe('volumes', () => {
     await controller.expect('volumes', 'remove', 'photos', '--yes');
   });
 
+  test('a misspelt read-only volume and the import of a directory are refused', async () => {
+    const misspelt = await controller.muster(['run', '--volume', 'dataa:/d:ro', '--', 'true']);
+    assert.match(misspelt.stderr, /the volume dataa does not exist/);
+    const directory = await controller.muster(['volumes', 'import', 'new', '/usr']);
+    assert.match(directory.stderr, /tar -C \/usr -c \. \| muster volumes import new -/);
+  });
+
   test('a cache is listed, reused by later tasks and can be removed', async () => {
     const cached = (script: string) => {
-      const flags = ['--cache', 'pip', '--on', 'other'];
+      const flags = ['--cache', 'pip', '--on', 'other', '--cpus', '0.25', '--timeout', '1m'];
       return controller.expect('run', ...flags, '--', 'sh', '-c', `cd ~/.cache/pip && ${script}`);
     };
     await cached('echo 1 >wheel');
     assert.equal(await cached('ls'), 'wheel\n');
+    // Each task waits for the others, so all four run at once.
+    const count = `cat wheel && flock wheel sh -c 'n=$(cat count); sleep 0.2; echo $((n + 1)) >count' &&
+      until grep -qx 4 count; do sleep 0.1; done`;
+    const concurrent = await Promise.all([1, 2, 3, 4].map(() => cached(count)));
+    assert.equal(
+      concurrent.join(''),
+      '1\n'.repeat(4),
+      'concurrent tasks share the files and their locks',
+    );
     const cache = (await list()).find(({ is_cache: isCache }) => isCache);
     assert.deepEqual([cache?.name, cache?.node], ['local/pip@other', 'other']);
     await controller.expect('volumes', 'remove', 'local/pip@other', '--yes');

@@ -1,4 +1,5 @@
 /** Handlers for the commands that transfer, back up and restore volumes. */
+
 import { createWriteStream } from 'node:fs';
 import { access, constants, open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -9,6 +10,7 @@ import { createGunzip, createGzip } from 'node:zlib';
 import type { Cli } from '../../cli/cli.ts';
 import { requireConfirmation } from '../../cli/prompt.ts';
 import { viewOf } from '../../cli/render/column.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import type { ReplicationView, SnapshotView, VolumeOperationView } from '../volumes/api.ts';
 import {
@@ -165,6 +167,12 @@ export async function importVolume(
   flags: ReplaceFlags,
 ) {
   const file = path === '-' ? undefined : await open(path).catch(fileError('read', path));
+  if ((await file?.stat())?.isDirectory()) {
+    await file?.close();
+    throw new MusterError('INVALID_ARGUMENT', `${path} is a directory, not a tar archive`, {
+      suggestion: `run: ${shellWords(['tar', '-C', path, '-c', '.'])} | muster volumes import ${name} -`,
+    });
+  }
   const archive = Readable.from(decompressed(file?.createReadStream() ?? process.stdin), {
     objectMode: false,
   });

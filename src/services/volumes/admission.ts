@@ -1,8 +1,10 @@
 /** The admission steps for the volumes that a spec mounts. */
+
 import { type Authoriser, disclosure } from '../../access/controller.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { VolumeMount } from '../../domain/tasks/spec.ts';
-import { mountedVolumesOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
+import { mountedVolumesOf, volumesOf, writtenVolumesOf } from '../../domain/tasks/storage-spec.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { checkOwnerQuota } from '../../platform/store/controller/collection.ts';
 import { type CheckStep, type DefaultStep, ownerOf } from '../../tasks/admission/admission.ts';
 import {
@@ -31,6 +33,27 @@ export function protectGrantedVolumes({ granted }: VolumeStepDeps): DefaultStep 
     if (!mounts.some(mustNotFill)) return spec;
     const volumes = mounts.map((one) => (mustNotFill(one) ? { ...one, no_copy: true } : one));
     return { ...spec, volumes };
+  };
+}
+
+/** A task that only reads a volume that nothing has created would run on an empty directory, and succeed. */
+export function checkReadVolumesExist(deps: VolumeStepDeps): CheckStep {
+  return (spec, { project }) => {
+    // The writer may be a dependency in the same submission, or a service that is deployed later.
+    if (
+      !spec.volumes ||
+      spec.after ||
+      spec.lifetime === 'service' ||
+      (project ?? spec.project_network)
+    )
+      return;
+    for (const { name, seed } of volumesOf(spec)) {
+      if (seed || writtenVolumesOf(spec).includes(name) || deps.volumes.find(name)) continue;
+      if (specUsers(deps, 'volumes', name).some(() => true)) continue;
+      throw new MusterError('NOT_FOUND', `the volume ${name} does not exist`, {
+        suggestion: 'check the name with muster volumes list, or mount it without :ro to create it',
+      });
+    }
   };
 }
 
