@@ -1,9 +1,11 @@
 /** The detail panel of a task. */
+
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
+import { isArrayId } from '../../src/lib/ids.ts';
 import { checkpointText } from '../../src/tasks/checkpoints/model/checkpoint-text.ts';
 import { estimateText } from '../../src/tasks/model/estimate-text.ts';
 import { call, request } from '../api/api.ts';
@@ -18,6 +20,7 @@ import { State, Verdict } from '../components/state.tsx';
 import { Summary } from '../components/summary.tsx';
 import { duration, escapeInvisible, sanitise, size, timestamp } from '../model/format.ts';
 import { endStates } from '../model/task-query.ts';
+import { arrayHref } from './arrays.tsx';
 import { editAndRun } from './submit-panel.tsx';
 import { titleOf } from './task-columns.tsx';
 import { TaskFiles } from './task-files.tsx';
@@ -305,6 +308,7 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
           ['Trace', task.trace_id ? <code>{task.trace_id}</code> : '–'],
           ['Priority', task.priority],
           ['Synced files', syncText(task)],
+          ['Inputs from tasks', <TaskInputs task={task} />],
           ['Setup', task.spec?.setup ? <code>{escapeInvisible(task.spec.setup)}</code> : '–'],
           ['Submitted', new Date(task.created_at).toLocaleString()],
           ['Isolation', task.isolation_level === null ? '–' : `level ${task.isolation_level}`],
@@ -316,6 +320,16 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
       <pre tabIndex={0}>{escapeInvisible(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
     </>
   );
+}
+
+function TaskInputs({ task }: { readonly task: TaskView }) {
+  const links = (task.spec?.task_inputs ?? []).map(({ task: id, source = '.' }) => (
+    <div>
+      <a href={isArrayId(id) ? arrayHref(id) : `/tasks/${id}`}>{sanitise(id)}</a>
+      {source === '.' ? ' (all outputs)' : `:${sanitise(source)}`}
+    </div>
+  ));
+  return <>{links.length > 0 ? links : '–'}</>;
 }
 
 function syncText({ spec }: TaskView): string {

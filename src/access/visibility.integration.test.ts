@@ -221,3 +221,20 @@ test('a guest is admitted to a service that requires only a sign-in', async () =
   assert.ok(guests.some(({ key }) => key === 'key:friend'));
   assert.ok(credentials.every(({ role }) => role !== 'guest'));
 });
+
+test('the outputs of another account cannot become inputs', async () => {
+  const key = await newKey('reader', 'submitter');
+  for (const source of [task, array]) {
+    // The name tests that the reference is not mistaken for one within the submission.
+    const reader = { ...plain, name: source, task_inputs: [{ task: source }] };
+    for (const [path, json, status] of [
+      ['tasks', reader, 403],
+      ['arrays', { spec: reader, array: { first: 1, last: 1 } }, 403],
+      ['schedules', { spec: reader, cron: '0 0 1 1 *' }, 400],
+      ['services', { name: 'reader', spec: reader }, 400],
+    ] as const) {
+      const response = await client.call('POST', `/api/v1/${path}`, { key, json });
+      assert.equal(response.status, status, `${path}: ${response.text}`);
+    }
+  }
+});

@@ -12,6 +12,8 @@ export interface ArchiveEntry {
   readonly mode: number;
   /** The target of a link, encoded like `path`. */
   readonly link?: string;
+  /** The absolute path of the content, encoded like `path`. Default: `path` below the root. */
+  readonly realPath?: string;
   /** In seconds since 1970. Default: 0. */
   readonly modifiedAt?: number;
 }
@@ -59,12 +61,12 @@ export function* archiveOf(
     [chunk, used] = [allocate(), 0];
     return full;
   };
-  for (const { path, type, link = '', ...fields } of entries) {
+  for (const { path, type, link = '', realPath, ...fields } of entries) {
     if (used >= chunkBytes) yield take();
     const names = { name: Buffer.from(path, 'latin1'), link: Buffer.from(link, 'latin1') };
     append(tarHeader({ ...fields, ...names, type: typeFlags[type] }));
     if (fields.sizeBytes === 0) continue;
-    const local = Buffer.from(root + path, 'latin1');
+    const local = Buffer.from(realPath ?? root + path, 'latin1');
     const fd = fs.openSync(local, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
     try {
       for (let left = fields.sizeBytes; left > 0; ) {

@@ -75,14 +75,32 @@ export function resolveDependencyNames(
   if (specs.every(({ after }) => after === undefined)) return specs;
   const order = topologicalOrder(specs);
   const indexes = new Map(order.flatMap((at) => (specs[at]?.name ? [[specs[at].name, at]] : [])));
-  return specs.map((spec) => {
-    if (spec.after === undefined) return spec;
-    const after = Object.entries(spec.after).map(([name, required]) => {
-      const at = indexes.get(name);
-      return [at === undefined ? name : (ids[at] ?? name), required] as const;
-    });
-    return { ...spec, after: Object.fromEntries(after) };
-  });
+  return specs.map((spec) => withDependencyIds(spec, (name) => ids[indexes.get(name) ?? -1]));
+}
+
+/** Replaces the names for which `idOf` has an id. */
+export function withDependencyIds(
+  spec: TaskSpec,
+  idOf: (name: string) => string | undefined,
+): TaskSpec {
+  const { after, task_inputs: inputs } = spec;
+  if (after === undefined) return spec;
+  return {
+    ...spec,
+    after: Object.fromEntries(
+      Object.entries(after).map(([name, required]) => [idOf(name) ?? name, required]),
+    ),
+    ...(inputs && {
+      task_inputs: inputs.map((input) => ({ ...input, task: idOf(input.task) ?? input.task })),
+    }),
+  };
+}
+
+/** Makes a task wait for the success of the tasks whose outputs it reads, unless it names another outcome. */
+export function withImpliedDependencies(spec: TaskSpec): TaskSpec {
+  if (!spec.task_inputs?.length) return spec;
+  const implied = spec.task_inputs.map(({ task }) => [task, 'ok'] as const);
+  return { ...spec, after: { ...Object.fromEntries(implied), ...spec.after } };
 }
 
 /**

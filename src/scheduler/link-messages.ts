@@ -7,6 +7,7 @@ import { taskLimits } from '../domain/tasks/limits.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import { Rendezvous } from '../domain/tasks/multi-node.ts';
 import { AttemptOutcome, Readiness, RetainedFileList } from '../domain/tasks/outcome.ts';
+import { ReceivedInput } from '../domain/tasks/received-inputs.ts';
 import { Sha256, VolumeName } from '../domain/tasks/spec.ts';
 import { RequestId, traceStateLengthMax } from '../lib/request-context.ts';
 import { Type, type Wire } from '../lib/schema.ts';
@@ -154,6 +155,19 @@ export const taskMessages = defineMessages({
   timeout_request: {
     data: { ...AttemptRef, timeout_ms: SafeCount },
     response: Type.Object({}),
+  },
+
+  /**
+   * Requests one page of the files that a task's `task_inputs` select. Only the current attempt may send
+   * this. `sha256` covers all pages.
+   */
+  task_inputs_request: {
+    data: { ...AttemptRef, offset: SafeCount },
+    response: Type.Object({
+      inputs: Type.Array(ReceivedInput, { maxItems: taskLimits.receivedInputsMax }),
+      total: Type.Integer({ minimum: 0, maximum: taskLimits.receivedInputsMax }),
+      sha256: Sha256,
+    }),
   },
 
   /** Requests the checkpoint of a task. Only the current attempt may send this. */

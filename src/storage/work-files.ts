@@ -4,6 +4,7 @@
  * This class does not track which working directories are lent. The privileged process lends them in advance
  * in the usual cases, and otherwise the file process rejects the call, which is repeated after `lendWork`.
  */
+
 import { createHash, randomUUID } from 'node:crypto';
 import { createReadStream, openSync } from 'node:fs';
 import type { Readable } from 'node:stream';
@@ -11,7 +12,9 @@ import { buffer } from 'node:stream/consumers';
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import { omissionsOf } from '../domain/tasks/file-tree.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
+import { specWithReceived } from '../domain/tasks/received-inputs.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
+import { canonicalJson } from '../lib/canonical-json.ts';
 import { MusterError } from '../lib/errors.ts';
 import { exactPattern } from '../lib/glob.ts';
 import { descriptor } from '../lib/linux/mount-api.ts';
@@ -98,25 +101,69 @@ export class ProcessWorkFiles implements WorkFiles {
 
   syncTree(user: TreeUser, archives: readonly Blob[], packedTimes?: Blob): Promise<string> {
     return this.#tree(user, 'sync', syncContentOf(archives, packedTimes), async (draft) => {
-      using downloads = prefetch(archives);
       const times = packedTimes ? await readTimes(packedTimes) : [];
-      const nowMs = this.#clock.wallNow();
+      await this.#extract(
+        user,
+        draft,
+        archives.map((blob, at) => ({ blob, times: times[at] })),
+      );
+    });
+  }
+
+  directoriesTree(...[user, directories, blobOf]: Parameters<WorkFiles['directoriesTree']>) {
+    return this.#tree(user, 'sync', canonicalJson(directories), async (draft) => {
       let entriesMax: number = taskLimits.syncEntriesMax;
-      for (const [at, download] of downloads.paths.entries()) {
-        const path = await download;
-        const entries = await this.#use(user.assignment, async (process) => {
-          const input = {
-            draft,
-            entriesMax,
-            nowMs,
-            times: times[at]?.slice(0, entriesMax) ?? [],
-            descriptor: await send(process, path),
-          };
-          return checked(workOutputs.count, await process.channel.call('extract', input));
+      for (const {
+        archives,
+        source = '.',
+        path,
+        times: stored,
+        packed_times: inline,
+      } of directories) {
+        const times = stored
+          ? await readTimes(blobOf(stored))
+          : inline && unpackTimes(Buffer.from(inline, 'base64'), 1);
+        const parts = archives.map((archive, at) => ({
+          blob: blobOf(archive),
+          times: times ? times[at] : [],
+        }));
+        entriesMax = await this.#extract(user, draft, parts, {
+          entriesMax,
+          placement: { source, path },
         });
-        entriesMax = Math.max(0, entriesMax - entries);
       }
     });
+  }
+
+  /** Resolves with the number of entries that the draft can still take. */
+  async #extract(
+    { assignment }: TreeUser,
+    draft: string,
+    archives: readonly { readonly blob: Blob; readonly times: readonly number[] | undefined }[],
+    options: { entriesMax: number; placement?: { source: string; path: string } } = {
+      entriesMax: taskLimits.syncEntriesMax,
+    },
+  ): Promise<number> {
+    using downloads = prefetch(archives.map(({ blob }) => blob));
+    const nowMs = this.#clock.wallNow();
+    let { entriesMax } = options;
+    for (const [at, download] of downloads.paths.entries()) {
+      const path = await download;
+      const times = archives[at]?.times?.slice(0, entriesMax) ?? [];
+      const entries = await this.#use(assignment, async (process) => {
+        const input = {
+          ...options,
+          draft,
+          entriesMax,
+          nowMs,
+          times,
+          descriptor: await send(process, path),
+        };
+        return checked(workOutputs.count, await process.channel.call('extract', input));
+      });
+      entriesMax = Math.max(0, entriesMax - entries);
+    }
+    return entriesMax;
   }
 
   inputTree(user: TreeUser, input: InputFile): Promise<string> {
@@ -291,7 +338,7 @@ export class ProcessWorkFiles implements WorkFiles {
     query: {
       globs: readonly string[];
       createdAt?: number;
-      syncTree?: string;
+      extractedTrees?: readonly string[];
       isTree?: boolean;
       skipsEnvironment?: boolean;
     },
@@ -332,23 +379,21 @@ export class ProcessWorkFiles implements WorkFiles {
 
   async retainedFiles(key: AttemptKey, path: string, isPattern: boolean): Promise<RetainedFiles> {
     const { assignment: work, createdAt } = await this.#directories.findRetained(key);
+    const { sync, inputs = [], input_directories: directories = [] } = specWithReceived(work);
+    const extractedTrees = await Promise.all([
+      ...(sync ? [this.#treeName('sync', syncContentOf(sync.archives, sync.times))] : []),
+      ...(directories.length > 0 ? [this.#treeName('sync', canonicalJson(directories))] : []),
+    ]);
     const found = await this.#collect(work, {
       globs: [isPattern ? path : exactPattern(path)],
       isTree: isPattern,
       skipsEnvironment: isPattern && path === '*' && work.spec.setup !== undefined,
       // Skip synced files that the task did not change, because downloading them would overwrite the
       // user's later edits.
-      ...(isPattern &&
-        work.spec.sync && {
-          createdAt,
-          syncTree: await this.#treeName(
-            'sync',
-            syncContentOf(work.spec.sync.archives, work.spec.sync.times),
-          ),
-        }),
+      ...(isPattern && { createdAt, extractedTrees }),
     });
     const selected = isPattern
-      ? withoutInputs(found, work.spec.inputs ?? [], path)
+      ? withoutInputs(found, inputs, path)
       : found.filter((file) => file.path === path);
     const files = selected.filter(({ problem, omission }) => (problem ?? omission) === undefined);
     const describe = (kind: 'problem' | 'omission') =>

@@ -84,6 +84,7 @@ export const workProtocol = {
       entriesMax: Count,
       nowMs,
       times: Type.Array(modifiedAt),
+      ...optional({ placement: Type.Object({ source: Text, path: Text }) }),
     }),
   ).returns<unknown>(),
   placeInDraft: operation(Type.Object({ draft: Name, file: NewFile })).returns<void>(),
@@ -142,7 +143,7 @@ export const workProtocol = {
       ...search,
       ...optional({
         createdAt: Count,
-        syncTree: Name,
+        extractedTrees: Type.Array(Name),
         isTree: Type.Boolean(),
         skipsEnvironment: Type.Boolean(),
       }),

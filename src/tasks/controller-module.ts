@@ -41,6 +41,7 @@ import { StdinSpool } from './controller/stdin-spool.ts';
 import { TaskOperations, type TaskOperationsDeps } from './controller/tasks.ts';
 import { UntrustedUploads } from './controller/untrusted-uploads.ts';
 import { Uploads } from './controller/uploads.ts';
+import { Pipelines } from './pipelines/controller.ts';
 import type { Reuse } from './receipts/controller/reuse.ts';
 import type { Schedules } from './schedules/controller.ts';
 
@@ -144,7 +145,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
 
   function neededFiles(): ReadonlySet<string> {
     const { services, arrays, schedules } = taskCreators;
-    const forFutureTasks = [services, arrays, schedules, checkpoints].flatMap((one) =>
+    const forFutureTasks = [services, arrays, schedules, checkpoints, pipelines].flatMap((one) =>
       one.neededFiles(),
     );
     return queue.neededFiles().union(new Set([...forFutureTasks, ...stdin.neededFiles()]));
@@ -175,7 +176,14 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
     dispatcher: queue.dispatcher,
     releaseFiles: (hashes) => retention.release(hashes),
   });
+  const pipelines: Pipelines = new Pipelines({
+    store,
+    uploads,
+    dispatcher: queue.dispatcher,
+    arrays: taskCreators.arrays,
+  });
   const retention = new Retention({
+    refreshNeededFiles: () => pipelines.refresh(),
     checkpoints,
     store,
     blobs,
@@ -194,6 +202,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
   const tasks = new TaskOperations({
     ...deps,
     ...taskCreators,
+    pipelines,
     checkpoints,
     store,
     clock,
@@ -251,6 +260,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
       await stdin.stop();
     },
     linkHandlers: {
+      task_inputs_request: (request, nodeId) => pipelines.fetch(request, nodeId),
       checkpoint_request: (request, nodeId) => checkpoints.fetch(request, nodeId),
       async checkpoint_save_request(request, nodeId) {
         await checkpoints.save(request, nodeId);
@@ -270,6 +280,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
     blobAccess,
     untrustedUploads,
     checkpoints,
+    pipelines,
     retention,
     logs,
     logQuota,

@@ -45,6 +45,8 @@ class TaskOptions(TypedDict, total=False):
     mounts: Mapping[str, str]
     #: Local files and directories to upload, or a mapping from a path in the working directory to a local path.
     inputs: Union[Iterable[LocalPath], Mapping[str, LocalPath]]
+    #: Outputs of other tasks, for which this one waits: ``{"task": ID, "source": PATH, "path": DESTINATION}``.
+    task_inputs: Sequence[Mapping[str, str]]
     #: Files, directories or globs in the working directory to keep when the task ends.
     outputs: Sequence[str]
     image: str

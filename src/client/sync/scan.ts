@@ -1,4 +1,4 @@
-/** Lists the entries of a local directory that `--sync` sends. */
+/** Lists the entries of a local directory that `--sync` or `--input` sends. */
 
 import {
   lstatSync,
@@ -7,10 +7,12 @@ import {
   readlinkSync,
   realpathSync,
   type Stats,
+  statSync,
 } from 'node:fs';
 import { posix } from 'node:path';
-import { wholeMs } from '../../domain/tasks/file-tree.ts';
+import { isInnerLink, wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { textOfName } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { withSlashes } from '../../lib/operating-system.ts';
 import type { ArchiveEntry } from '../../lib/tar-writer.ts';
@@ -56,8 +58,7 @@ export function scanDirectory(directory: string): ScannedDirectory {
   const entries: ScannedEntry[] = [];
   const likelySecrets: string[] = [];
   const skipped: string[] = [];
-  const real = reading(directory, () => withSlashes(realpathSync(directory, 'latin1')));
-  const root = real.endsWith('/') ? real : `${real}/`;
+  const { real, root } = rootOf(directory);
 
   function visit(prefix: string, outer: IgnoreRules): void {
     const parent = bytesOf(root + prefix);
@@ -87,6 +88,79 @@ export function scanDirectory(directory: string): ScannedDirectory {
   return { root, entries, likelySecrets, skipped };
 }
 
+/**
+ * Lists a directory without ignore rules, and with the modes of its files. A symbolic link stays a link if
+ * its target is inside the directory, and is otherwise followed. Throws like `scanDirectory`.
+ */
+export function scanInputDirectory(directory: string): ScannedDirectory {
+  const entries: ScannedEntry[] = [];
+  const skipped: string[] = [];
+  const { root } = rootOf(directory);
+
+  /** @param tops The real paths of the root and of the directories that links have led to. */
+  function visit(prefix: string, parent: string, tops: readonly string[]): void {
+    for (const name of reading(bytesOf(parent), () =>
+      readdirSync(bytesOf(parent), 'latin1'),
+    ).toSorted()) {
+      const path = prefix + name;
+      const local = bytesOf(parent + name);
+      const own = reading(local, () => lstatSync(local));
+      const link = own.isSymbolicLink()
+        ? innerTarget(tops.at(-1) ?? root, parent + name)
+        : undefined;
+      const isFollowed = own.isSymbolicLink() && link === undefined;
+      const stats = isFollowed
+        ? reading(local, () => statSync(local, { throwIfNoEntry: false }))
+        : own;
+      const entry: ScannedEntry | undefined = link
+        ? { ...emptyEntry(path, own), type: 'link', link }
+        : stats && entryOf(root, path, stats);
+      if (entry === undefined || stats === undefined) {
+        skipped.push(textOf(path));
+        continue;
+      }
+      const realPath = isFollowed ? rootOf(local).real : parent + name;
+      const mode = stats.isFile() ? stats.mode & 0o777 : entry.mode;
+      if (entries.push({ ...entry, mode, realPath }) > taskLimits.syncEntriesMax)
+        throw tooManyFiles();
+      if (!stats.isDirectory()) continue;
+      const inner = posix.join(realPath, '/');
+      if (isFollowed && tops.some((top) => top.startsWith(inner))) throw linkCycle(String(local));
+      visit(`${path}/`, inner, isFollowed ? [...tops, inner] : tops);
+    }
+  }
+
+  visit('', root, [root]);
+  return { root, entries, likelySecrets: [], skipped };
+}
+
+/** Returns the relative target of a symbolic link, unless it leads out of `top`. */
+function innerTarget(top: string, path: string): string | undefined {
+  const written = readlinkSync(bytesOf(path), 'latin1').replace(/(?<=.)\/$/, '');
+  const target = `${written}/`.startsWith(top)
+    ? posix.relative(posix.dirname(path), written) || '.'
+    : written;
+  return isInnerLink({ path: path.slice(top.length), target: textOfName(bytesOf(target)) })
+    ? target
+    : undefined;
+}
+
+function rootOf(directory: string | Buffer) {
+  const real = reading(directory, () => withSlashes(realpathSync(directory, 'latin1')));
+  return { real, root: real.endsWith('/') ? real : `${real}/` };
+}
+
+function emptyEntry(path: string, { mtimeMs }: Stats) {
+  return {
+    path,
+    sizeBytes: 0,
+    mode: 0o755,
+    version: '',
+    changedAtMs: 0,
+    modifiedAtMs: wholeMs(mtimeMs),
+  };
+}
+
 /** Keeps only the executable bit of the mode, as Git does. Undefined if the entry cannot be sent. */
 function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undefined {
   const modifiedAtMs = wholeMs(stats.mtimeMs);
@@ -97,7 +171,7 @@ function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undef
     const version = `${ino} ${mtimeMs} ${changedAtMs}`;
     return { path, type: 'file', sizeBytes, mode, version, changedAtMs, modifiedAtMs };
   }
-  const empty = { path, sizeBytes: 0, mode: 0o755, version: '', changedAtMs: 0, modifiedAtMs };
+  const empty = emptyEntry(path, stats);
   if (stats.isDirectory()) return { ...empty, type: 'directory' };
   if (!stats.isSymbolicLink()) return undefined;
   const parent = posix.dirname(root + path);
@@ -121,18 +195,25 @@ function reading<Result>(path: string | Buffer, read: () => Result): Result {
   }
 }
 
-const suggestion = 'list data in .musterignore, and provide it with --mount or --volume';
+const suggestion = 'provide data with --mount or --volume; for --sync, list it in .musterignore';
 
 function tooManyFiles(): MusterError {
-  return new MusterError('PAYLOAD_TOO_LARGE', 'the directory has too many files to sync', {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'the directory has too many files to send', {
     details: `the limit is ${taskLimits.syncEntriesMax} files and directories`,
     suggestion,
   });
 }
 
 function tooLarge(path: string): MusterError {
-  return new MusterError('PAYLOAD_TOO_LARGE', 'a file is too large to sync', {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'a file is too large to send', {
     details: `${path}; the limit is ${taskLimits.blobBytesMax} bytes`,
     suggestion,
+  });
+}
+
+function linkCycle(path: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the symbolic links of an input form a cycle', {
+    details: `${path} leads to a directory that contains the input`,
+    suggestion: 'remove the link, or send that directory instead',
   });
 }

@@ -45,12 +45,24 @@ export async function syncDirectory(
   directory: string,
   options: SyncOptions = {},
 ): Promise<SyncResult> {
-  const settledMs = Date.now() - timestampResolutionMs;
+  const scannedAtMs = Date.now();
   const scanned = scanDirectory(directory);
-  const { root, entries, likelySecrets, skipped } = scanned;
+  const { likelySecrets, skipped } = scanned;
   if (skipped.length > 0) await options.onSkipped?.(skipped);
   if (likelySecrets.length > 0 && !(await options.confirmSecrets?.(likelySecrets)))
     throw unconfirmedSecrets(likelySecrets);
+  return await uploadArchives(client, scanned, scannedAtMs, options);
+}
+
+/** @param scannedAtMs The wall-clock time before the scan. */
+export async function uploadArchives(
+  client: MusterClient,
+  scanned: ScannedDirectory,
+  scannedAtMs: number,
+  options: Pick<SyncOptions, 'onStart' | 'cacheDirectory'>,
+): Promise<SyncResult> {
+  const { root, entries } = scanned;
+  const settledMs = scannedAtMs - timestampResolutionMs;
   const state = await loadSyncState(options.cacheDirectory ?? defaultCacheDirectory(), root);
   const groups = groupEntries(entries);
   const onBytes = options.onStart?.(archiveSize(entries)) ?? (() => {});

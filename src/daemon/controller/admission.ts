@@ -18,7 +18,11 @@ import { checkRevokedGrants, checkShares } from '../../services/grants/admission
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { checkSecrets } from '../../services/secrets/admission.ts';
 import type { Secrets } from '../../services/secrets/controller.ts';
-import { checkVolumes, protectGrantedVolumes } from '../../services/volumes/admission.ts';
+import {
+  checkReadVolumesExist,
+  checkVolumes,
+  protectGrantedVolumes,
+} from '../../services/volumes/admission.ts';
 import type { Volumes } from '../../services/volumes/controller.ts';
 import { Admission, ownerOf } from '../../tasks/admission/admission.ts';
 import {
@@ -33,6 +37,7 @@ import {
 import { checkResume } from '../../tasks/checkpoints/admission.ts';
 import type { Checkpoints } from '../../tasks/checkpoints/controller.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
+import { checkTaskInputs } from '../../tasks/pipelines/admission.ts';
 
 interface AdmissionDeps extends TaskCreators {
   readonly access: Authoriser;
@@ -53,6 +58,8 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkFields,
       (spec) => notifications.checkChannels(spec),
       checkUploads,
+      checkTaskInputs,
+      checkReadVolumesExist(deps),
       checkSingleNode,
       // Not an access step, because those also run for stored specs that the caller does not change.
       checkConfirmations(deps),

@@ -268,6 +268,7 @@ export function createControllerModules(
     links,
     nodeDirectory,
     fileSize: (sha256) => tasks.uploads.stat(sha256),
+    receivedSha256: (spec) => tasks.pipelines.digest(spec),
     onLookup: (taskId, earlier) => queue.finishLookup(taskId, earlier),
   });
   const volumeTransfers = volumeTransfersModule(context, {

@@ -8,6 +8,7 @@ import type { ControllerFiles } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { secretsHook } from '../../services/secrets/attempt-hook.ts';
 import { checkpointHook } from '../../tasks/checkpoints/attempt-hook.ts';
+import { taskInputsHook } from '../../tasks/pipelines/attempt-hook.ts';
 import { receiptHook } from '../../tasks/receipts/attempt-hook.ts';
 import type { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
 import type { AttemptHook } from '../../worker/node/attempt-hook.ts';
@@ -52,6 +53,8 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
   // Regions come first, because placing a file could follow the symbolic links of a copied tree.
   const fileHooks = [regionInputsHook(deps), inputsHook(deps)];
   return [
+    // Before the ports, which other attempts see only after the last `reserve` step.
+    taskInputsHook(deps),
     portsHook(deps),
     logForwardingHook(deps),
     syncHook(deps),

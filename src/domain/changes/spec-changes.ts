@@ -28,6 +28,9 @@ export function comparableSpec(spec: TaskSpec): object {
         seed.map((it) => [`${target}/${it.path}`, contentText(it)] as const),
       ),
     ),
+    input_directories: mapOf(
+      (spec.input_directories ?? []).map((it) => [it.path, it.archives.map(contentText).join(' ')]),
+    ),
     sync: sync && { archives: sync.archives.map(contentText) },
   };
 }

@@ -3,6 +3,7 @@
 import type { TraceContext } from '../../lib/request-context.ts';
 import type { ApiRole } from '../roles.ts';
 import type { Rendezvous } from './multi-node.ts';
+import type { ReceivedInput } from './received-inputs.ts';
 import type { TaskSpec } from './spec.ts';
 
 /** The worker's record of one assigned attempt. */
@@ -33,6 +34,8 @@ export interface Assignment {
   readonly requestId?: string;
   /** The parent of the spans that the attempt's process creates. */
   readonly trace?: TraceContext;
+  /** The files that `spec.task_inputs` selects. The node requests them at start. */
+  readonly received?: readonly ReceivedInput[];
   /** Port numbers by their names in the spec. The node chooses them at start. */
   readonly ports?: Readonly<Record<string, number>>;
 }

@@ -6,7 +6,14 @@
  */
 import { optional, type Static, Type, type Wire } from '../../lib/schema.ts';
 import { taskLimits } from './limits.ts';
-import { FileRef, ModifiedAt, type OutputFile, type TaskSpec, type TreeEntry } from './spec.ts';
+import {
+  FileRef,
+  type InputDirectory,
+  ModifiedAt,
+  type OutputFile,
+  type TaskSpec,
+  type TreeEntry,
+} from './spec.ts';
 
 export const Link = Type.Object({
   path: FileRef.properties.path,
@@ -132,6 +139,13 @@ export function resolveLinks(links: readonly Link[], start: string): string {
 
 export const withoutTime = ({ modified_at_ms: _time, ...entry }: TreeEntry): TreeEntry => entry;
 
+export function packedContent(
+  input: InputDirectory & Pick<TreeMetadata, 'packed_times'>,
+): InputDirectory {
+  const { times: _times, packed_times: _packedTimes, ...content } = input;
+  return content;
+}
+
 /** Returns the spec without modification times, for comparisons that only the content should affect. */
 export function withoutTimes(spec: TaskSpec): TaskSpec {
   const { times: _times, ...sync } = spec.sync ?? { archives: [] };
@@ -142,5 +156,6 @@ export function withoutTimes(spec: TaskSpec): TaskSpec {
       volumes: spec.volumes.map((it) => (it.seed ? { ...it, seed: it.seed.map(withoutTime) } : it)),
     }),
     ...(spec.sync && { sync }),
+    ...(spec.input_directories && { input_directories: spec.input_directories.map(packedContent) }),
   };
 }

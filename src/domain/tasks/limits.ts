@@ -72,13 +72,15 @@ export const taskLimits = {
    * yet submitted. At the limit, the least recently used file is no longer tracked.
    */
   trackedUploadsMax: 100_000,
-  /** Files that one task can name as inputs or collect as outputs. */
+  /** Inputs or outputs that one task can list. `--input` sends a larger directory as archives. */
   filesPerTaskMax: 1000,
+  /** Outputs that a task can receive from other tasks. Outputs that are stored as one archive count once. */
+  receivedInputsMax: 20_000,
   /** Archives in a task's `sync` field. For a large directory, the client makes each archive larger. */
   syncArchivesMax: 256,
   /**
-   * Maximum number of files and directories that `--sync` sends or a setup command creates. A task that
-   * exceeds it fails.
+   * Maximum number of files and directories that `--sync` or `--input` sends, or that a setup command
+   * creates. A task that exceeds it fails.
    */
   syncEntriesMax: 1_000_000,
   /** Time after its last use at which a node deletes the environment that a setup command has built. */

@@ -46,6 +46,8 @@ const StoredReceipt = Type.Object({
   ended_at: NodeTime,
   stdout_sha256: Sha256,
   image_sha256: Type.Optional(Sha256),
+  /** The hash of `receivedIdentity`. */
+  received_sha256: Type.Optional(Sha256),
   /** The key of the spec's HMAC. It is not part of the receipt. */
   salt: Type.String({ maxLength: 64 }),
   /** Ed25519, base64. */

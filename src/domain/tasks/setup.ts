@@ -36,6 +36,10 @@ export function setupViewOf(spec: TaskSpec, replacing: readonly string[]): TaskS
     lockFile.test(path) ||
     names.some((name) => `/${path}/`.includes(`/${name}/`));
   const { inputs = [], memory_inputs: regions = {}, env = {} } = spec;
+  const directories = spec.input_directories?.filter(
+    ({ path }) =>
+      path === '.' || isVisible(path) || names.some((name) => name.startsWith(`${path}/`)),
+  );
   const variables = Object.entries(env).filter(
     ([name]) => !name.startsWith('MUSTER_') || words.has(name),
   );
@@ -44,11 +48,17 @@ export function setupViewOf(spec: TaskSpec, replacing: readonly string[]): TaskS
   const isNamed = ({ target }: { readonly target: string }) =>
     paths.some((path) => isInside(absolute(path), absolute(target)));
   const [mounts, volumes] = [hostMountsOf(spec).filter(isNamed), volumesOf(spec).filter(isNamed)];
-  const { mounts: _mounts, volumes: _volumes, ...unmounted } = spec;
+  const {
+    mounts: _mounts,
+    volumes: _volumes,
+    input_directories: _directories,
+    ...unmounted
+  } = spec;
   return {
     ...unmounted,
     ...(mounts.length > 0 && { mounts }),
     ...(volumes.length > 0 && { volumes }),
+    ...(directories?.length && { input_directories: directories }),
     inputs: inputs.filter(({ path }) => isVisible(path)),
     memory_inputs: Object.fromEntries(Object.entries(regions).filter(([path]) => isVisible(path))),
     env: Object.fromEntries(variables),
@@ -118,13 +128,34 @@ export interface SetupFacts {
  * @param view The result of `setupViewOf`.
  */
 export function setupIdentity(view: TaskSpec, facts: SetupFacts): string {
-  const { setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs } =
-    withoutTimes(view);
+  const {
+    setup,
+    workdir,
+    secrets,
+    mounts,
+    volumes,
+    files,
+    role_max,
+    env,
+    inputs,
+    input_directories,
+  } = withoutTimes(view);
   return canonicalJson({
     ...facts,
     // Earlier environments lack the changes to synced files.
     format: 2,
-    ...{ setup, workdir, secrets, mounts, volumes, files, role_max, env, inputs },
+    ...{
+      setup,
+      workdir,
+      secrets,
+      mounts,
+      volumes,
+      files,
+      role_max,
+      env,
+      inputs,
+      input_directories,
+    },
     regions: view.memory_inputs,
     user: view.container?.user,
     hasNetwork: hasSetupNetwork(view),

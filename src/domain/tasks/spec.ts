@@ -29,6 +29,9 @@ const text = (max: number, description: string) =>
   Type.String({ minLength: 1, maxLength: max, pattern: '^[^\\u0000]*$', description });
 const name = (max: number, description: string) =>
   Type.String({ maxLength: max, pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$', description });
+// Use `[\s\S]`, because `.` stops at a newline and `a\n/../b` must be rejected too.
+const relativePathPattern =
+  '^(?!/)(?!([\\s\\S]*/)?\\.\\.(/|$))([^\\u0000\\\\]|\\\\x(5C|[89A-F][0-9A-F]))+$';
 /**
  * A relative path in the working directory, without `..` or NUL. For `\x…` escapes see
  * `byte-names.ts`.
@@ -37,8 +40,7 @@ const relativePath = (description: string) =>
   Type.String({
     minLength: 1,
     maxLength: taskLimits.pathLengthMax,
-    // Use `[\s\S]`, because `.` stops at a newline and `a\n/../b` must be rejected too.
-    pattern: '^(?!/)(?!([\\s\\S]*/)?\\.\\.(/|$))([^\\u0000\\\\]|\\\\x(5C|[89A-F][0-9A-F]))+$',
+    pattern: relativePathPattern,
     description,
   });
 export const Sha256 = Type.String({
@@ -88,6 +90,51 @@ export const TreeEntry = Type.Object(
   closed,
 );
 export type TreeEntry = Static<typeof TreeEntry>;
+
+const archiveFields = {
+  archives: Type.Array(
+    Type.Object({ sha256: Sha256, size_bytes: FileRef.properties.size_bytes }, closed),
+    {
+      maxItems: taskLimits.syncArchivesMax,
+      description: 'uploaded, uncompressed tar archives',
+    },
+  ),
+  times: Type.Optional(
+    Type.Object(
+      { sha256: Sha256, size_bytes: FileRef.properties.size_bytes },
+      {
+        ...closed,
+        description:
+          'uploaded modification times: zlib-compressed JSON with a list for each archive, which has the difference of each entry from the previous one in milliseconds',
+      },
+    ),
+  ),
+  files: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: taskLimits.syncEntriesMax,
+      description: 'number of files in the archives, for display',
+    }),
+  ),
+};
+
+export const InputDirectory = Type.Object(
+  { path: relativePath('destination in the working directory, or `.`'), ...archiveFields },
+  closed,
+);
+export type InputDirectory = Static<typeof InputDirectory>;
+
+export const TaskInput = Type.Object(
+  {
+    task: text(taskLimits.taskNameLengthMax, 'a task or job array, named as in `after`'),
+    ...optional({
+      source: relativePath('a file or directory among its outputs; default: all of them'),
+      path: relativePath('destination in the working directory; default: `source`'),
+    }),
+  },
+  closed,
+);
+export type TaskInput = Static<typeof TaskInput>;
 
 const mountPoint = Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' });
 
@@ -441,44 +488,25 @@ export const TaskSpec = Type.Object(
             'the task is cancelled if one has a different outcome',
         },
       ),
-      sync: Type.Object(
-        {
-          archives: Type.Array(
-            Type.Object({ sha256: Sha256, size_bytes: FileRef.properties.size_bytes }, closed),
-            {
-              maxItems: taskLimits.syncArchivesMax,
-              description: 'uploaded, uncompressed tar archives',
-            },
-          ),
-          times: Type.Optional(
-            Type.Object(
-              { sha256: Sha256, size_bytes: FileRef.properties.size_bytes },
-              {
-                ...closed,
-                description:
-                  'uploaded modification times: zlib-compressed JSON with a list for each archive, which has the difference of each entry from the previous one in milliseconds',
-              },
-            ),
-          ),
-          files: Type.Optional(
-            Type.Integer({
-              minimum: 0,
-              maximum: taskLimits.syncEntriesMax,
-              description: 'number of files in the archives, for display',
-            }),
-          ),
-        },
-        {
-          ...closed,
-          description:
-            'a directory tree to extract into the working directory; an input with the same path takes precedence',
-        },
-      ),
+      sync: Type.Object(archiveFields, {
+        ...closed,
+        description:
+          'a directory tree to extract into the working directory; an input with the same path takes precedence',
+      }),
       setup: text(
         taskLimits.argumentBytesMax,
         'shell command that builds an environment in the working directory, once per node, account and version of the files that it reads; it has network access unless `network` is false',
       ),
       inputs: Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax }),
+      input_directories: Type.Array(InputDirectory, {
+        maxItems: taskLimits.filesPerTaskMax,
+        description: 'directories with too many files for `inputs`, as archives',
+      }),
+      task_inputs: Type.Array(TaskInput, {
+        maxItems: taskLimits.filesPerTaskMax,
+        description:
+          'outputs of other tasks; each task is added to `after`, unless it is there already',
+      }),
       outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
         maxItems: taskLimits.filesPerTaskMax,
       }),
@@ -707,4 +735,8 @@ export type DependencyCondition = NonNullable<TaskSpec['after']>[string];
 /** Returns the input path of an image (`./site.tar` → `site.tar`), or null for a registry image. */
 export function inputOfImage(image: string): string | null {
   return image.startsWith('./') ? image.slice(2) : null;
+}
+
+export function isRelativePath(path: string): boolean {
+  return path.length <= taskLimits.pathLengthMax && new RegExp(relativePathPattern).test(path);
 }

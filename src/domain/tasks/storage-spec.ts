@@ -52,13 +52,17 @@ const hasBlob = (entry: FileRef) => isRegularFile(entry) || entry.sha256 !== noC
 
 /** Every uploaded blob that the spec refers to: inputs, synced archives, mounted files and seeds. */
 export function blobsOf(
-  spec: Pick<TaskSpec, 'inputs' | 'sync' | 'files' | 'volumes'>,
+  spec: Pick<TaskSpec, 'inputs' | 'input_directories' | 'sync' | 'files' | 'volumes'>,
 ): readonly FileRef[] {
-  const { files = none, sync, volumes } = spec;
+  const { files = none, input_directories: directories = none, sync, volumes } = spec;
   const inputs = spec.inputs?.filter(hasBlob) ?? none;
-  if (files.length === 0 && sync === undefined && volumes === undefined) return inputs;
+  if (files.length + directories.length === 0 && sync === undefined && volumes === undefined)
+    return inputs;
   return [
     ...inputs,
+    ...directories.flatMap(({ path, archives, times = none }) =>
+      archives.concat(times).map((blob) => ({ path, ...blob })),
+    ),
     ...(sync?.archives ?? none).map((blob, index) => ({ path: `sync archive ${index}`, ...blob })),
     ...(sync?.times ? [{ path: 'sync times', ...sync.times }] : none),
     ...files.map(({ target, ...blob }) => ({ path: target, ...blob })),

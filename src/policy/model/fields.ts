@@ -180,9 +180,10 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
   terminal: field('bool', 'Whether the task runs on a terminal.', (spec) => spec.terminal === true),
   has_inputs: field(
     'bool',
-    'Whether the task receives uploaded files, standard input or remote memory regions.',
+    'Whether the task receives uploaded files, outputs of other tasks, standard input or remote memory regions.',
     (spec) =>
       blobsOf(spec).length > 0 ||
+      spec.task_inputs !== undefined ||
       spec.stdin === 'stream' ||
       Object.keys(spec.memory_inputs ?? {}).length > 0,
   ),

@@ -7,9 +7,9 @@ import {
   type GpuDemand,
   type Resources,
 } from '../../domain/nodes/resources.ts';
-import { gpuRuntimeOf } from '../../domain/runtimes/gpu-runtimes.ts';
 import type { MountRequest } from '../../domain/nodes/shares.ts';
 import { type ApiRole, lesserRole } from '../../domain/roles.ts';
+import { gpuRuntimeOf } from '../../domain/runtimes/gpu-runtimes.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -114,6 +114,8 @@ export const features = [
   'caches',
   'sync',
   'setup',
+  'input_directories',
+  'task_inputs',
   'memory_inputs',
   'memory_outputs',
   'host_network',
@@ -140,6 +142,8 @@ export type Feature = (typeof features)[number];
 /** The features of a worker on Windows or macOS. */
 export const portableFeatures: readonly Feature[] = [
   'input_trees',
+  'input_directories',
+  'task_inputs',
   'secrets',
   'sync',
   'receipt',

@@ -5,7 +5,7 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
  * Spec fields that always require a trusted node. They would give the node access to more than the
  * task's own code and inputs.
  */
-const trustedFields = ['secrets', 'volumes', 'links', 'project_network'] as const;
+const trustedFields = ['secrets', 'volumes', 'links', 'project_network', 'task_inputs'] as const;
 
 /**
  * Why a task requires a trusted node: the name of the spec field that requires it, or `default` if

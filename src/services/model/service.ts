@@ -159,7 +159,8 @@ export function containerIdOf(
 ): string | undefined {
   const { image, build, inputs, sync, setup, caches, checkpoint } = version.spec;
   // Such a container has no /work. A Compose file cannot set these fields.
-  const needsWork = (build ? undefined : inputs) ?? sync ?? setup ?? caches ?? checkpoint;
+  const uploads = inputs ?? version.spec.input_directories;
+  const needsWork = (build ? undefined : uploads) ?? sync ?? setup ?? caches ?? checkpoint;
   if (!service.member || image === undefined || needsWork) return undefined;
   return `${service.id}-${containerGenerationOf(version)}`;
 }

@@ -16,8 +16,10 @@ import {
   symlinkSync,
   writeSync,
 } from 'node:fs';
+import { isInnerLink } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { uploadsDirectory } from '../../domain/tasks/mount-points.ts';
+import { bytesOfPath } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { assertStorable } from '../../lib/operating-system.ts';
 import { dataRanges } from '../../lib/system/sparse-files.ts';
@@ -33,10 +35,17 @@ interface OpenFile {
   writtenBytes: number;
 }
 
+/** Moves the entries at or below `source` to `path`, and omits the others. Both can be `.`. */
+interface Placement {
+  readonly source: string;
+  readonly path: string;
+}
+
 /**
  * Resolves with the number of files and directories, which may not exceed `entriesMax`.
  * @param options.modifiedAt The time of files that have none in `times`, in seconds since 1970.
  * @param options.times The modification time of each entry, in ms since 1970.
+ * @param options.placement Set for an input, which may not overlap with earlier files.
  */
 export async function extractArchive(
   root: string,
@@ -45,20 +54,25 @@ export async function extractArchive(
     entriesMax,
     modifiedAt,
     times = [],
+    placement,
   }: {
     readonly times?: readonly number[];
+    readonly placement?: Placement | undefined;
     readonly entriesMax: number;
     readonly modifiedAt: number;
   },
 ): Promise<number> {
-  const tree = new Tree(root);
+  const tree = new Tree(root, placement === undefined);
+  const place = placement ? placer(placement) : ({ name }: TarEntry) => relativePath(name);
+  let isSourceFound = (placement?.source ?? '.') === '.';
   let entries = 0;
   let file: OpenFile | undefined;
   try {
     for await (const part of readTar(archive, { requiresEnd: true })) {
       if (!(part instanceof Uint8Array)) {
-        const path = relativePath(part.name);
-        const fd = path === '' ? undefined : tree.create(path, part, times[entries]);
+        const path = place(part);
+        isSourceFound ||= path !== undefined;
+        const fd = path ? tree.create(path, part, times[entries]) : undefined;
         entries += 1;
         if (fd !== undefined) file = { fd, entry: part, offsetBytes: 0, writtenBytes: 0 };
         if (entries + tree.implicitDirectories > entriesMax) throw tooManyEntries();
@@ -79,8 +93,30 @@ export async function extractArchive(
   } finally {
     if (file) closeSync(file.fd);
   }
+  if (!isSourceFound) throw invalidArchive(`the other task did not produce ${placement?.source}`);
   tree.setTimes();
   return entries + tree.implicitDirectories;
+}
+
+/** Returns a function that gives the new path of an entry, or undefined if the entry is not selected. */
+function placer(placement: Placement): (entry: TarEntry) => string | undefined {
+  const encode = (path: string) => relativePath(Buffer.from(bytesOfPath(path)).toString('latin1'));
+  const [source, destination] = [encode(placement.source), encode(placement.path)];
+  return ({ name, type, link }) => {
+    const path = relativePath(name);
+    if (source !== '' && !`${path}/`.startsWith(`${source}/`)) return undefined;
+    const inner = relativePath(`./${path.slice(source.length)}`);
+    const isInner = () =>
+      inner !== '' && isInnerLink({ path: inner, target: link.replaceAll('\\', '_') });
+    if (type === '1' || (type === '2' && !isInner()))
+      throw invalidArchive(
+        `the link ${quoted(path)} leaves the input; select a directory that has its target`,
+      );
+    const moved = relativePath(`./${destination}/${inner}`);
+    return moved === '' && type !== '5'
+      ? relativePath(path.slice(path.lastIndexOf('/') + 1))
+      : moved;
+  };
 }
 
 function write(file: OpenFile, chunk: Uint8Array): void {
@@ -104,6 +140,7 @@ function relativePath(name: string): string {
 /** Creates entries below a root. Paths have one character per byte. */
 class Tree {
   readonly #root: string;
+  readonly #skipsTakenPaths: boolean;
   /** The paths that are known to be directories, and not links to directories. */
   readonly #directories = new Set(['']);
   /** The times of directories and links, including the directories of earlier archives. */
@@ -111,11 +148,12 @@ class Tree {
   /** The number of directories that were created without an entry of their own. */
   implicitDirectories = 0;
 
-  constructor(root: string) {
+  constructor(root: string, skipsTakenPaths: boolean) {
+    this.#skipsTakenPaths = skipsTakenPaths;
     this.#root = root;
   }
 
-  /** Returns the descriptor of a new regular file. An entry whose path is already taken is skipped. */
+  /** Returns the descriptor of a new regular file. */
   create(path: string, { type, link }: TarEntry, timeMs: number | undefined): number | undefined {
     this.#makeParents(path);
     const target = this.#local(path);
@@ -131,6 +169,10 @@ class Tree {
       if (timeMs !== undefined) this.#times.set(path, timeMs);
     } catch (error) {
       if (!isTaken(error)) throw error;
+      if (!this.#skipsTakenPaths)
+        throw invalidArchive(
+          `two inputs have the path ${quoted(path)}; give one of them another destination`,
+        );
     }
     return undefined;
   }

@@ -31,9 +31,9 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
 
     useTree: ({ name, nowMs }) => (cache.use(name, nowMs) ? [name] : []),
     createDraft: ({ draft }) => cache.createDraft(draft),
-    async extract({ draft, descriptor, entriesMax, nowMs, times }) {
+    async extract({ draft, descriptor, entriesMax, nowMs, times, placement }) {
       using archive = descriptors.take(descriptor);
-      const options = { entriesMax, times, modifiedAt: syncTimeOf(nowMs) };
+      const options = { entriesMax, times, placement, modifiedAt: syncTimeOf(nowMs) };
       return await extractArchive(cache.filesOf(draft), chunksOf(archive.fd), options);
     },
     async placeInDraft({ draft, file: { path, mode, descriptor, modifiedAt } }) {
@@ -88,7 +88,15 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
     },
     placeLayout: ({ work, ...layout }) => placeLayout(lent(work), layout),
 
-    async collect({ work, aliases, globs, createdAt, syncTree, isTree, skipsEnvironment }) {
+    async collect({
+      work,
+      aliases,
+      globs,
+      createdAt = 0,
+      extractedTrees = [],
+      isTree,
+      skipsEnvironment,
+    }) {
       const directory = lent(work);
       const files = await (isTree ? collectTree : collectFiles)(
         { root: directory, aliases },
@@ -96,8 +104,9 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       );
       const environments = skipsEnvironment ? environmentRoots(cache) : [];
       const isSynced = (source: string) =>
-        createdAt !== undefined &&
-        isUnchangedSyncedFile(directory, source, `${cache.root}${syncTree}/files`, createdAt);
+        extractedTrees.some((tree) =>
+          isUnchangedSyncedFile(directory, source, `${cache.root}${tree}/files`, createdAt),
+        );
       return files.filter(
         ({ source }) =>
           !environments.some((tree) => isAsInTree(directory, source, tree)) && !isSynced(source),

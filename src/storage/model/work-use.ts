@@ -4,7 +4,10 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
 /** Whether the node puts files into the working directory before the launch, other than volume seeds. */
 export function startsWithFiles(spec: TaskSpec): boolean {
   const { inputs = [], files = [], sync, setup, checkpoint, memory_inputs: regions } = spec;
-  return inputs.length + files.length > 0 || (sync ?? setup ?? checkpoint ?? regions) !== undefined;
+  const trees = sync ?? spec.input_directories ?? spec.task_inputs;
+  return (
+    inputs.length + files.length > 0 || (trees ?? setup ?? checkpoint ?? regions) !== undefined
+  );
 }
 
 /** Whether the node reads files from the working directory after the exit. */

@@ -1,8 +1,10 @@
 /** The daemon's interface to the content of working directories and of cached trees. */
+
 import type { Readable } from 'node:stream';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { FileState } from '../../domain/tasks/checkpoint.ts';
 import { type Link } from '../../domain/tasks/file-tree.ts';
+import type { PackedInput } from '../../domain/tasks/received-inputs.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import type { EvictionPressure } from '../model/trees.ts';
 import type { SnapshotQuery } from './attempt-directories.ts';
@@ -140,6 +142,12 @@ export interface WorkFiles {
   canMountTrees(work: WorkKey): Promise<boolean>;
   /** Resolves with the tree that has the content of these tar archives, and extracts them if necessary. */
   syncTree(user: TreeUser, archives: readonly Blob[], times?: Blob): Promise<string>;
+  /** Like `syncTree`, for archives with destinations. Rejects with INVALID_ARGUMENT if files overlap. */
+  directoriesTree(
+    user: TreeUser,
+    directories: readonly PackedInput[],
+    blobOf: (blob: PackedInput['archives'][number]) => Blob,
+  ): Promise<string>;
   /** Resolves with the tree that has only this file, and creates it if necessary. */
   inputTree(user: TreeUser, file: InputFile): Promise<string>;
   /** Resolves with the tree of an environment whose dependencies are unchanged, if there is one. */

@@ -1,16 +1,16 @@
 /** Collects and uploads the files named with `--input`. */
 
 import { existsSync } from 'node:fs';
-import { readdir, readlink, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { basename, join, posix, resolve } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { showTransfer } from '../../cli/progress.ts';
-import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { ScannedDirectory } from '../../client/sync/scan.ts';
 import type { Input } from '../../client/upload-files.ts';
-import { isInnerLink, wholeMs } from '../../domain/tasks/file-tree.ts';
+import { isRegularFile, wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import type { TreeEntry } from '../../domain/tasks/spec.ts';
+import type { InputDirectory, TreeEntry } from '../../domain/tasks/spec.ts';
 import { textOfName } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isWindows } from '../../lib/operating-system.ts';
@@ -31,7 +31,7 @@ export function splitInput(
 }
 
 /** Normalises a path within the work directory. Throws INVALID_ARGUMENT if it would escape. */
-function insidePath(path: string): string {
+export function insidePath(path: string): string {
   const normal = posix.normalize(path).replace(/\/$/, '');
   if (path !== '' && !normal.startsWith('/') && normal !== '..' && !normal.startsWith('../')) {
     return normal;
@@ -42,6 +42,13 @@ function insidePath(path: string): string {
   });
 }
 
+/** A file or directory that a flag names. */
+interface Source {
+  readonly local: string;
+  readonly path: string;
+  readonly directory?: ScannedDirectory & { readonly modifiedAtMs: number };
+}
+
 /**
  * Returns the files named by the flags, expanding directories. Rejects with NOT_FOUND or
  * INVALID_ARGUMENT. Remote callers may not read this machine's files.
@@ -49,10 +56,56 @@ function insidePath(path: string): string {
  *   sockets.
  */
 export async function collectInputs(
-  { remoteCaller }: Pick<Cli, 'remoteCaller'>,
+  cli: Pick<Cli, 'remoteCaller'>,
   flags: readonly string[],
   onSkipped: (localPath: string) => void = () => {},
 ): Promise<readonly Input[]> {
+  return await listInputs(await findSources(cli, flags, onSkipped));
+}
+
+/** Uploads the named files. The largest directories go as archives, until the rest can be listed. */
+export async function sendInputs(
+  cli: Cli,
+  flags: readonly string[],
+): Promise<{ inputs: TreeEntry[]; directories: InputDirectory[] }> {
+  const scannedAtMs = Date.now();
+  const skipped: string[] = [];
+  const sources = await findSources(cli, flags, (path) => skipped.push(path));
+  if (skipped.length > 0)
+    await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
+  const sizeOf = ({ directory }: Source) => 1 + (directory?.entries.length ?? 0);
+  let listedCount = 0;
+  const packed = sources
+    .toSorted((a, b) => sizeOf(a) - sizeOf(b))
+    .filter(
+      (source) =>
+        (listedCount += sizeOf(source)) > taskLimits.filesPerTaskMax && sizeOf(source) > 1,
+    );
+  const listed = await listInputs(sources.filter((source) => !packed.includes(source)));
+  const directories: InputDirectory[] = [];
+  for (const { path, directory } of packed)
+    if (directory)
+      directories.push({ path, ...(await uploadDirectory(cli, directory, scannedAtMs)) });
+  return { inputs: await uploadInputs(cli, await cli.client(), listed), directories };
+}
+
+async function uploadDirectory(cli: Cli, directory: ScannedDirectory, scannedAtMs: number) {
+  const { uploadArchives } = await import('../../client/sync/sync-directory.ts');
+  const { defaultCacheDirectory } = await import('../../client/sync/sync-state.ts');
+  await using cleanup = new AsyncDisposableStack();
+  const { sync } = await uploadArchives(await cli.client(), directory, scannedAtMs, {
+    cacheDirectory: defaultCacheDirectory(cli.env),
+    onStart: (totalBytes) =>
+      cleanup.adopt(showTransfer(cli, 'uploading', totalBytes), (bar) => bar.end()).add,
+  });
+  return sync;
+}
+
+async function findSources(
+  { remoteCaller }: Pick<Cli, 'remoteCaller'>,
+  flags: readonly string[],
+  onSkipped: (localPath: string) => void,
+): Promise<readonly Source[]> {
   if (remoteCaller !== null && flags.length > 0) {
     throw new MusterError(
       'INVALID_ARGUMENT',
@@ -63,116 +116,67 @@ export async function collectInputs(
       },
     );
   }
-  const found: Found = {
-    files: new Map(),
-    layout: new Map(),
-    directories: 0,
-    onSkipped,
-  };
+  const sources: Source[] = [];
   for (const flag of flags) {
-    const { local, path } = splitInput(flag, existsSync);
-    const isInto = (path.endsWith('/') || path === '.') && (await isFile(local));
-    await collect(local, insidePath(isInto ? `${path}/${basename(local)}` : path), found);
+    const { local, path: given } = splitInput(flag, existsSync);
+    const stats = await stat(local).catch(() => undefined);
+    // For a file, a destination such as `in/` or `.` is the directory to put it in.
+    const isInto = (given.endsWith('/') || given === '.') && stats?.isFile();
+    const path = insidePath(isInto ? `${given}/${basename(local)}` : given);
+    if (stats?.isDirectory()) {
+      const scanned = (await import('../../client/sync/scan.ts')).scanInputDirectory(local);
+      for (const entry of scanned.skipped) onSkipped(`${local}/${entry}`);
+      sources.push({
+        local,
+        path,
+        directory: { ...scanned, modifiedAtMs: wholeMs(stats.mtimeMs) },
+      });
+    } else sources.push({ local, path });
   }
-  const inputs: Input[] = [];
-  if (flags.length === 0) return inputs;
-  const { inspectFile } = await import('../../client/files.ts');
-  for (const [path, localPath] of found.files) {
-    inputs.push({ localPath, file: await inspectFile(localPath, path) });
-  }
-  const all = [...inputs, ...found.layout.values()];
+  return sources;
+}
+
+async function listInputs(sources: readonly Source[]): Promise<readonly Input[]> {
+  const byPath = new Map<string, Input>();
+  for (const source of sources)
+    for (const input of await inputsOf(source)) {
+      const { localPath, file } = input;
+      const earlier = byPath.get(file.path);
+      if (earlier && !(earlier.file.directory && file.directory))
+        throw sameDestination(`${earlier.localPath} and ${localPath} would both be ${file.path}`);
+      byPath.set(file.path, input);
+    }
+  const all = [...byPath.values()].toSorted(
+    (a, b) => Number(isRegularFile(b.file)) - Number(isRegularFile(a.file)),
+  );
   if (all.length <= taskLimits.filesPerTaskMax) return all;
   // At the limit, list only the directories that no other entry implies.
   const parents = new Set(all.map(({ file }) => posix.dirname(file.path)));
   const needed = all.filter(({ file }) => !(file.directory && parents.has(file.path)));
-  if (needed.length > taskLimits.filesPerTaskMax) throw tooMany('files');
+  if (needed.length > taskLimits.filesPerTaskMax) throw tooManyFiles();
   return needed;
 }
 
-/**
- * Whether the path is a regular file. For such an input, a destination such as `in/` or `.` is the
- * directory to put it in.
- */
-async function isFile(localPath: string): Promise<boolean> {
-  return (await stat(localPath).catch(() => undefined))?.isFile() ?? false;
-}
-
-interface Found {
-  /** Local paths, keyed by their path in the work directory. */
-  readonly files: Map<string, string | Buffer>;
-  /** Directories and symlinks, keyed in the same way. */
-  readonly layout: Map<string, Input>;
-  /** Number of directories visited. Limited, because symlinks can form cycles. */
-  directories: number;
-  readonly onSkipped: (localPath: string) => void;
-}
-
-/**
- * Adds a file, or a directory recursively. A symlink stays a link if its target is inside `top`, and is
- * otherwise followed.
- */
-async function collect(
-  localPath: string | Buffer,
-  path: string,
-  found: Found,
-  top = { localPath, path },
-): Promise<void> {
-  const stats = await stat(localPath).catch(() => undefined);
-  if (!stats?.isDirectory()) return addFile(localPath, path, found);
-  if (found.directories++ === taskLimits.filesPerTaskMax) throw tooMany('directories');
-  const names = await readdir(localPath, { encoding: 'buffer' }).catch((error: unknown) => {
-    throw fileError(error, localPath);
+async function inputsOf({ local, path, directory }: Source): Promise<readonly Input[]> {
+  if (directory === undefined) {
+    const { inspectFile } = await import('../../client/files.ts');
+    return [{ localPath: local, file: await inspectFile(local, path) }];
+  }
+  const inputs = directory.entries.map(({ type, link, mode, modifiedAtMs, ...entry }): Input => {
+    const name = Buffer.from(entry.path, 'latin1');
+    const file = {
+      path: posix.join(path, textOfName(name)),
+      size_bytes: entry.sizeBytes,
+      ...(type === 'file' && { mode }),
+      ...(type === 'directory' && { directory: true }),
+      ...(link
+        ? { link: textOfName(Buffer.from(link, 'latin1')) }
+        : { modified_at_ms: modifiedAtMs }),
+    };
+    return { localPath: Buffer.concat([Buffer.from(`${local}/`), name]), file };
   });
-  if (path !== '.') {
-    const file = { path, size_bytes: 0, directory: true, modified_at_ms: wholeMs(stats.mtimeMs) };
-    found.layout.set(path, { localPath, file });
-  }
-  for (const name of names.toSorted(Buffer.compare)) {
-    const entry = Buffer.concat([Buffer.from(localPath), Buffer.from('/'), name]);
-    const inner = posix.join(path, textOfName(name));
-    const target = await linkTarget(entry, top.localPath);
-    if (
-      target !== undefined &&
-      isInnerLink({ path: posix.relative(`/${top.path}`, `/${inner}`), target })
-    ) {
-      if (found.layout.has(inner)) throw sameDestination(`two entries would both be ${inner}`);
-      found.layout.set(inner, {
-        localPath: entry,
-        file: { path: inner, size_bytes: 0, link: target },
-      });
-    } else if (await isSendable(entry))
-      await collect(entry, inner, found, target === undefined ? top : undefined);
-    else found.onSkipped(String(entry));
-  }
-}
-
-/** Returns the target of a symlink, or undefined for another entry. A target below `top` is made relative. */
-async function linkTarget(localPath: Buffer, top: string | Buffer): Promise<string | undefined> {
-  const bytes = await readlink(localPath, 'buffer').catch(() => undefined);
-  const target = bytes && textOfName(bytes).replace(/(?<=.)\/$/, '');
-  if (!target?.startsWith(`${resolve(String(top))}/`)) return target;
-  return posix.relative(posix.dirname(textOfName(localPath)), target) || '.';
-}
-
-/**
- * Whether the entry is a file or directory. Also true after an error other than NOT_FOUND, which is
- * then reported when the entry is read.
- */
-async function isSendable(localPath: string | Buffer): Promise<boolean> {
-  try {
-    const stats = await stat(localPath);
-    return stats.isFile() || stats.isDirectory();
-  } catch (error) {
-    return fileError(error, localPath).code !== 'NOT_FOUND';
-  }
-}
-
-function addFile(localPath: string | Buffer, path: string, { files }: Found): void {
-  const earlier = files.get(path);
-  if (earlier !== undefined)
-    throw sameDestination(`${earlier} and ${localPath} would both be ${path}`);
-  if (files.size === taskLimits.filesPerTaskMax) throw tooMany('files');
-  files.set(path, localPath);
+  const top = { path, size_bytes: 0, directory: true, modified_at_ms: directory.modifiedAtMs };
+  return path === '.' ? inputs : [{ localPath: local, file: top }, ...inputs];
 }
 
 function sameDestination(details: string): MusterError {
@@ -182,10 +186,11 @@ function sameDestination(details: string): MusterError {
   });
 }
 
-function tooMany(what: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `--input: too many ${what}`, {
+function tooManyFiles(): MusterError {
+  return new MusterError('INVALID_ARGUMENT', '--input: too many files', {
     details: `the limit per task is ${taskLimits.filesPerTaskMax}`,
-    suggestion: 'use --sync, which sends the current directory and has a much higher limit',
+    suggestion:
+      'pass the directory that contains them, without a placeholder, or share it with muster shares create',
   });
 }
 

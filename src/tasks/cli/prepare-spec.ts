@@ -1,12 +1,14 @@
 /** Builds a task spec from command-line options, and uploads its input files. */
+
 import { existsSync, statSync } from 'node:fs';
 import { posix } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { readFileArgument } from '../../cli/prompt.ts';
-import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import type { TaskInput, TaskSpec } from '../../domain/tasks/spec.ts';
 import { keepsState } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { collectInputs, splitInput, uploadInputs } from './inputs.ts';
+import type { Siblings } from '../pipelines/cli.ts';
+import { sendInputs, splitInput } from './inputs.ts';
 import { printStatus } from './notices.ts';
 import {
   imageFile,
@@ -23,6 +25,7 @@ export async function prepareSpec(
   command: readonly string[],
   options: RunOptions,
   stdin: boolean,
+  siblings?: Siblings,
 ): Promise<TaskSpec> {
   if (options.input?.some((flag) => /^\.\/*$/.test(flag))) {
     throw new MusterError('INVALID_ARGUMENT', '--input does not send the current directory', {
@@ -30,7 +33,15 @@ export async function prepareSpec(
     });
   }
   const env = await readEnvironment(cli, options);
-  const skipped: string[] = [];
+  const files: string[] = [];
+  const taskInputs: TaskInput[] = [];
+  for (const flag of localFlags(options.input)) {
+    const found =
+      flag.includes(':') &&
+      (await (await import('../pipelines/cli.ts')).taskInputOf(cli, flag, siblings));
+    if (found) taskInputs.push(found);
+    else files.push(flag);
+  }
   const image = imageFile(options.image);
   const mayUploadProgram =
     options.image === undefined && !options.sync && cli.remoteCaller === null;
@@ -39,12 +50,9 @@ export async function prepareSpec(
   const implicitInputs = [program && `${program}:${program}`, image?.input].filter(
     (one) => one !== undefined,
   );
-  const input = [...localFlags(options.input), ...implicitInputs];
-  const inputs = await collectInputs(cli, input, (path) => skipped.push(path));
-  if (skipped.length > 0)
-    await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
   const sync = options.sync && (await (await import('./sync.ts')).syncCurrentDirectory(cli));
-  const deps = { env, stdin, inputs: await uploadInputs(cli, await cli.client(), inputs) };
+  const { inputs, directories } = await sendInputs(cli, [...files, ...implicitInputs]);
+  const deps = { env, stdin, inputs };
   const resumed = options.resume && (await cli.request('GET /tasks/:id', { id: options.resume }));
   const spec = {
     ...taskSpec(
@@ -53,8 +61,10 @@ export async function prepareSpec(
       deps,
     ),
     ...(sync && { sync }),
+    ...(directories.length > 0 && { input_directories: directories }),
+    ...(taskInputs.length > 0 && { task_inputs: taskInputs }),
   };
-  if ((sync || inputs.length > 0) && keepsState(spec))
+  if ((sync || inputs.length + directories.length > 0) && keepsState(spec))
     printStatus(
       cli,
       'muster: the files get a new modification time, so that build tools do not reuse stale results from a cache, volume or mount',

@@ -308,7 +308,7 @@ export function defineInputs(command: MusterCommand): void {
     )
     .repeated(
       '--input <local[:path]>',
-      'upload a file or directory; mem:HANDLE:PATH reads a remote memory region',
+      'upload a file or directory; TASK:PATH waits for a task and reads its output; mem:HANDLE:PATH reads a remote memory region',
     );
 }
 

@@ -309,7 +309,7 @@ test('inputs are uploaded once, before the task is submitted', async (t) => {
   await writeFile(join(cwd, 'data.csv'), 'a,b\n', { mode: 0o640 });
   await utimes(join(cwd, 'data.csv'), 1, 1.5);
   const sha256 = createHash('sha256').update('a,b\n').digest('hex');
-  await runCli(['run', '--input', 'data.csv:in/d.csv', '--', 'x'], { home, cwd });
+  await runCli(['run', '--input', './data.csv:in/d.csv', '--', 'x'], { home, cwd });
   assert.deepEqual(specs()[0].inputs, [
     { path: 'in/d.csv', mode: 0o640, sha256, size_bytes: 4, modified_at_ms: 1500 },
   ]);

@@ -121,7 +121,7 @@ export async function runSpec(cli: Cli, spec: TaskSpec, options: RunOptions): Pr
     end.state === 'failed' &&
     end.exit_code &&
     cli.remoteCaller === null &&
-    !spec.sync &&
+    !(spec.sync ?? spec.input_directories ?? spec.task_inputs) &&
     !spec.project_network
   ) {
     // The outputs have just been downloaded, so they are local files too.

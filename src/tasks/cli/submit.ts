@@ -14,7 +14,12 @@ import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { jsonErrorLine } from '../../lib/json-syntax.ts';
 import { printable } from '../../lib/printable.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
-import { topologicalOrder } from '../../scheduler/dependencies.ts';
+import {
+  topologicalOrder,
+  withDependencyIds,
+  withImpliedDependencies,
+} from '../../scheduler/dependencies.ts';
+import { withPassedOutputs } from '../pipelines/cli.ts';
 import { printPolicyWarnings } from './notices.ts';
 import { prepareSpec } from './prepare-spec.ts';
 import {
@@ -23,7 +28,7 @@ import {
   definePlacementFlags,
   defineResources,
 } from './run-commands.ts';
-import type { RunOptions } from './spec.ts';
+import { localFlags, type RunOptions } from './spec.ts';
 
 /** Request size limit, minus an allowance for the batch envelope. */
 const batchBytesMax = taskLimits.requestBytesMax - 1024;
@@ -47,11 +52,22 @@ export async function submitTasks(
     ...(verify && { verify }),
   };
   const specs: TaskSpec[] = [];
-  for (const { spec, command, options } of await readJobs(file, text)) {
-    specs.push({
-      ...(await prepareSpec(cli, command, { ...defaults, ...options }, false)),
+  const jobs = await readJobs(file, text);
+  const siblings = new Map(
+    jobs.map(({ spec, options }) => [
+      spec.name ?? options.name,
+      spec.outputs ?? localFlags(options.output),
+    ]),
+  );
+  for (const { spec, command, options } of jobs) {
+    const own = {
+      ...(await prepareSpec(cli, command, { ...defaults, ...options }, false, siblings)),
       ...spec,
-    });
+    };
+    const takesOutputs = spec.task_inputs === undefined && own.lifetime !== 'service';
+    specs.push(
+      withImpliedDependencies(takesOutputs ? await withPassedOutputs(cli, own, siblings) : own),
+    );
   }
   // Submit dependencies before their dependents, because the two may be in different batches.
   const order = topologicalOrder(specs);
@@ -73,7 +89,7 @@ export async function submitTasks(
       // An idempotency key identifies one request, so each batch needs its own.
       const options = key === undefined ? {} : { idempotencyKey: `${key}/${ids.length}` };
       const submitted = await client.submitTasks(
-        batch.map((spec) => withIds(spec, idOf)),
+        batch.map((spec) => withDependencyIds(spec, (name) => idOf.get(name))),
         { ...options, onPolicyWarning: (warning) => void warnings.add(warning) },
       );
       ids.push(...submitted);
@@ -92,15 +108,6 @@ export async function submitTasks(
       inFile.map(({ id }) => id),
     );
   }
-}
-
-/** Replaces the names of already submitted dependencies with their IDs. */
-function withIds(spec: TaskSpec, idOf: ReadonlyMap<string, string>): TaskSpec {
-  if (spec.after === undefined || idOf.size === 0) return spec;
-  const after = Object.entries(spec.after).map(
-    ([name, end]) => [idOf.get(name) ?? name, end] as const,
-  );
-  return { ...spec, after: Object.fromEntries(after) };
 }
 
 /** Splits the specs, in order, into batches that fit in one request. */

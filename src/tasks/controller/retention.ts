@@ -87,6 +87,8 @@ export interface RetentionDeps {
   controllerIds(): readonly string[];
   /** Hashes of the files needed by active tasks and by tasks that will be created later. */
   neededFiles(): ReadonlySet<string>;
+  /** Updates the part of `neededFiles` that requires reading the store. */
+  refreshNeededFiles?(): Promise<void>;
 }
 
 /** Keeps finished tasks, audit entries and task files within their limits. */
@@ -169,6 +171,7 @@ export class Retention {
     const now = clock.wallNow();
     const files = await blobs.list();
     const referenced = await this.#referencedFiles();
+    await this.#deps.refreshNeededFiles?.();
     const needed = neededFiles();
     return files.filter(({ sha256, usedAt }) => {
       const name = referenced.get(sha256);
@@ -283,6 +286,7 @@ export class Retention {
     const bounds = { finishedTasksMax, auditMax, perOwnerMin, bytesMax };
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
     if (!this.#isStopped) await this.#deps.checkpoints.prune();
+    if (!this.#isStopped) await this.#deps.refreshNeededFiles?.();
     const isFull = this.#needsDiskSpace || blobs.usage.bytes > this.bytesMax;
     if (!isFull && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
     this.#blobsSweptMs = clock.now();

@@ -136,19 +136,14 @@ export function withoutSecrets(task: TaskView): TaskView {
 type SpecView = NonNullable<TaskView['spec']>;
 
 export function specWithoutSecrets(spec: SpecView): SpecView {
-  const { env, inputs, sync, files, volumes } = spec;
+  const { env, inputs, input_directories: directories, sync, files, volumes } = spec;
   const names = Object.keys(env ?? {});
   return {
     ...spec,
     ...(env && { env: Object.fromEntries(names.map((name) => [name, redacted])) }),
     ...(inputs && { inputs: inputs.map(withoutHash) }),
-    ...(sync && {
-      sync: {
-        ...sync,
-        archives: sync.archives.map(withoutHash),
-        ...(sync.times && { times: withoutHash(sync.times) }),
-      },
-    }),
+    ...(directories && { input_directories: directories.map(withoutHashes) }),
+    ...(sync && { sync: withoutHashes(sync) }),
     ...(files && { files: files.map(withoutHash) }),
     ...(Array.isArray(volumes) && {
       volumes: volumes.map((mount: VolumeMount) => ({
@@ -156,6 +151,15 @@ export function specWithoutSecrets(spec: SpecView): SpecView {
         ...(mount.seed && { seed: mount.seed.map(withoutHash) }),
       })),
     }),
+  };
+}
+
+function withoutHashes<Tree extends NonNullable<SpecView['sync']>>(tree: Tree): Tree {
+  const { archives, times } = tree;
+  return {
+    ...tree,
+    archives: archives.map(withoutHash),
+    ...(times && { times: withoutHash(times) }),
   };
 }
 

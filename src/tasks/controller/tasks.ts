@@ -33,7 +33,11 @@ import {
 import { type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../platform/store/ports.ts';
-import { resolveDependencyNames } from '../../scheduler/dependencies.ts';
+import {
+  resolveDependencyNames,
+  withDependencyIds,
+  withImpliedDependencies,
+} from '../../scheduler/dependencies.ts';
 import { roleRefusal } from '../../scheduler/placement/node-policy.ts';
 import {
   type Admission,
@@ -47,6 +51,8 @@ import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
+import type { Pipelines } from '../pipelines/controller.ts';
+import { checkProducer } from '../pipelines/model/selection.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
@@ -79,6 +85,7 @@ export interface TaskOperationsDeps {
   readonly events: Events;
   readonly retention: Retention;
   readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
+  readonly pipelines: Pick<Pipelines, 'assertUnneeded'>;
   readonly arrays: Pick<JobArrays, 'all' | 'find'>;
   readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
 }
@@ -139,7 +146,11 @@ export class TaskOperations {
     const admit: AdmitAll = (skipped) => {
       requireStillAuthorised(caller);
       return specs.map((spec, index) =>
-        admission.admit(spec, { ...request, fileSizes, where: whereOf(index) }, skipped),
+        admission.admit(
+          spec,
+          { ...request, fileSizes, where: whereOf(index), hasResolvedDependencies: true },
+          skipped,
+        ),
       );
     };
     const owner = ownerOf(request);
@@ -160,36 +171,64 @@ export class TaskOperations {
   }
 
   /**
-   * Resolves each `after` dependency to a full id, except names of tasks in the same batch. Rejects
-   * with NOT_FOUND if a dependency does not exist.
+   * Resolves each dependency to a full id, except names of tasks in the same batch. Rejects with NOT_FOUND
+   * if a dependency does not exist, or with PERMISSION_DENIED if the caller may not read its outputs.
    */
   async resolveDependencies(
     caller: AuthenticatedCaller,
-    specs: readonly TaskSpec[],
+    requested: readonly TaskSpec[],
   ): Promise<readonly TaskSpec[]> {
+    const specs = requested.map(withImpliedDependencies);
     if (specs.every(({ after }) => after === undefined)) return specs;
-    const names = new Set(specs.map(({ name }) => name));
+    const inputs = Map.groupBy(
+      specs.flatMap((spec) => spec.task_inputs ?? []),
+      ({ task }) => task,
+    );
+    const batch = new Map(specs.map((spec) => [spec.name, spec]));
     const ids = new Map<string, string>();
     for (const text of new Set(specs.flatMap(({ after = {} }) => Object.keys(after)))) {
-      if (names.has(text)) continue;
-      const array = isArrayId(text) ? this.#deps.arrays.find(text.toLowerCase()) : undefined;
-      const found = async () => {
-        const task = await this.find(text, caller).catch(noSuchDependency(text));
-        // If the name belongs to the tasks of a job array, depend on the whole array.
-        const namesJobArray = task.group?.index !== undefined && task.spec.name === text;
-        return namesJobArray ? task.group.id : task.id;
-      };
-      ids.set(text, array?.id ?? (await found()));
+      // A single task or job array that reads from its own name means its predecessor.
+      let spec = specs.length === 1 && inputs.has(text) ? undefined : batch.get(text);
+      if (spec === undefined) {
+        const found = await (inputs.has(text)
+          ? this.#findProducer(caller, text)
+          : this.#findDependency(caller, text).catch(noSuchDependency(text)));
+        ids.set(text, found.id);
+        spec = found.spec;
+      }
+      for (const input of inputs.get(text) ?? []) checkProducer(spec, input);
     }
-    if (ids.size === 0) return specs;
-    return specs.map((spec) => {
-      const after = Object.entries(spec.after ?? {});
-      if (after.length === 0) return spec;
-      const resolved = after.map(
-        ([text, condition]) => [ids.get(text) ?? text, condition] as const,
-      );
-      return { ...spec, after: Object.fromEntries(resolved) };
+    return specs.map((spec) => withDependencyIds(spec, (text) => ids.get(text)));
+  }
+
+  async #findDependency(caller: AuthenticatedCaller, text: string) {
+    const { arrays } = this.#deps;
+    const array = isArrayId(text) ? arrays.find(text.toLowerCase()) : undefined;
+    if (array !== undefined) return array;
+    const task = await this.find(text, caller);
+    // If the name belongs to the tasks of a job array, depend on the whole array.
+    if (task.group?.index === undefined || (task.spec.name !== text && text !== '@last'))
+      return task;
+    return arrays.find(task.group.id) ?? { ...task, id: task.group.id };
+  }
+
+  async #findProducer(caller: AuthenticatedCaller, text: string) {
+    const { access, isGranted } = this.#deps;
+    const found = await this.#findDependency(caller, text).catch((error: unknown) => {
+      if (toMusterError(error).code !== 'NOT_FOUND') throw error;
     });
+    if (found === undefined || (found.spec.name === text && !access.owns(caller, found))) {
+      throw new MusterError(
+        'NOT_FOUND',
+        `the input ${text} is neither a local file nor one of your tasks`,
+        {
+          suggestion:
+            'use --input LOCAL[:PATH] or --input TASK:PATH; a task of another user needs its id',
+        },
+      );
+    }
+    access.requireRead(caller, found, 'state' in found && isGranted(caller, found));
+    return found;
   }
 
   /**
@@ -266,6 +305,7 @@ export class TaskOperations {
       const { store, events, retention, clock, queue, links } = this.#deps;
       const task = await this.findAuthorised(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
+      this.#deps.pipelines.assertUnneeded(task);
       const attempts = await queue.attempts(task);
       const audited = commit.withAuditFields({ subject: task.id });
       await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);

@@ -15,7 +15,7 @@ import {
 } from '../../domain/tasks/mount-points.ts';
 import { checkMultiNode } from '../../domain/tasks/multi-node.ts';
 import { registryTargetOf, registryTargetPrefix } from '../../domain/tasks/registry-secret.ts';
-import { inputOfImage, type TaskSpec } from '../../domain/tasks/spec.ts';
+import { inputOfImage, isRelativePath, type TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf, writesToShare } from '../../domain/tasks/storage-spec.ts';
 import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
@@ -71,6 +71,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkVolumes,
   checkIsolation,
   checkFiles,
+  checkInputPaths,
   checkGpus,
   checkTimes,
   checkResultOptions,
@@ -418,6 +419,23 @@ function checkIsolation(spec: TaskSpec): Violation | undefined {
   if ((isolation !== 'none' && isolation !== 'limits') || !needsSandbox(spec)) return undefined;
   const feature = spec.setup === undefined ? 'mounting files' : 'a setup command';
   return violation('isolation', `${feature} requires a sandbox, but isolation is ${isolation}`);
+}
+
+function checkInputPaths({
+  task_inputs: inputs,
+  input_directories: directories,
+}: TaskSpec): Violation | undefined {
+  if (!inputs && !directories) return undefined;
+  // The paths of a job array's element have not passed the schema.
+  const isInvalid = (path = '.') => path !== '.' && !(isPlainPath(path) && isRelativePath(path));
+  const directory = directories?.find(({ path }) => isInvalid(path));
+  if (directory) return violation('input_directories', `${quote(directory.path)} ${plainPath}`);
+  const invalid = inputs
+    ?.flatMap(({ source, path }) => [source, path])
+    .find((path) => isInvalid(path));
+  if (invalid !== undefined) return violation('task_inputs', `${quote(invalid)} ${plainPath}`);
+  if ((inputs?.length ?? 0) <= taskLimits.filesPerTaskMax) return undefined;
+  return violation('task_inputs', `there are more than ${taskLimits.filesPerTaskMax}`);
 }
 
 function checkFiles(spec: TaskSpec): Violation | undefined {

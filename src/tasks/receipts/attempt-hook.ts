@@ -1,7 +1,9 @@
 /** Signs the receipt of an attempt on the node that ran it. */
+
 import { createHash, createHmac, randomBytes } from 'node:crypto';
 import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../../domain/tasks/outcome.ts';
+import { receivedIdentity } from '../../domain/tasks/received-inputs.ts';
 import { inputOfImage } from '../../domain/tasks/spec.ts';
 import type { ReadLog } from '../../storage/ports/attempt-directories.ts';
 import type { AttemptHook, ExitedAttempt } from '../../worker/node/attempt-hook.ts';
@@ -40,7 +42,7 @@ export async function withReceipt(
   { assignment, directory, exit }: EndedAttempt,
   outcome: AttemptOutcome,
 ): Promise<AttemptOutcome> {
-  const { taskId, attempt, spec } = assignment;
+  const { taskId, attempt, spec, received } = assignment;
   // An image file is an input, so the receipt has its digest already.
   const isFromRegistry = spec.image !== undefined && inputOfImage(spec.image) === null;
   const imageId = isFromRegistry ? await deps.imageIds.find(directory) : undefined;
@@ -51,6 +53,9 @@ export async function withReceipt(
     ended_at: Math.max(0, Math.round(exit.endedAt)),
     stdout_sha256: await stdoutSha256(deps, directory, outcome),
     ...(imageSha256 !== undefined && { image_sha256: imageSha256 }),
+    ...(received && {
+      received_sha256: createHash('sha256').update(receivedIdentity(received)).digest('hex'),
+    }),
     salt: randomBytes(16).toString('hex'),
   };
   const { identity } = deps;

@@ -9,7 +9,7 @@ import { type ReceiptDeps, ReceiptOperations } from './controller/operations.ts'
 import { Reuse, type ReuseDeps } from './controller/reuse.ts';
 
 type Deps = Pick<ReceiptDeps, 'access' | 'tasks' | 'enrolment'> &
-  Pick<ReuseDeps, 'accountOf' | 'fileSize' | 'onLookup'> & {
+  Pick<ReuseDeps, 'accountOf' | 'fileSize' | 'receivedSha256' | 'onLookup'> & {
     readonly links: Links;
     readonly nodeDirectory: NodeDirectory;
   };

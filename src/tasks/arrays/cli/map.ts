@@ -1,4 +1,5 @@
 /** The handler of `muster map`, which implements a subset of GNU parallel and rejects the rest. */
+
 import { basename } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import type { Input } from '../../../client/upload-files.ts';
@@ -8,6 +9,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { collectInputs, uploadInputs } from '../../cli/inputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
+import { taskInputOf } from '../../pipelines/cli.ts';
 import {
   type Element,
   fillArgument,
@@ -67,13 +69,15 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
     return 0;
   }
 
+  const perItem: string[] = [];
+  for (const flag of input.filter(hasPlaceholder))
+    if (!(await taskInputOf(cli, flag))) perItem.push(flag);
   const spec = await prepareSpec(
     cli,
     isShell ? [await shellOf(cli, options), '-c', script] : template,
-    { ...options, input: input.filter((flag) => !hasPlaceholder(flag)) },
+    { ...options, input: input.filter((flag) => !perItem.includes(flag)) },
     false,
   );
-  const perItem = input.filter(hasPlaceholder);
   const files = perItem.length === 0 ? [] : await sendInputs(cli, perItem, elements);
   const items = rows.map((row, at) => ({
     values: [...row],

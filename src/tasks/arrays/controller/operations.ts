@@ -23,11 +23,11 @@ import type { Store } from '../../../platform/store/ports.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
 import type { Blobs } from '../../../storage/ports/blobs.ts';
 import { type Admission, placementStages } from '../../admission/admission.ts';
+import { checkFields } from '../../admission/steps.ts';
 import { waitMsMax } from '../../api/tasks.ts';
 import type { BlobAccess } from '../../controller/blob-access.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
-import { checkFields } from '../../admission/steps.ts';
 import { withRetryChanges } from '../../model/retry-changes.ts';
 import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
 import { resultsMax } from '../limits.ts';
@@ -36,6 +36,7 @@ import {
   type ArrayRecord,
   type ArrayTemplate,
   elementSpec,
+  filesBy,
   indexOf,
   isEnding,
   newestNamed,
@@ -43,7 +44,7 @@ import {
 } from '../model/array.ts';
 import { indexesOf } from '../model/index-ranges.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
-import { filledLengthMax, itemLength } from '../model/template.ts';
+import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
 import { endStateOf, type JobArrays } from './arrays.ts';
 import { smallFileReader } from './small-files.ts';
@@ -291,7 +292,7 @@ export class ArrayOperations {
   async #check(caller: AuthenticatedCaller, array: ArrayTemplate): Promise<void> {
     const { spec, items } = array;
     const hasPerElementFiles =
-      spec.outputs?.some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
+      pathTemplatesOf(spec).some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
     const lengths = items?.map(itemLength) ?? [0];
     const widths = items?.map(({ values }) => Math.max(1, values?.length ?? 1)) ?? [1];
     const longest = lengths.indexOf(maxOf(lengths));
@@ -307,8 +308,8 @@ export class ArrayOperations {
     const sizes = new Map<string, number>();
     await this.#checkElement(caller, array, longest, sizes);
     if (!hasPerElementFiles) return;
-    const { inputs = [], outputs = [] } = spec;
-    const filesPerElement = inputs.length + outputs.length * width;
+    const { inputs = [], outputs = [], task_inputs = [] } = spec;
+    const filesPerElement = inputs.length + (outputs.length + task_inputs.length) * width;
     if (lengths.length * filesPerElement > taskLimits.arrayFilesMax) {
       throw invalid(
         'the job array has too many files in total',
@@ -317,7 +318,11 @@ export class ArrayOperations {
     }
     // Only the files still need checking per element. Yield regularly to keep the event loop
     // responsive.
-    const files = { ...array, isShell: false, spec: { command: ['true'], inputs, outputs } };
+    const files = {
+      ...array,
+      isShell: false,
+      spec: { command: ['true'], inputs, outputs, task_inputs },
+    };
     for (const position of lengths.keys()) {
       if (position % validationBatchSize === 0) await new Promise(setImmediate);
       await this.#checkElement(caller, files, position, sizes);
@@ -340,7 +345,13 @@ export class ArrayOperations {
       );
     }
     const fileSizes = await this.#deps.blobAccess.sizesOf(caller, [own], { sizes });
-    this.#deps.admission.check(['validation'], own, { caller, fileSizes, where, isElement: true });
+    this.#deps.admission.check(['validation'], own, {
+      caller,
+      fileSizes,
+      where,
+      isElement: true,
+      hasResolvedDependencies: true,
+    });
   }
 
   async #results(
@@ -488,13 +499,6 @@ export class ArrayOperations {
     const tookMs = this.#deps.clock.wallNow() - since.at;
     return Math.max(0, Math.round((tookMs / passed) * (count - done - failed - cancelled)));
   }
-}
-
-function filesBy({ items, spec }: ArrayRecord): JobArrayView['outputs_keyed_by'] {
-  const { outputs = [], nodes } = spec;
-  if (nodes !== undefined) return 'rank';
-  if (items?.[0]?.node !== undefined) return 'node';
-  return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
 }
 
 function maxOf(numbers: readonly number[]): number {

@@ -13,6 +13,7 @@ import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
+import { hasPlaceholder } from './placeholders.ts';
 import { type ArrayItem, specOf } from './template.ts';
 
 /**
@@ -339,4 +340,11 @@ function union(left: string, right: string): string {
   const bits = (marks: string, digit: number) => Number.parseInt(marks.charAt(digit) || '0', 16);
   const digits = Array.from({ length }, (_, at) => (bits(left, at) | bits(right, at)).toString(16));
   return digits.join('');
+}
+
+export function filesBy({ items, spec }: ArrayRecord): 'rank' | 'node' | 'name' | 'index' {
+  const { outputs = [], nodes } = spec;
+  if (nodes !== undefined) return 'rank';
+  if (items?.[0]?.node !== undefined) return 'node';
+  return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
 }

@@ -34,16 +34,18 @@ export function itemLength({ text = '', values }: ArrayItem): number {
   return values?.reduce((sum, value) => sum + value.length + valueOverheadLength, 0) ?? text.length;
 }
 
+/** The paths of a template that can have placeholders. */
+export function pathTemplatesOf({ outputs = [], task_inputs: inputs = [] }: TaskSpec): string[] {
+  return [...outputs, ...inputs.flatMap(({ source = [], path = [] }) => [source, path].flat())];
+}
+
 /**
  * Estimates the maximum length of the command and outputs after substitution.
  * @param length The greatest `itemLength` of the items.
  * @param width The greatest number of values in an item.
  */
-export function filledLengthMax(
-  { command, outputs = [] }: TaskSpec,
-  length: number,
-  width: number,
-): number {
+export function filledLengthMax(spec: TaskSpec, length: number, width: number): number {
+  const paths = pathTemplatesOf(spec);
   const lengthOf = (template: string) => template.length + placeholdersOf(template).length * length;
   // A path is repeated for each value, together with the text that replaces its positions.
   const repeatedLength = (path: string) => {
@@ -51,7 +53,7 @@ export function filledLengthMax(
     const positions = words.filter((word) => positionOf(word) !== undefined).length;
     return positions === words.length ? 0 : (path.length + positions * length) * (width - 1);
   };
-  const lengths = [...[...command, ...outputs].map(lengthOf), ...outputs.map(repeatedLength)];
+  const lengths = [...[...spec.command, ...paths].map(lengthOf), ...paths.map(repeatedLength)];
   return lengths.reduce((sum, each) => sum + each, 0);
 }
 
@@ -91,7 +93,16 @@ export function specOf(
       return text === undefined ? word : fillText(word, text, index);
     });
   // Strip a leading `./`, which `find .` puts on every path.
-  const outputs = fill(spec.outputs ?? [], fillPath).map((path) => path.replace(/^(\.\/+)+/, ''));
+  const fillPaths = (paths: readonly string[]) =>
+    fill(paths, fillPath).map((path) => path.replace(/^(\.\/+)+/, ''));
+  const outputs = fillPaths(spec.outputs ?? []);
+  const taskInputs = spec.task_inputs?.flatMap(({ task, source = '.', path }) => {
+    const paths = path === undefined ? [] : fillPaths([path]);
+    return fillPaths([source]).map((filled, at) => {
+      const destination = paths[at] ?? paths[0];
+      return { task, source: filled, ...(destination !== undefined && { path: destination }) };
+    });
+  });
   return {
     ...spec,
     command:
@@ -99,6 +110,7 @@ export function specOf(
         ? shellCommand(spec.command, { values, index })
         : fill(spec.command, fillArgument),
     ...(spec.outputs && { outputs: [...new Set(outputs)] }),
+    ...(taskInputs && { task_inputs: taskInputs }),
     ...(inputs.length > 0 && { inputs: mergeInputs(spec.inputs ?? [], inputs) }),
     ...(node !== undefined && { requirements: pinned(spec, node) }),
   };

@@ -29,6 +29,8 @@ export interface ReuseDeps {
   nodeOf(nodeId: string): NodeRecord | undefined;
   /** Resolves with undefined if the file is not stored. Marks it as recently used. */
   fileSize(sha256: string): Promise<number | undefined>;
+  /** See `Pipelines.digest`. */
+  receivedSha256(spec: TaskRecord['spec']): Promise<string>;
   /** When the node's programs last changed, on its own clock. 0 if it is offline or does not report that. */
   softwareChangedAt(nodeId: string): Promise<number>;
   /** Receives the result of a lookup; see `Queue.reuse`. */
@@ -95,7 +97,10 @@ export class Reuse {
 
   async #find(task: Readonly<TaskRecord>): Promise<TaskRecord | null> {
     const { store, nodeOf, fileSize } = this.#deps;
-    const key = this.#keyOf(task);
+    const key = this.#keyOf(
+      task,
+      task.spec.task_inputs?.length ? await this.#deps.receivedSha256(task.spec) : undefined,
+    );
     const id = await store.document(collection, key);
     const earlier = typeof id === 'string' ? await store.task(id) : undefined;
     if (earlier?.state !== 'completed' || this.#keyOf(earlier) !== key) return null;
@@ -118,8 +123,11 @@ export class Reuse {
     return time;
   }
 
-  #keyOf({ owner, spec }: Readonly<TaskRecord>): string {
-    const identity = reuseIdentity(this.#deps.accountOf(owner), spec);
+  #keyOf(
+    { owner, spec, outcome }: Readonly<TaskRecord>,
+    receivedSha256 = outcome?.receipt?.received_sha256,
+  ): string {
+    const identity = reuseIdentity(this.#deps.accountOf(owner), spec, receivedSha256);
     return createHash('sha256').update(identity).digest('hex');
   }
 

@@ -54,10 +54,24 @@ const ignored: ReadonlySet<string> = new Set<keyof TaskSpec>([
   ...(['preemptible', 'fresh_sandbox'] as const),
 ]);
 
-/** Returns a cache key. A task may reuse the result of another task only if their keys are equal. */
-export function reuseIdentity(account: string, submitted: TaskSpec): string {
+/**
+ * Returns a cache key. A task may reuse the result of another task only if their keys are equal.
+ * @param receivedSha256 Replaces `task_inputs`, whose ids differ in each run of a pipeline.
+ */
+export function reuseIdentity(
+  account: string,
+  submitted: TaskSpec,
+  receivedSha256?: string,
+): string {
   const spec = withoutTimes(submitted);
   const compared = Object.entries(spec).filter(([field]) => !ignored.has(field));
   const inputs = spec.inputs?.toSorted((a, b) => (a.path < b.path ? -1 : 1));
-  return canonicalJson([account, { ...Object.fromEntries(compared), inputs }]);
+  return canonicalJson([
+    account,
+    {
+      ...Object.fromEntries(compared),
+      inputs,
+      ...(receivedSha256 && { task_inputs: receivedSha256 }),
+    },
+  ]);
 }

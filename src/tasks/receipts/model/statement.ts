@@ -63,6 +63,10 @@ export function statementText(
         resolvedDependencies: [
           ...(spec.inputs ?? []).filter(isRegularFile).map(fileDescriptor),
           ...(spec.sync?.archives ?? []).map(({ sha256 }, at) => descriptor(`sync:${at}`, sha256)),
+          ...(spec.input_directories ?? []).flatMap(({ path, archives }) =>
+            archives.map(({ sha256 }, at) => descriptor(`${path}:${at}`, sha256)),
+          ),
+          ...(facts.received_sha256 ? [descriptor('task_inputs', facts.received_sha256)] : []),
           ...(spec.files ?? []).map(({ target, sha256 }) => descriptor(target, sha256)),
           ...imageDescriptors(spec, outcome, facts),
         ],

@@ -5,9 +5,11 @@
 
 import { isRegularFile, withoutTimes } from '../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { specWithReceived } from '../../../domain/tasks/received-inputs.ts';
 import { inputOfImage, type TaskSpec, type TreeEntry } from '../../../domain/tasks/spec.ts';
 import { blobsOf, keepsState } from '../../../domain/tasks/storage-spec.ts';
 import { runtimeFor } from '../../../drivers/model/runtimes.ts';
+import { MusterError } from '../../../lib/errors.ts';
 import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { Blob, InputFile, WorkFiles } from '../../../storage/ports/work-files.ts';
 import { canRestartLocally, type SavedReplica } from '../../model/local-restart.ts';
@@ -28,7 +30,7 @@ export function inputsHook(deps: Deps): AttemptHook {
     name: 'inputs',
     async prepare(attempt, { syncTree, environment, isForSetup }) {
       const { assignment, isolationLevel, abort } = attempt;
-      const { spec } = assignment;
+      const spec = specWithReceived(assignment);
       const keepsTimes = !keepsState(spec);
       const inputs =
         (keepsTimes ? spec : withoutTimes(spec)).inputs?.filter(
@@ -37,9 +39,10 @@ export function inputsHook(deps: Deps): AttemptHook {
       const uploads = uploadsOf(assignment);
       // A reboot discards the trees, and the node may then have to rebuild them without the controller.
       if (canRestartLocally(spec))
-        for (const blob of blobsOf({ inputs, ...(spec.sync && { sync: spec.sync }) }))
+        for (const blob of blobsOf({ ...spec, inputs, files: [], volumes: [] }))
           await blobOf(deps.files, blob, abort).fetch();
-      const cached = [environment, syncTree].filter((name) => name !== undefined);
+      const directories = await directoriesTree(deps, attempt, spec);
+      const cached = [directories, environment, syncTree].filter((name) => name !== undefined);
       const large = inputs
         .filter((file) => file.size_bytes >= taskLimits.mountedInputBytesMin)
         .toSorted((a, b) => b.size_bytes - a.size_bytes)
@@ -59,18 +62,48 @@ export function inputsHook(deps: Deps): AttemptHook {
       const isInTheWay = async () =>
         replaced.length > 0 && (await workFiles.takenPaths(assignment, trees, replaced)).length > 0;
       if (!isMounted || (await isInTheWay())) {
+        const hasTimes = spec.sync === undefined || spec.sync.times !== undefined;
         await unlessAborted(
           abort,
-          workFiles.copyTrees(assignment, trees, [], keepsTimes && spec.sync?.times !== undefined),
+          workFiles.copyTrees(assignment, trees, [], keepsTimes && hasTimes),
         );
         return undefined;
       }
-      if (syncTree === undefined || keepsTimes) return { trees };
-      const others = trees.filter((name) => name !== syncTree);
-      await unlessAborted(abort, workFiles.copyTrees(assignment, [syncTree], others));
+      if (keepsTimes) return { trees };
+      // Extracted files get their new modification time by being copied.
+      const others: string[] = [];
+      for (const name of trees) {
+        if (name !== directories && name !== syncTree) others.push(name);
+        else await unlessAborted(abort, workFiles.copyTrees(assignment, [name], others));
+      }
       return others.length > 0 ? { trees: others } : undefined;
     },
   };
+}
+
+async function directoriesTree(
+  { workFiles, files }: Deps,
+  attempt: PreparingAttempt,
+  { input_directories: directories = [], inputs = [] }: TaskSpec,
+): Promise<string | undefined> {
+  if (directories.length === 0) return undefined;
+  const { assignment, abort, timer } = attempt;
+  const provide = () =>
+    unlessAborted(
+      abort,
+      workFiles.directoriesTree(attempt, directories, (blob) => blobOf(files, blob, abort)),
+    );
+  const tree = await timer.measure(
+    'inputs',
+    provide,
+    totalBytes(directories.flatMap((it) => it.archives)),
+  );
+  const paths = inputs.filter(({ directory }) => !directory).map(({ path }) => path);
+  const [taken] = await workFiles.takenPaths(assignment, [tree], paths);
+  if (taken === undefined) return tree;
+  throw new MusterError('INVALID_ARGUMENT', `two inputs have the path ${taken}`, {
+    details: 'give one of them another destination',
+  });
 }
 
 async function inputTrees(deps: Deps, attempt: PreparingAttempt, files: readonly TreeEntry[]) {

@@ -5,7 +5,9 @@
  * become a cached tree, from which every attempt starts, including the one that built it. A task's command
  * therefore cannot change what later tasks get.
  */
+
 import { randomUUID } from 'node:crypto';
+import { specWithReceived } from '../../../domain/tasks/received-inputs.ts';
 import {
   mountTargetsOf,
   setupIdentity,
@@ -40,7 +42,8 @@ export function setupHook(
     name: 'setup',
     async prepare(attempt, prepared) {
       const { assignment, directory, isolationLevel, abort, reportProgress } = attempt;
-      const { spec, account = '', role } = assignment;
+      const { account = '', role } = assignment;
+      const spec = specWithReceived(assignment);
       if (spec.setup === undefined) return undefined;
       const { image: imageId, syncTree, secrets: secretValues } = prepared;
       const paths = inputPathsOf(spec);
@@ -61,7 +64,7 @@ export function setupHook(
       const built = await workFiles.findEnvironment(attempt, query);
       if (built !== undefined) return { environment: built };
 
-      const restricted = { ...attempt, assignment: { ...assignment, spec: view } };
+      const restricted = { ...attempt, assignment: { ...assignment, spec: view, received: [] } };
       for (const hook of fileHooks)
         await hook.prepare?.(restricted, { ...prepared, isForSetup: true });
       await directories.beginSetup(directory);
@@ -78,8 +81,15 @@ export function setupHook(
   };
 }
 
-function inputPathsOf({ inputs = [], memory_inputs = {} }: TaskSpec): readonly string[] {
-  return [...inputs.map(({ path }) => path), ...Object.keys(memory_inputs)];
+function inputPathsOf({
+  inputs = [],
+  input_directories = [],
+  memory_inputs = {},
+}: TaskSpec): readonly string[] {
+  return [
+    ...[...inputs, ...input_directories].map(({ path }) => path),
+    ...Object.keys(memory_inputs),
+  ];
 }
 
 async function runSetup(attempt: PreparingAttempt, view: TaskSpec, prepared: Prepared) {
@@ -92,7 +102,7 @@ async function runSetup(attempt: PreparingAttempt, view: TaskSpec, prepared: Pre
     exit.reason ?? (exit.signal ? `killed by ${exit.signal}` : `exit code ${exit.exitCode}`);
   const hintAbout = (kind: string, pathsOf: (spec: TaskSpec) => readonly string[]) => {
     const visible = new Set(pathsOf(view));
-    const hidden = pathsOf(attempt.assignment.spec).find((path) => !visible.has(path));
+    const hidden = pathsOf(specWithReceived(attempt.assignment)).find((path) => !visible.has(path));
     return hidden === undefined
       ? ''
       : `; it sees only the ${kind} that it names, so if it needs ${hidden}, append " # ${hidden}" to it`;

@@ -1,5 +1,7 @@
 /** Retains the working directory of a task that wrote files without declaring them as outputs. */
+
 import { progressFile } from '../../../domain/tasks/mount-points.ts';
+import { specWithReceived } from '../../../domain/tasks/received-inputs.ts';
 import { exactPattern, matchesPatterns } from '../../../lib/glob.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
 
@@ -11,7 +13,8 @@ const patternLengthMax = 1000;
 export function undeclaredFilesHook(): AttemptHook {
   return {
     name: 'undeclared-files',
-    async exited({ assignment: { spec } }, report) {
+    async exited({ assignment }, report) {
+      const spec = specWithReceived(assignment);
       const { outcome, written, keepsWork, hasRoom } = report;
       if (written.count === 0 || keepsWork || !hasRoom) return report;
       // No other node has confirmed the undeclared files of a task with `verify`.
