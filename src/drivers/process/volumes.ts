@@ -205,13 +205,14 @@ export class VolumeDirectories {
     using volume = await this.#create(name);
     const staging = await this.beginFill(name);
     if (staging === undefined) return;
-    using _turn = await this.lock([cachePrefix]);
+    const turn = await this.lock([cachePrefix]);
     try {
       await fill(staging);
       if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
       await volume.syncFileSystem();
       await this.finishFill(name);
     } finally {
+      turn[Symbol.dispose]();
       await volume.removeTreeSafely(fillDirectory);
     }
   }

@@ -116,7 +116,7 @@ test('the outputs that a waiting task needs cannot be deleted', async () => {
   await succeed(empty, 'tasks', 'wait', source);
   const client = await connect({ socketPath: join(node.home, 'muster.sock') });
   await assert.rejects(client.request('DELETE /tasks/:id', { id: source }), /still needs/);
-  client.close();
+  await client.close();
   await succeed(empty, 'prune', '--unused', '0', '--yes');
   await succeed(empty, 'tasks', 'cancel', gate);
   await succeed(empty, 'tasks', 'wait', reader);

@@ -137,9 +137,8 @@ export class MergedInputs {
 }
 
 function contentOf(entry: TreeEntry | undefined): string {
-  return entry === undefined || entry.directory
-    ? 'directory'
-    : `${entry.sha256} ${entry.link ?? ''}`;
+  if (entry === undefined) return 'directory';
+  return entry.directory ? 'directory' : `${entry.sha256} ${entry.link ?? ''}`;
 }
 
 function conflict(path: string, first: string, second: string): MusterError {
