@@ -30,6 +30,7 @@ import { services } from './services/api.ts';
 import { projects } from './services/compose/api.ts';
 import { failurePlans } from './services/failure-plan/api.ts';
 import { grants } from './services/grants/api.ts';
+import { shares } from './services/shares/api.ts';
 import { imageUpdates } from './services/image-updates/api.ts';
 import { secrets } from './services/secrets/api.ts';
 import { volumes } from './services/volumes/api.ts';
@@ -57,6 +58,7 @@ export const apiResources = {
   events,
   files,
   grants,
+  shares,
   arrays,
   host,
   imageUpdates,

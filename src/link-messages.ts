@@ -19,6 +19,7 @@ import { poolMessages } from './pools/model/link-messages.ts';
 import { taskMessages } from './scheduler/link-messages.ts';
 import { recoveryMessages } from './services/recovery/model/link-messages.ts';
 import { secretMessages } from './services/secrets/model/link-messages.ts';
+import { shareMessages } from './services/shares/model/link-messages.ts';
 import { volumeMessages } from './services/volumes/model/link-messages.ts';
 import { sleepMessages } from './sleep/model/link-messages.ts';
 import { blobMessages } from './storage/model/link-messages.ts';
@@ -44,6 +45,7 @@ export const messageGroups = [
   poolMessages,
   recoveryMessages,
   secretMessages,
+  shareMessages,
   sleepMessages,
   taskMessages,
   terminalMessages,

@@ -37,10 +37,17 @@ export function NodeLending({
       {(rules.directories ?? []).map((directory) => {
         const names = Object.entries(rules.named_directories ?? {});
         const [name = directory] = names.find(([, path]) => path === directory) ?? [];
+        const serving = rules.served_directories?.[directory];
         return (
           <div key={directory} class="buttons">
             <span>
               Share <code>{sanitise(name)}</code>
+              {serving ? (
+                <span class="muted">
+                  {` · served to other nodes, ${serving.no_locks ? 'writable without file locks' : 'read-only'}`}
+                  {serving.users ? ` · only for ${sanitise(serving.users.join(', '))}` : null}
+                </span>
+              ) : null}
             </span>
             <GrantsButton kind="share" name={name} />
           </div>

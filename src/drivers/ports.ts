@@ -40,6 +40,8 @@ export interface DriverCapabilities {
   readonly networkFeatures?: readonly NetworkFeature[];
   /** Whether a project can use Docker's networks. */
   readonly hasEngineNetworks?: boolean;
+  /** Whether attempts can mount the shares of other nodes. */
+  readonly hasRemoteMounts?: boolean;
   /** Absent: at the sandbox level, images run in bubblewrap, without container settings. */
   readonly ociFeatures?: readonly OciFeature[];
   /** Absent: the node runs no microVMs. */
@@ -169,6 +171,27 @@ export interface MountOptions {
   readonly share?: string;
   /** The project for which the machine's owner has confirmed the host path. */
   readonly project?: string;
+  /** Set if another node serves the files. The host path is then ignored. */
+  readonly remote?: RemoteSource;
+}
+
+export interface RemoteSource {
+  /** Names the socket to which the gateway connects; see `shareSocketPath`. */
+  readonly socket: string;
+  readonly isFile: boolean;
+  /** Names the share and its node in errors. */
+  readonly title: string;
+}
+
+/** Serves this node's shares. Only a node that runs as root has one. */
+export interface ShareExports {
+  /** Runs an SFTP server for one host path, until the gateway closes its connection to the socket. */
+  serve(request: {
+    readonly socket: string;
+    readonly source: string;
+    readonly writable: boolean;
+    readonly create: boolean;
+  }): Promise<{ readonly isFile: boolean }>;
 }
 
 /** A network namespace that was prepared for an attempt. Its DNS resolver is `projectResolver`. */

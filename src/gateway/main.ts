@@ -182,6 +182,10 @@ class RunningGateway {
       case 'relay':
         this.#relay = message.relay;
         break;
+      case 'share_export':
+      case 'share_mount':
+      case 'share_access':
+        return this.#gateway?.shares.handle(message);
       case 'ping':
         this.#send({ kind: 'pong' });
         break;

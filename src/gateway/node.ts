@@ -9,7 +9,7 @@ import { certificatesOf, chainOf, validityOf } from '../cluster/identity/node/me
 import { isValidAt, renewalDue } from '../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../domain/cluster/credentials.ts';
 import type { ProjectRoute } from '../domain/runtimes/project-network.ts';
-import { toMusterError } from '../lib/errors.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import type { NodeContext } from '../platform/node/context.ts';
@@ -22,6 +22,7 @@ import {
   type ServingPort,
   withLocalReplicas,
 } from './model/routes.ts';
+import type { ShareAccess, ShareExport, ShareMount } from './model/share-tunnels.ts';
 import { sleepersOf, withoutController, withoutSleepers } from './model/sleeping.ts';
 import type {
   ConsoleRedirect,
@@ -88,6 +89,7 @@ export class NodeGateway {
   #port = 0;
   #isStopped = false;
   #isAlone = false;
+  #carriesShares = false;
   #cancelRetry: () => void = () => {};
   #onPong: () => void = () => {};
   #reports: ((report: GatewayReport) => void)[] = [];
@@ -219,8 +221,9 @@ export class NodeGateway {
     void this.#enqueue(async () => {
       const routes = this.#currentRoutes();
       if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
-      if (routes.services.length === 0 && !routes.links?.length && !routes.projects?.length)
-        return await this.#retire(routes);
+      const isUnused =
+        routes.services.length === 0 && !routes.links?.length && !routes.projects?.length;
+      if (isUnused && !this.#carriesShares) return await this.#retire(routes);
       this.#deps.consoleRedirect?.close();
       if (this.#current === null) await this.#launch(null);
     });
@@ -265,6 +268,31 @@ export class NodeGateway {
       // Include draining gateways, whose open connections can still send requests.
       for (const gateway of this.#all) gateway.send({ kind: 'access', access });
     });
+  }
+
+  /** Keeps a gateway running from now on, even without services. Resolves when it has been started. */
+  async carryShares(): Promise<void> {
+    this.#carriesShares = true;
+    await this.#enqueue(async () => {
+      if (this.#current !== null) return;
+      this.#deps.consoleRedirect?.close();
+      await this.#launch(null);
+    });
+  }
+
+  /** Call `carryShares` first. Throws UNAVAILABLE. */
+  openShare(message: ShareExport | ShareMount): void {
+    if (this.#current === null)
+      throw new MusterError(
+        'UNAVAILABLE',
+        'the gateway, which carries served shares, is not running',
+      );
+    this.#current.send(message);
+  }
+
+  restrictShares(access: Omit<ShareAccess, 'kind'>): void {
+    // Include draining gateways, which keep their tunnels.
+    for (const gateway of this.#all) gateway.send({ kind: 'share_access', ...access });
   }
 
   setRelay(relay: RelayRoute): void {

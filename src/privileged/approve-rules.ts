@@ -131,6 +131,7 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
   );
   const {
     writable_directories: _writable,
+    served_directories: _served,
     privileged: _privileged,
     confirmed_projects: _projects,
     project_paths: _paths,

@@ -18,6 +18,7 @@ import type { Assignment } from '../domain/tasks/assignment.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import { Digest } from '../drivers/images/model/documents.ts';
+import { shareSocketPattern } from '../drivers/mounts/model/paths.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -107,6 +108,9 @@ const launch = fields({
         ...optional({ readOnly: Flag, subpath: Text, noCopy: Flag, seed: Name }),
         ...optional({ seedAttributes: SeedAttributes }),
         ...optional({ writable: Flag, create: Flag, share: AbsolutePath, project: Name }),
+        ...optional({
+          remote: fields({ socket: matching(shareSocketPattern), isFile: Flag, title: Text }),
+        }),
       }),
     ),
     files: Type.Array(AbsolutePath),
@@ -346,6 +350,15 @@ export const privilegedOperations = {
       ...optional({ project: Name }),
     }),
   ).returns<SharedPath>(),
+  /** `ShareExports.serve`, for a path in a directory that root has shared with `--serve`. */
+  'shares.serve': operation(
+    fields({
+      socket: matching(shareSocketPattern),
+      source: AbsolutePath,
+      writable: Flag,
+      create: Flag,
+    }),
+  ).returns<{ isFile: boolean }>(),
 
   // `HostAccounts`
   'accounts.isLockedOrExpired': operation(fields({ account })).returns<boolean>(),

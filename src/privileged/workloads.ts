@@ -10,10 +10,12 @@ import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
 import { ContainerDriver } from '../drivers/container/container-driver.ts';
 import { routedDriver } from '../drivers/container/routed-driver.ts';
 import { withGpus } from '../drivers/gpu/gpu-driver.ts';
+import { withRemoteMounts } from '../drivers/mounts/remote-mounts.ts';
+import { ShareServers } from '../drivers/mounts/share-server.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
 import { ProjectRecords } from '../drivers/network/projects/records.ts';
-import type { Terminals, VolumeJobs, WorkerDriver } from '../drivers/ports.ts';
+import type { ShareExports, Terminals, VolumeJobs, WorkerDriver } from '../drivers/ports.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
 import { VolumeDirectories } from '../drivers/process/volumes.ts';
 import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
@@ -30,6 +32,7 @@ import { measureDirectories } from '../storage/disk-usage.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
 import type { DiskUsage } from '../storage/ports/disk-usage.ts';
 import { highestLevel } from '../worker/model/isolation-settings.ts';
+import { runDirectory } from './paths.ts';
 
 export interface Workloads {
   readonly driver: WorkerDriver;
@@ -38,9 +41,12 @@ export interface Workloads {
   /** The names of the open terminals, such as `pts/5`. */
   terminalNames(): ReadonlySet<string>;
   readonly sharedDirectories: SharedDirectories;
+  readonly shareExports?: ShareExports;
   readonly volumeJobs: VolumeJobs;
   readonly diskUsage: DiskUsage;
 }
+
+export type LocalWorkloads = Workloads & { readonly shareServers: ShareServers };
 
 export interface WorkloadSettings {
   readonly home: string;
@@ -50,7 +56,7 @@ export interface WorkloadSettings {
   readonly log: Log;
 }
 
-export function createWorkloads(settings: WorkloadSettings): Workloads {
+export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
   const { home, attemptsDirectory, config, clock, log } = settings;
   const levelMax = highestLevel(config);
   const common = {
@@ -81,7 +87,14 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
   const isShellAllowed = textOf(config, 'worker.shell') === 'on';
   const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock });
   return {
-    driver: withWorkDirectories(driver, directories),
+    driver: withWorkDirectories(withRemoteMounts(driver, clock), directories),
+    shareServers: new ShareServers({
+      attemptsDirectory,
+      runDirectory: runDirectory(home),
+      claims: common.volumes.claims,
+      clock,
+      log,
+    }),
     directories,
     terminals: new HostTerminals({
       ptys,

@@ -2,6 +2,7 @@
 
 import type { LendingState } from '../domain/nodes/lending-rules.ts';
 import type { NodeChange } from '../domain/nodes/liveness.ts';
+import { servesShares } from '../domain/nodes/served-shares.ts';
 import type { Moment, Timing } from '../domain/tasks/timing.ts';
 import type { Demand } from './placement/demand.ts';
 import { admits, type RankedNode, Rankings } from './placement/rankings.ts';
@@ -19,6 +20,8 @@ export class NodeSet {
   readonly #onNodeOnline: () => void;
   readonly #nodes = new Map<string, SchedulerNode>();
   readonly #rankings = new Rankings<SchedulerNode>();
+  /** The nodes that serve shares, each with the state on which the rankings of other nodes depend. */
+  readonly #servers = new Map<SchedulerNode, Pick<SchedulerNode, 'online' | 'shares'>>();
   readonly openings = new Openings();
   readonly #onChange: (change: NodeChange) => void;
   #nextSweepMs = Number.POSITIVE_INFINITY;
@@ -52,6 +55,22 @@ export class NodeSet {
     this.#isResized = true;
     this.#rankings.delete(node);
     this.openings.delete(node);
+    if (this.#servers.delete(node)) this.#reconsiderAll();
+  }
+
+  #updateServer(node: SchedulerNode): void {
+    const { online, shares } = node;
+    const known = this.#servers.get(node);
+    const serves = servesShares(shares) && !node.isUntrusted && !node.isEphemeral;
+    if (serves ? known?.online === online && known.shares === shares : !known) return;
+    if (serves) this.#servers.set(node, { online, shares });
+    else this.#servers.delete(node);
+    this.#reconsiderAll();
+  }
+
+  #reconsiderAll(): void {
+    for (const node of this.#nodes.values()) node.changed();
+    this.#onNodeOnline();
   }
 
   /**
@@ -79,7 +98,9 @@ export class NodeSet {
     }
     const node = new SchedulerNode(enrolled, at.nowMs, this.#timing, isNew, this.#volumes);
     this.#nodes.set(enrolled.id, node);
+    node.shareServers = { [Symbol.iterator]: () => this.#servers.keys() };
     node.changed = () => {
+      this.#updateServer(node);
       this.#rankings.changed(node);
       this.openings.add(node);
     };

@@ -22,7 +22,12 @@ import type { OutboundCause } from '../lib/reach.ts';
 import type { DataOf } from '../platform/link/model/messages.ts';
 import { NodeObservations } from './observations.ts';
 import { NodeOrphans } from './orphans.ts';
-import { addResources, noResources, subtractResources } from './placement/candidate.ts';
+import {
+  addResources,
+  noResources,
+  type ShareServer,
+  subtractResources,
+} from './placement/candidate.ts';
 import type { Demand } from './placement/demand.ts';
 import type { GpuHolder } from './placement/gpu-reservations.ts';
 import { NodeGpus } from './placement/node-gpus.ts';
@@ -281,6 +286,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
   /** Caches used on this node since the controller started, least recently used first. */
   readonly caches = new Set<string>();
   readonly volumes: VolumeLocations;
+  shareServers: Iterable<ShareServer> = [];
   /** The task that started here last, its start time, and the start time of the task before it. */
   #lastStart = { taskId: '', atMs: Number.NEGATIVE_INFINITY, beforeMs: Number.NEGATIVE_INFINITY };
   /** The daemon's boot id at the time of `#lastStart`. */

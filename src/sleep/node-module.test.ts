@@ -35,7 +35,7 @@ async function stepsAfterGrant(isLinkReplaced: boolean): Promise<readonly string
     link,
     lending: { state: { rules: { sleep_after_ms: 10_000 } } },
     worker: { activeCount: 0, lastActivityAt: null },
-    hasRegions: () => false,
+    servesData: () => false,
   };
   // The module uses only the fields that these objects have.
   const sleep = sleepModule(

@@ -24,20 +24,21 @@ interface SleepModuleDeps {
   readonly link: LinkClient;
   readonly lending: Lending;
   readonly worker: Worker;
-  hasRegions(): boolean;
+  /** Whether the node holds a memory region or serves a share. */
+  servesData(): boolean;
 }
 
 export function sleepModule(
   { clock, log }: NodeContext,
   { presence, sleep: machine }: SleepModuleAdapters,
-  { link, lending, worker, hasRegions }: SleepModuleDeps,
+  { link, lending, worker, servesData }: SleepModuleDeps,
 ): NodeModule {
   let usedAtMs = clock.now();
   let lastActivityAt = worker.lastActivityAt;
   let lastRefusal: string | null = null;
   let isChecking = false;
   let isStopped = false;
-  const isInUse = () => worker.activeCount > 0 || hasRegions();
+  const isInUse = () => worker.activeCount > 0 || servesData();
 
   async function check(): Promise<void> {
     const { sleep_after_ms: sleepAfterMs = null } = lending.state.rules;

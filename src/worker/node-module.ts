@@ -6,7 +6,7 @@ import type { WorkerDriver } from '../drivers/ports.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { MetricsSampler } from '../nodes/inventory/node/metrics-sampler.ts';
-import type { GpuProbe, SharedDirectories } from '../nodes/inventory/ports.ts';
+import type { GpuProbe } from '../nodes/inventory/ports.ts';
 import type { Lending } from '../nodes/lending/node.ts';
 import { isEphemeral, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
@@ -25,6 +25,7 @@ import { cacheOf } from './node/launch-spec.ts';
 import { LiveFiles } from './node/live-files.ts';
 import { RetainedFileSender } from './node/retained-files.ts';
 import { Worker } from './node/worker.ts';
+import type { WorkerDeps } from './node/worker-deps.ts';
 import type { ReplicaStore } from './ports.ts';
 import { policyOf } from './registration/node.ts';
 
@@ -38,7 +39,6 @@ export interface WorkerModuleAdapters {
   readonly workFiles: WorkFiles;
   readonly readLog: ReadLog;
   readonly replicaStore: ReplicaStore;
-  readonly sharedDirectories: SharedDirectories;
   /** Default environment variables of every attempt: PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
 }
@@ -46,7 +46,7 @@ export interface WorkerModuleAdapters {
 const cacheSweepMs = 3600 * 1000;
 const ephemeralFailureDelayMs = 250;
 
-interface TasksDeps {
+interface TasksDeps extends Pick<WorkerDeps, 'sharedDirectory'> {
   readonly hooks: readonly AttemptHook[];
   readonly link: LinkClient;
   readonly client: ControllerClient;
@@ -59,7 +59,7 @@ interface TasksDeps {
 export function tasksModule(
   { config, clock, log, membership, ports }: NodeContext,
   adapters: WorkerModuleAdapters,
-  { hooks, link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
+  { hooks, link, client, lending, metricsSampler, onServingChanged, sharedDirectory }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, blobSender, workFiles } = adapters;
   const worker = new Worker({
@@ -84,8 +84,7 @@ export function tasksModule(
       policy: policyOf(config, capabilities, membership().node.roles),
       graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
     }),
-    sharedDirectory: (mount, isForEngine) =>
-      adapters.sharedDirectories.find(mount, lending.state.rules, isForEngine),
+    sharedDirectory,
     onDiskUnwritable: () => void metricsSampler.reportNow(),
     register: () => link.renew(),
     send: (message) => link.send(message),

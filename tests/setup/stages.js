@@ -169,6 +169,7 @@ export const stages = [
       'rsync',
       'openssh-client',
       'openssh-sftp-server',
+      'sshfs',
       'sqlite3',
       'keepalived',
       'tinyproxy-bin',
@@ -409,6 +410,8 @@ export const stages = [
       'slirp4netns',
       'sqlite3',
       'keepalived',
+      'openssh-sftp-server',
+      'sshfs',
     ],
     // A single test may use half of this, and the longest takes 30 minutes by design.
     minutesMax: 130,

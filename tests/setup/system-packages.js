@@ -98,6 +98,8 @@ export const systemPackages = /** @type {const} */ ({
   rsync: 'rsync',
   'openssh-client': 'ssh',
   'openssh-sftp-server': '/usr/lib/openssh/sftp-server',
+  'openssh-server': 'sshd',
+  sshfs: 'sshfs',
   sqlite3: 'sqlite3',
   rsyslog: 'rsyslogd',
   // See `hasRsyslogTls`.

@@ -24,6 +24,8 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'inspects a path in a shared directory, asynchronously because the file system may hang',
   'src/drivers/mounts/mount-stage.ts':
     'creates mount points in a directory that only root can write',
+  'src/drivers/mounts/share-sandbox.ts': 'creates sockets in a directory that only root can write',
+  'src/drivers/mounts/remote-mounts.ts': 'opens /dev/fuse, and files in /proc and /sys',
   'src/drivers/volumes/freezer.ts': 'uses /proc, cgroups and a list that only the driver can write',
   'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
   'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",

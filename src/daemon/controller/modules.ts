@@ -51,6 +51,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { policyModule } from '../../policy/controller-module.ts';
 import { poolsModule } from '../../pools/controller-module.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import { ownedWork } from '../../services/controller/owned-work.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
@@ -61,6 +62,7 @@ import {
   recoveryModule,
 } from '../../services/recovery/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
+import { sharesModule } from '../../services/shares/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { sleepModule } from '../../sleep/controller-module.ts';
 import type { Admission } from '../../tasks/admission/admission.ts';
@@ -221,11 +223,18 @@ export function createControllerModules(
     attemptsOf: (task) => queue.attempts(task),
     nodeNameOf: (nodeId) => enrolment.node(nodeId)?.name ?? nodeId,
   });
+  const shares = sharesModule({ nodeDirectory, links, tasks: (): DispatcherView => dispatcher });
   const scheduler = queueModule(context, {
     nodeDirectory,
     links,
     observer: taskTelemetry,
-    reconcilers: [services.services, arrays.arrays, schedules.schedules, notifications],
+    reconcilers: [
+      services.services,
+      arrays.arrays,
+      schedules.schedules,
+      notifications,
+      shares.reconciler,
+    ],
     volumes: volumes.volumes,
     users: accounts.users,
     ownerOf,
@@ -464,6 +473,7 @@ export function createControllerModules(
       ...{ ...taskCreators, ...scheduling(), nodeDirectory, identities },
       grants: accounts.grants,
     }),
+    shares,
     volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.

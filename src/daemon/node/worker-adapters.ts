@@ -12,6 +12,7 @@ import type { WatcherModuleAdapters } from '../../observability/alerts/node-modu
 import type { DiskAdapters } from '../../observability/disks/node-module.ts';
 import type { LinkAdapters } from '../../platform/link/node-module.ts';
 import type { StateFileAdapters } from '../../services/recovery/node-module.ts';
+import type { ShareAdapters } from '../../services/shares/node-module.ts';
 import type { VolumeAdapters } from '../../services/volumes/node-module.ts';
 import type { SleepModuleAdapters } from '../../sleep/node-module.ts';
 import type { ImageIds } from '../../tasks/receipts/ports.ts';
@@ -32,6 +33,7 @@ export interface NodeWorkerDeps
     WatcherModuleAdapters,
     LinkAdapters,
     StateFileAdapters,
+    ShareAdapters,
     VolumeAdapters,
     SleepModuleAdapters,
     WorkerModuleAdapters,
@@ -59,6 +61,7 @@ export type SystemAdapters = Pick<
   | 'presence'
   | 'terminals'
   | 'sharedDirectories'
+  | 'shareExports'
   | 'volumeJobs'
   | 'consoleRedirect'
 >;

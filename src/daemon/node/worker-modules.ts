@@ -3,6 +3,7 @@
 import { httpsAddressesOf } from '../../cluster/identity/node/membership.ts';
 import { backupsModule } from '../../controllers/backups/node-module.ts';
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
+import { servesShares } from '../../domain/nodes/served-shares.ts';
 import { driversModule } from '../../drivers/node-module.ts';
 import { gatewayModule } from '../../gateway/node-module.ts';
 import { memoryModule } from '../../memory/node-module.ts';
@@ -18,6 +19,7 @@ import { ephemeralModule } from '../../pools/node/ephemeral.ts';
 import { providersModule } from '../../pools/node/providers.ts';
 import type { Providers } from '../../pools/ports.ts';
 import { recoveryModule } from '../../services/recovery/node-module.ts';
+import { sharesModule } from '../../services/shares/node-module.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
@@ -76,7 +78,10 @@ export function createWorkerModules(
   const lending = lendingModule(context, adapters, {
     link,
     measuring,
-    onChanged: () => tasks.applyLending(),
+    onChanged(): void {
+      tasks.applyLending();
+      void shares.applyShares();
+    },
   });
   const frozen = new FrozenAttempts();
   const hooks = attemptHooks({
@@ -98,10 +103,17 @@ export function createWorkerModules(
     client,
     metricsSampler: measuring,
     lending: lending.lending,
+    sharedDirectory: (...request) => shares.resolveMount(...request),
     onServingChanged: (): void => gateway.gateway.servingChanged(),
   });
   const { worker } = tasks;
   const gateway = gatewayModule(context, adapters, { ...controlLink, worker });
+  const shares: ReturnType<typeof sharesModule> = sharesModule(context, adapters, {
+    link,
+    worker,
+    gateway: gateway.gateway,
+    shares: () => lending.lending.state.rules,
+  });
   const memory = memoryModule(context, adapters, {
     link,
     measuring,
@@ -134,6 +146,7 @@ export function createWorkerModules(
     terminals: terminalsModule(context, adapters, { client, worker }),
     inventory,
     gateway,
+    shares,
     memory,
     disks: disksModule(context, adapters, tasks),
     nodeLog: nodeLogModule(context, { client }),
@@ -150,7 +163,7 @@ export function createWorkerModules(
       link,
       worker,
       lending: lending.lending,
-      hasRegions: memory.hasRegions,
+      servesData: () => memory.hasRegions() || servesShares(lending.lending.state.rules),
     }),
   };
   const list: readonly NodeModule[] = Object.values(modules);

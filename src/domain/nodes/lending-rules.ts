@@ -9,7 +9,7 @@ import { clusterLimits } from '../cluster/limits.ts';
 import { taskLimits } from '../tasks/limits.ts';
 import { Hours } from './hours.ts';
 import type { Resources } from './resources.ts';
-import { shareNamePattern } from './shares.ts';
+import { type Serving, shareNamePattern, shareUserPattern } from './shares.ts';
 
 /** What happens to running tasks when lending stops, from the most lenient to the strictest. */
 export const closeActions = ['finish', 'pause', 'return'] as const;
@@ -114,6 +114,28 @@ const fields = {
     description:
       'maps the name of a file system that several nodes share to its entry in `directories`',
   }),
+  served_directories: Type.Record(
+    HostPath,
+    Type.Unsafe<Serving>(
+      Type.Object({
+        no_locks: Type.Optional(
+          Type.Boolean({ description: 'batch tasks on other nodes may write' }),
+        ),
+        users: Type.Optional(
+          Type.Array(Type.String({ pattern: shareUserPattern }), {
+            minItems: 1,
+            maxItems: 64,
+            description: 'the only users and API keys whose work may mount it',
+          }),
+        ),
+      }),
+    ),
+    {
+      additionalProperties: false,
+      maxProperties: clusterLimits.sharedDirectoriesMax,
+      description: 'those of the named directories that other nodes can mount',
+    },
+  ),
   privileged: Type.Boolean({
     description:
       'whether admins may run privileged containers, which gives them root on the machine; only the owner can change this',
@@ -154,6 +176,7 @@ export const LendingRules = Type.Object({
   directories: Type.Optional(fields.directories),
   writable_directories: Type.Optional(fields.writable_directories),
   named_directories: Type.Optional(fields.named_directories),
+  served_directories: Type.Optional(fields.served_directories),
   /** Absent until the owner first sets it. */
   privileged: Type.Optional(fields.privileged),
   confirmed_projects: Type.Optional(fields.confirmed_projects),
@@ -187,6 +210,7 @@ export const LendingChange = Type.Object(
     directories: Type.Optional(fields.directories),
     writable_directories: Type.Optional(fields.writable_directories),
     named_directories: Type.Optional(fields.named_directories),
+    served_directories: Type.Optional(fields.served_directories),
     privileged: Type.Optional(fields.privileged),
     confirmed_projects: Type.Optional(fields.confirmed_projects),
     project_paths: Type.Optional(fields.project_paths),

@@ -7,8 +7,17 @@ export interface Shares {
   readonly writable_directories?: readonly string[];
   /** Name of a shared file system → its entry in `directories`. */
   readonly named_directories?: Readonly<Record<string, string>>;
+  /** Those of `directories` that other nodes can mount by name. */
+  readonly served_directories?: Readonly<Record<string, Serving>>;
   /** The paths that only one Compose project may mount, by its name. */
   readonly project_paths?: Readonly<Record<string, ProjectPaths>>;
+}
+
+export interface Serving {
+  /** Whether batch tasks on other nodes may write, although file locks do not work between mounts. */
+  readonly no_locks?: boolean;
+  /** The only owners whose work may mount the directory, as `user:NAME` or `key:NAME`. */
+  readonly users?: readonly string[];
 }
 
 export interface ProjectPaths {
@@ -19,7 +28,7 @@ export interface ProjectPaths {
 }
 
 /** The shares that are not restricted to a project. */
-export type CommonShares = Required<Omit<Shares, 'project_paths'>>;
+export type CommonShares = Omit<Shares, 'project_paths'>;
 
 /** An entry of a spec's `mounts`. */
 export interface MountRequest {
@@ -30,6 +39,8 @@ export interface MountRequest {
 }
 
 export const shareNamePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$';
+
+export const shareUserPattern = '^(user|key):[^\\s/,]{1,120}$';
 
 export function isInside(path: string, directory: string): boolean {
   return path === directory || path.startsWith(directory === '/' ? directory : `${directory}/`);

@@ -25,7 +25,7 @@ import { environmentOf, isForMachine, stopSignalOf } from '../images/model/docum
 import { redactHostPaths, throwImageNotFound } from '../images/model/image-errors.ts';
 import { workdirToKeep } from '../images/workdir-files.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
-import { stagesDirectory } from '../mounts/mount-stage.ts';
+import { stagesDirectory } from '../mounts/model/paths.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';
 import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
 import { adoptVolume } from '../oci/container-mounts.ts';

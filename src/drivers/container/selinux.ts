@@ -15,14 +15,14 @@ const isUsable = async (path: string) =>
  * because changing it could lock the host's programs out.
  */
 export async function labelMounts(
-  { directory, container, mounts = {}, gpuBinds = [] }: Launch,
+  { directory, container, mounts = {}, mountOptions = {}, gpuBinds = [] }: Launch,
   volumePaths: readonly string[],
   secretsFolder: string | undefined,
 ): Promise<void> {
   if (container?.privileged || container?.security_opt?.some((it) => /^label.disable/.test(it)))
     return;
-  for (const path of Object.values(mounts))
-    if (!(await isUsable(path)))
+  for (const [target, path] of Object.entries(mounts))
+    if (!mountOptions[target]?.remote && !(await isUsable(path)))
       throw new MusterError('UNSATISFIABLE', `SELinux denies containers access to ${path}`, {
         details:
           'run `sudo chcon -R -t container_file_t` with that path on the node, or set security_opt to label=disable',

@@ -18,6 +18,7 @@ import type { Launch, MountOptions } from '../ports.ts';
 import { checkNestedMounts } from '../process/check-mounts.ts';
 import { isCache, type VolumeDirectories } from '../process/volumes.ts';
 import { MountStage, run } from './mount-stage.ts';
+import { mountRemoteShares, remoteMountsOf } from './remote-mounts.ts';
 
 export interface BindMount {
   /** A host path that no task can redirect. */
@@ -25,7 +26,7 @@ export interface BindMount {
   readonly target: string;
   readonly isReadOnly: boolean;
   readonly isFile: boolean;
-  readonly kind: 'volume' | 'share' | 'file';
+  readonly kind: 'volume' | 'share' | 'file' | 'remote';
 }
 
 /** The program that makes the mounts, and the host user as which the attempt accesses them. */
@@ -156,7 +157,9 @@ export function fileMountPoints(volumes: VolumeDirectories, launch: Launch): rea
     using directory = Directory.open(base);
     return directory.stat(path)?.isFile();
   });
-  return files.map(({ target }) => target);
+  return [...files, ...remoteMountsOf(launch).filter(({ isFile }) => isFile)].map(
+    ({ target }) => target,
+  );
 }
 
 /**
@@ -169,11 +172,13 @@ export async function prepareBindMounts(
   mounter: Mounter,
 ): Promise<PreparedMounts> {
   const sources = sourcesOf(volumes, launch);
-  if (sources.length === 0) return { binds: [], writable: [], exposesPrivateFiles: false };
+  const remote = remoteMountsOf(launch);
+  if (sources.length + remote.length === 0)
+    return { binds: [], writable: [], exposesPrivateFiles: false };
   for (const name of Object.values(launch.volumes ?? {})) await volumes.finishFill(name);
   const writable = sources.filter(({ isReadOnly }) => !isReadOnly).map(hostPathOf);
   const resolved = [
-    ...(mounter.kind === 'sandbox' ? nestedMountPoints(sources) : []),
+    ...(mounter.kind === 'sandbox' ? nestedMountPoints(sources, remote) : []),
     ...(canStage(mounter) ? [] : sources.map(hostPathOf)),
   ];
   volumes.claims.add(basename(launch.directory), { writable, resolved });
@@ -194,9 +199,51 @@ export async function prepareBindMounts(
     binds.push(bind);
     checked.push({ ...bind, source: hostPathOf(source), share: source.options.share });
   }
-  await checkNestedMounts(launch.directory, checked, mounter.kind === 'sandbox');
+  const remoteBinds = remote.length === 0 ? [] : await mountRemote(launch, mounter);
+  binds.push(...remoteBinds);
+  binds.sort((a, b) => a.target.length - b.target.length);
+  await checkNestedMounts(
+    launch.directory,
+    [...checked, ...remoteBinds],
+    mounter.kind === 'sandbox',
+  );
   if (mounter.kind === 'sandbox') await stage?.showTo(mounter.pid);
   return { binds, writable, exposesPrivateFiles };
+}
+
+function mountRemote(launch: Launch, mounter: Mounter): Promise<readonly BindMount[]> {
+  if (!canStage(mounter)) {
+    throw new MusterError(
+      'UNSATISFIABLE',
+      'the container engine cannot mount a share of another node',
+      {
+        details: 'the engine is in another mount namespace; use --isolation sandbox',
+      },
+    );
+  }
+  if (mounter.kind === 'sandbox') return mountRemoteShares(launch, mounter.uid ?? 0, mounter.pid);
+  return mountRemoteShares(launch, mounter.kind === 'oci' ? mounter.rootId : 0);
+}
+
+/** Gives a user the access to a shared path that a sandbox would have. `place` identifies the stage. */
+export async function stageSharedPath(
+  place: string,
+  path: string,
+  options: MountOptions,
+  uid: number,
+) {
+  const source: Source = {
+    kind: 'share',
+    base: '/',
+    path: path.slice(1),
+    target: path,
+    isReadOnly: !options.writable,
+    options,
+  };
+  using opened = await openSource(source);
+  const mounter = { kind: 'sandbox', uid, pid: process.pid } as const;
+  const staged = await stageSource(() => MountStage.create(place, uid), source, opened, mounter);
+  return { source: staged ?? path, isFile: fstatSync(opened.fd).isFile() };
 }
 
 /** A mount whose source is `path` below the trusted directory `base`. */
@@ -229,11 +276,13 @@ function sourcesOf(volumes: VolumeDirectories, launch: Launch): readonly Source[
         isAssigned,
       };
     }),
-    ...Object.entries(launch.mounts ?? {}).map(([target, hostPath]): Source => {
-      const options = optionsOf(target);
-      const isReadOnly = !options.writable;
-      return { kind: 'share', base: '/', path: hostPath.slice(1), target, isReadOnly, options };
-    }),
+    ...Object.entries(launch.mounts ?? {})
+      .filter(([target]) => !optionsOf(target).remote)
+      .map(([target, hostPath]): Source => {
+        const options = optionsOf(target);
+        const isReadOnly = !options.writable;
+        return { kind: 'share', base: '/', path: hostPath.slice(1), target, isReadOnly, options };
+      }),
     ...(launch.files ?? []).map((target, index): Source => {
       const path = join(mountedFiles, `file-${index}`);
       return { kind: 'file', base: launch.directory, path, target, isReadOnly: true, options: {} };
@@ -248,9 +297,12 @@ function canStage(mounter: Mounter): boolean {
 }
 
 /** The host paths of the mount points that are inside other mounts. */
-function nestedMountPoints(sources: readonly Source[]): readonly string[] {
+function nestedMountPoints(
+  sources: readonly Source[],
+  remote: readonly { readonly target: string }[],
+): readonly string[] {
   const targets = sources.map(({ target }) => target);
-  return sources.flatMap(({ target }) => {
+  return [...sources, ...remote].flatMap(({ target }) => {
     const outerTarget = enclosingMount(target, targets);
     const outer = sources.find((source) => source.target === outerTarget);
     return outer ? [hostPathOf(outer) + target.slice(outer.target.length)] : [];

@@ -24,8 +24,8 @@ import {
   shareMount,
 } from '../../lib/linux/mount-api.ts';
 import { startProgram } from '../../lib/system/programs.ts';
+import { stagesDirectory } from './model/paths.ts';
 
-export const stagesDirectory = '/run/muster-mounts';
 const propagatingEntry = 'propagating';
 const commandTimeoutMs = 30_000;
 
@@ -146,7 +146,7 @@ export class MountStage {
     using lower = cloneMount(directoryFd);
     setMountAttributes(lower, { isReadOnly, followsNoLinks: true });
     const source = this.#attach(lower.fd);
-    const target = this.#newEntry(true);
+    const target = this.newEntry(true);
     // Run bindfs as the owner, because a file server checks the client's uid and usually denies access
     // to root. The capabilities apply only locally: they let bindfs enter the stage, open /dev/fuse and
     // mount.
@@ -200,12 +200,13 @@ export class MountStage {
   }
 
   #attach(mountFd: number): string {
-    const path = this.#newEntry(fs.fstatSync(mountFd).isDirectory());
+    const path = this.newEntry(fs.fstatSync(mountFd).isDirectory());
     attachMount(mountFd, path);
     return path;
   }
 
-  #newEntry(isDirectory: boolean): string {
+  /** Returns the path of an empty mount point. */
+  newEntry(isDirectory: boolean): string {
     const path = join(this.#path, String(this.#entries++));
     if (isDirectory) fs.mkdirSync(path);
     else fs.writeFileSync(path, '');

@@ -84,6 +84,8 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
     // runc opens a read-only share itself, so the permissions of the directories in it apply.
     if (kind === 'share' && launch.mountOptions?.[target]?.share === undefined)
       mounts.direct(source, target, true);
+    // The mount helper runs as root, and must not wait for another node.
+    else if (kind === 'remote') mounts.direct(source, target, isReadOnly);
     else {
       const place = { base: dirname(source), path: basename(source) };
       mounts.attached({ ...place, isMapped: kind !== 'share', isReadOnly }, target);

@@ -40,7 +40,15 @@ export interface JobStreams {
   readonly signal: AbortSignal;
 }
 
-const systemPaths = ['/usr', '/bin', '/sbin', '/lib', '/lib64', '/nix', '/run/current-system'];
+export const systemPaths = [
+  '/usr',
+  '/bin',
+  '/sbin',
+  '/lib',
+  '/lib64',
+  '/nix',
+  '/run/current-system',
+];
 const networkPaths = [
   'resolv.conf',
   'hosts',

@@ -13,6 +13,7 @@ import {
 import type { SecureContext, Server, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import type { Protocol } from '../../domain/runtimes/network-mode.ts';
+import { shareSocketPath } from '../../drivers/mounts/model/paths.ts';
 import type { ProjectAccess } from '../../drivers/network/projects/sockets.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import {
@@ -46,6 +47,7 @@ import { LocalClients } from './local-clients.ts';
 import { ModelCatalogue, ModelRequest } from './model-endpoint.ts';
 import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
+import { ShareProxy } from './share-proxy.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
 import { UdpProxy } from './udp-proxy.ts';
 
@@ -102,6 +104,7 @@ export class Gateway {
   readonly replicas: LoadBalancer;
   readonly accessLog = new AccessLog();
   readonly accessControl: AccessControl;
+  readonly shares: ShareProxy;
   readonly #deps: GatewayDeps;
   #credentials: TlsCredentials;
   #nodeContext: SecureContext;
@@ -168,6 +171,12 @@ export class Gateway {
     const trackConnection = (socket: Socket) => this.#track(socket);
     const shared = { clock, replicas: this.replicas, trackConnection };
     const tunnels = this.#tunnels;
+    this.shares = new ShareProxy({
+      clock,
+      tunnels,
+      trackConnection,
+      socketPathOf: shareSocketPath,
+    });
     this.#udp = new UdpProxy({ ...shared, ownNodeId, loopback, tunnels });
     this.#projects = new ProjectProxy({ clock, ownNodeId, tunnels, networks: deps.networks });
     this.#published = new PublishedPorts({
@@ -615,6 +624,7 @@ export class Gateway {
         this.replicas,
         (kind, target) =>
           this.#udp.acceptTunnel(kind, target) ?? this.#projects.acceptTunnel(kind, target),
+        (ticket, nodeId) => this.shares.redeem(ticket, nodeId, socket),
       );
       if (!isAllowed) this.#deps.authFailed('tunnel', address);
       return isAllowed;

@@ -35,6 +35,8 @@ import { type LoadBalancer, ReplicaRefused, routeWaitMs } from './load-balancer.
  * is `KIND TARGET`, the tunnel carries datagrams instead; see `datagram-tunnel.ts`.
  */
 export const tunnelProtocol = 'muster-tunnel/1';
+/** The `KIND` of a tunnel that carries SFTP. Its target is a ticket; see `share-proxy.ts`. */
+export const shareTunnelKind = 'share';
 const connectedLine = '+\n';
 /** Size limit for the first line of a tunnel. It is longer than any replica id or project name. */
 const lineBytesMax = 300;
@@ -47,6 +49,9 @@ export type DatagramTargets = (
   kind: string,
   target: string,
 ) => ((socket: Socket) => void) | undefined;
+
+/** Resolves with the SFTP server to which a ticket admits a node, if there is one. */
+type RedeemTicket = (ticket: string, nodeId: string) => Promise<Socket | undefined>;
 
 /**
  * The tunnels of one gateway. A tunnel may lead to any member, but only a trusted node may open one,
@@ -116,10 +121,17 @@ export class Tunnels {
   }
 
   /** Serves an incoming tunnel. Returns false if the peer may not open one. */
-  serve(socket: TLSSocket, replicas: LoadBalancer, datagrams: DatagramTargets): boolean {
+  serve(
+    socket: TLSSocket,
+    replicas: LoadBalancer,
+    datagrams: DatagramTargets,
+    redeem: RedeemTicket,
+  ): boolean {
     this.#incoming.add(socket);
     if (!socket.authorized || !this.#admit(socket)) return false;
-    void serveTunnel(socket, replicas, datagrams, (target) => this.#authorise(socket, target));
+    void serveTunnel(socket, replicas, datagrams, redeem, (target) =>
+      this.#authorise(socket, target),
+    );
     return true;
   }
 
@@ -228,10 +240,18 @@ async function serveTunnel(
   socket: TLSSocket,
   replicas: LoadBalancer,
   datagrams: DatagramTargets,
+  redeem: RedeemTicket,
   authorise: (target: string) => Promise<boolean>,
 ): Promise<void> {
   const greeting = await readHead(socket, '\n', lineBytesMax, gatewayLimits.gatewayHeadMsMax);
   const [kind = '', target] = greeting?.text.trimEnd().split(' ') ?? [];
+  if (kind === shareTunnelKind && target !== undefined && !socket.destroyed) {
+    const peer = readPeerCertificate(socket.getPeerCertificate(), ['gateway']);
+    const server = peer.ok ? await redeem(target, peer.value.nodeId) : undefined;
+    if (server === undefined) return void socket.destroy();
+    socket.write(connectedLine);
+    return void splice(socket, server);
+  }
   const takeOver = target === undefined || socket.destroyed ? undefined : datagrams(kind, target);
   if (target !== undefined && takeOver !== undefined && (await authorise(target))) {
     socket.write(connectedLine);

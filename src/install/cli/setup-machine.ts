@@ -11,6 +11,7 @@ import { programArguments } from '../../lib/subprocess.ts';
 import {
   describeFailure,
   findProgram,
+  findSftpServer,
   helperEnvironment,
   runProgram,
 } from '../../lib/system/programs.ts';
@@ -38,7 +39,8 @@ export async function applyReversible({
 
 /** The versions in BusyBox do not count, because they lack options that Muster needs. */
 function hasProgram(program: string, directories: string): boolean {
-  const path = findProgram(program, directories);
+  const path =
+    program === 'sftp-server' ? findSftpServer(directories) : findProgram(program, directories);
   return path !== undefined && basename(realpathSync(path)) !== 'busybox';
 }
 

@@ -7,7 +7,7 @@ interface PackageManager {
   /** The arguments that update the package index, if `install` does not. */
   readonly refresh?: readonly string[];
   /** The packages whose names differ from Debian's, by program. */
-  readonly packages: Readonly<Record<string, string>>;
+  readonly packages: Readonly<Record<string, string | null>>;
 }
 
 export const packageManagers: readonly PackageManager[] = [
@@ -26,13 +26,18 @@ export const packageManagers: readonly PackageManager[] = [
   {
     program: 'dnf',
     install: ['install', '-y'],
-    packages: { ip: 'iproute', 'tini-static': 'catatonit' },
+    packages: {
+      ip: 'iproute',
+      'tini-static': 'catatonit',
+      sshfs: 'fuse-sshfs',
+      'sftp-server': null,
+    },
   },
   // Arch Linux does not support updating the index without upgrading the whole system.
   {
     program: 'pacman',
     install: ['-S', '--needed', '--noconfirm'],
-    packages: { 'tini-static': 'catatonit' },
+    packages: { 'tini-static': 'catatonit', 'sftp-server': 'openssh' },
   },
   {
     program: 'apk',
@@ -42,7 +47,7 @@ export const packageManagers: readonly PackageManager[] = [
   {
     program: 'zypper',
     install: ['--non-interactive', 'install'],
-    packages: { 'tini-static': 'catatonit' },
+    packages: { 'tini-static': 'catatonit', 'sftp-server': null },
   },
 ];
 
@@ -52,10 +57,12 @@ const helpers = [
   ['iproute2', 'ip'],
   ['keepalived', 'keepalived'],
   ['nftables', 'nft'],
+  ['openssh-sftp-server', 'sftp-server'],
   ['restic', 'restic'],
   ['rsync', 'rsync'],
   ['runc', 'runc'],
   ['slirp4netns', 'slirp4netns'],
+  ['sshfs', 'sshfs'],
   ['tar', 'tar'],
   ['tini', 'tini-static', 'catatonit', 'docker-init'],
   ['util-linux', 'setpriv'],
@@ -66,13 +73,20 @@ export function missingPackages(
   manager: PackageManager | undefined,
   isInstalled: (program: string) => boolean,
 ): readonly string[] {
-  const missing = helpers.filter(([, ...programs]) => !programs.some(isInstalled));
+  // Null marks a program that comes only with an SSH server, which its package could enable.
+  const missing = helpers
+    .filter(([, program]) => manager?.packages[program] !== null)
+    .filter(([, ...programs]) => !programs.some(isInstalled));
   return [...new Set(missing.map(([name, program]) => manager?.packages[program] ?? name))];
 }
 
 /** A NixOS module that does the work of `muster setup`. It opens the ports only on the given interfaces. */
 export function nixosModule(interfaces: readonly string[], ports: readonly string[]): string {
-  const names: Readonly<Record<string, string>> = { tar: 'gnutar', tini: 'catatonit' };
+  const names: Readonly<Record<string, string>> = {
+    'openssh-sftp-server': 'openssh',
+    tar: 'gnutar',
+    tini: 'catatonit',
+  };
   const packages = new Set(helpers.map(([name]) => names[name] ?? name));
   const numbers = (protocol: string) =>
     ports.filter((it) => it.endsWith(protocol)).map((it) => Number.parseInt(it, 10));

@@ -1,7 +1,7 @@
 /**
  * Passes file descriptors over Unix stream sockets (SCM_RIGHTS, see unix(7)), which the runtime cannot do.
- * A message is one byte with at most one descriptor. No function blocks, and all descriptors are
- * non-blocking and close on exec.
+ * A message is one byte with at most one descriptor. No function blocks, and descriptors are
+ * non-blocking by default, and close on exec.
  */
 import { ptr } from 'bun:ffi';
 import { chownSync, closeSync, fchmodSync } from 'node:fs';
@@ -116,9 +116,17 @@ export function listenUnixSocket(path: string, uid?: number): number | undefined
 }
 
 /** Returns the next waiting connection of a listening socket, or undefined if there is none. */
-export function acceptUnixSocket(listener: number): number | undefined {
+export function acceptUnixSocket(
+  listener: number,
+  { isBlocking = false } = {},
+): number | undefined {
   libc ??= openLibc();
-  const fd = libc.accept4(listener, null, null, linux.SOCK_NONBLOCK | linux.SOCK_CLOEXEC);
+  const fd = libc.accept4(
+    listener,
+    null,
+    null,
+    (isBlocking ? 0 : linux.SOCK_NONBLOCK) | linux.SOCK_CLOEXEC,
+  );
   return fd < 0 ? undefined : fd;
 }
 

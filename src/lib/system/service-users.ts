@@ -26,6 +26,8 @@ export const serviceUids = {
   output: firstUid + 6,
   /** keepalived, which moves the virtual IP. */
   vrrp: firstUid + 7,
+  /** sftp-server and sshfs, each in a sandbox of its own. */
+  shares: firstUid + 8,
 } as const;
 
 /** Whether this is a data directory that root shares with the daemon, which can create entries in it. */

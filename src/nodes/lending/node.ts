@@ -128,6 +128,7 @@ export class Lending {
       const rules = changesShares(change)
         ? { ...changed, ...(await this.#shareable(changed)) }
         : changed;
+      if (changesShares(change)) assertServable(rules, approved !== null);
       if (approved) assertApproved(rules, approved, clock.wallNow());
       for (const [project, { paths }] of Object.entries(change.project_paths ?? {})) {
         for (const [path, access] of unconfirmedPaths(this.#rules, project, paths))
@@ -170,7 +171,11 @@ export class Lending {
     const named = Object.entries(wanted.named_directories ?? {}).flatMap(([name, path]) =>
       real([path]).map((found) => [name, found] as const),
     );
+    const served = Object.entries(wanted.served_directories ?? {}).flatMap(([path, serving]) =>
+      real([path]).map((found) => [found, serving] as const),
+    );
     return {
+      ...(wanted.served_directories && { served_directories: Object.fromEntries(served) }),
       directories: real(paths),
       writable_directories: real(writable),
       named_directories: Object.fromEntries(named),
@@ -242,8 +247,25 @@ function isMeasured({ mains_only, battery_min, temperature_max }: LendingRules):
 
 function changesShares(change: LendingChange): boolean {
   return (
-    (change.directories ?? change.writable_directories ?? change.named_directories) !== undefined
+    (change.directories ??
+      change.writable_directories ??
+      change.named_directories ??
+      change.served_directories) !== undefined
   );
+}
+
+function assertServable(shares: Shares, isRoot: boolean): void {
+  for (const path of Object.keys(shares.served_directories ?? {})) {
+    if (!isRoot) {
+      throw new MusterError('INVALID_ARGUMENT', 'only a node that runs as root can serve a share', {
+        suggestion: 'run: sudo muster setup',
+      });
+    }
+    if (Object.values(shares.named_directories ?? {}).includes(path)) continue;
+    throw new MusterError('INVALID_ARGUMENT', `the served share ${path} needs a name of its own`, {
+      suggestion: `choose another name with --as, or run: muster shares remove ${path}`,
+    });
+  }
 }
 
 function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): void {

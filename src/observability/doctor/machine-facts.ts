@@ -17,7 +17,7 @@ import { portableSystem } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { findProgram, runProgram, systemPath } from '../../lib/system/programs.ts';
+import { findProgram, findSftpServer, runProgram, systemPath } from '../../lib/system/programs.ts';
 import { MachineGpus } from '../../nodes/inventory/probes/machine-gpus.ts';
 import { PciGpus } from '../../nodes/inventory/probes/pci-gpus.ts';
 import type { Config } from '../../platform/config/model/config.ts';
@@ -56,7 +56,9 @@ export async function readMachineFacts(
   const programs = Object.fromEntries(
     programNames.map((name) => [
       name,
-      (findProgram(name) ?? findProgram(name, systemPath)) !== undefined,
+      (name === 'sftp-server'
+        ? findSftpServer()
+        : (findProgram(name) ?? findProgram(name, systemPath))) !== undefined,
     ]),
   );
   const pci = await new PciGpus(new KernelFiles()).find().catch(() => []);

@@ -165,6 +165,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/policies/test', 'admin', { source: 'x' }],
   ['DELETE', '/api/v1/policies/none', 'admin'],
   ['POST', '/api/v1/nodes/none/price', 'admin', { price: 1 }],
+  ['GET', '/api/v1/shares', 'viewer'],
   ['GET', '/api/v1/grants', 'viewer'],
   ['POST', '/api/v1/grants', 'submitter', { kind: 'secret', name: 'none', grantee: 'user:none' }],
   ['POST', '/api/v1/grants/accept', 'submitter', { kind: 'secret', name: 'none' }],

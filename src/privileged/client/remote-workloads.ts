@@ -29,6 +29,7 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     volumeJobs: {
       run: async (job, body) => (await connection.call('driver.runVolumeJob', { job, body })).body,
     },
+    shareExports: { serve: (request) => connection.call('shares.serve', request) },
     sharedDirectories: {
       shareable: (path, isWritable, isForProject) =>
         connection.call('shares.shareable', {

@@ -55,7 +55,10 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
   const { home, config, attemptsDirectory, clock, workloads, admission, daemon, notify } = context;
   const { driver, sharedDirectories } = workloads;
   return {
-    'driver.start': () => driver.start(relayEvents(context)),
+    async 'driver.start'() {
+      await workloads.shareServers.adopt();
+      return await driver.start(relayEvents(context));
+    },
     'driver.stop': () => driver.stop(),
     async 'driver.launch'(launch) {
       assertOwnDirectory(attemptsDirectory, launch);
@@ -66,7 +69,12 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       const mounts: Record<string, string> = {};
       const mountOptions = { ...launch.mountOptions };
       for (const [target, source] of Object.entries(launch.mounts ?? {})) {
-        const { writable = false, create = false, project } = mountOptions[target] ?? {};
+        const { writable = false, create = false, project, remote } = mountOptions[target] ?? {};
+        if (remote) {
+          mounts[target] = '/dev/null';
+          mountOptions[target] = { writable, remote };
+          continue;
+        }
         const options = { writable, create, ...(project && { project }) };
         const { path, ...share } = await sharedDirectories.find(
           { source, ...options },

@@ -1,6 +1,7 @@
 /** The privileged process's handlers for settings, shared directories and host accounts. */
 import { PamAccounts } from '../../accounts/pam/pam-accounts.ts';
 import { readMachineIds } from '../../cluster/identity/read-machine-ids.ts';
+import { isInside } from '../../domain/nodes/shares.ts';
 import { registryProcesses } from '../../drivers/images/registry-process.ts';
 import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
 import { keepalivedFor } from '../../gateway/keepalived.ts';
@@ -75,6 +76,20 @@ export function hostHandlers(
         await readApprovedRules(home, config),
         isForEngine,
       ),
+    async 'shares.serve'({ socket, ...mount }) {
+      const rules = await readApprovedRules(home, config);
+      const { path, ...share } = await workloads.sharedDirectories.find(mount, rules, false);
+      const isServed = Object.entries(rules.served_directories ?? {}).some(
+        ([directory, serving]) =>
+          isInside(path, directory) && (serving.no_locks || !mount.writable),
+      );
+      if (!isServed)
+        throw new MusterError(
+          'PERMISSION_DENIED',
+          `root has not allowed other nodes this access to ${path}`,
+        );
+      return await workloads.shareServers.serve(socket, path, { ...mount, ...share });
+    },
     'accounts.isLockedOrExpired': ({ account }) => accounts().isLockedOrExpired(account),
     'accounts.verify': ({ account, password, remoteHost }) =>
       accounts().verify(account, password, remoteHost),

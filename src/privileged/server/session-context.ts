@@ -3,11 +3,11 @@ import type { RpcChannel } from '../../lib/rpc/channel.ts';
 import type { Handlers, InputOf } from '../../lib/rpc/operations.ts';
 import type { DaemonOperations, PrivilegedOperations } from '../protocol.ts';
 import type { OfferedSockets } from '../socket-handover.ts';
-import type { WorkloadSettings, Workloads } from '../workloads.ts';
+import type { WorkloadSettings, LocalWorkloads } from '../workloads.ts';
 import type { Admission } from './admission.ts';
 
 export interface SessionContext extends WorkloadSettings {
-  readonly workloads: Workloads;
+  readonly workloads: LocalWorkloads;
   readonly admission: Admission;
   readonly sockets: OfferedSockets;
   readonly daemon: RpcChannel<DaemonOperations>;

@@ -61,6 +61,8 @@ export interface Candidate {
   /** The locations of all volumes in the cluster. Absent if there are none. */
   readonly volumes?: VolumeLocations;
   readonly shares?: Shares;
+  /** All trusted nodes that serve shares. */
+  readonly shareServers?: Iterable<ShareServer>;
   /** Whether the node's owner allows privileged workloads. */
   readonly allowsPrivileged?: boolean;
   /** The digest of the version of a privileged project that the node's owner has confirmed. */
@@ -87,6 +89,8 @@ export interface Candidate {
    */
   readonly revision?: number;
 }
+
+export type ShareServer = Pick<Candidate, 'id' | 'name' | 'online' | 'shares'>;
 
 export const noResources: Resources = { milliCpus: 0, memoryBytes: 0 };
 

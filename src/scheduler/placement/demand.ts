@@ -60,6 +60,9 @@ export interface Demand extends PolicyDemand {
   readonly volumeAccess: VolumeAccess;
   /** The shared directories that the task mounts. */
   readonly mounts: readonly MountRequest[];
+  /** The sources in `mounts` that cannot come from another node, each with the reason. */
+  readonly localMounts: readonly (readonly [source: string, reason: string])[];
+  readonly account: string;
   /** The caches that the task uses, as `account/name`. */
   readonly caches: readonly string[];
   /** Id of the group whose tasks are spread across nodes (anti-affinity), or null. */
@@ -221,6 +224,8 @@ export function demandOf(
     features: featuresOf(spec),
     volumes: mountedVolumesOf(spec),
     mounts: hostMountsOf(spec),
+    localMounts: spec.mounts === undefined ? none : localMountsOf(spec),
+    account,
     confirmation: spec.confirmation,
     volumeAccess: volumeAccessOf(spec),
     caches: spec.caches?.map((name) => `${account}/${name}`) ?? none,
@@ -243,6 +248,25 @@ export function demandOf(
     policy,
     starter,
   };
+}
+
+function localMountsOf(spec: TaskSpec): Demand['localMounts'] {
+  const all = [...hostMountsOf(spec), ...volumesOf(spec), ...(spec.files ?? [])];
+  return hostMountsOf(spec).flatMap(({ source, target, writable }): Demand['localMounts'] => {
+    if (writable && spec.lifetime === 'service')
+      return [
+        [
+          source,
+          'a service cannot write without file locks; run it on that node, or see muster volumes replicate',
+        ],
+      ];
+    if (spec.isolation === 'microvm')
+      return [[source, 'a microVM can mount only the shares of its own node']];
+    const inner = all.find((other) => other.target.startsWith(`${target}/`));
+    return inner
+      ? [[source, `the mount point ${inner.target} is inside it; choose another one`]]
+      : [];
+  });
 }
 
 function linuxNeedOf({ lifetime, terminal, limits }: TaskSpec): string | null {
@@ -331,6 +355,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.mounts
       .map(({ source, writable, project = '' }) => `${writable ? 'w' : 'r'}${project}:${source}`)
       .join('\u0000'),
+    demand.mounts.length > 0 && JSON.stringify([demand.account, demand.localMounts]),
     demand.confirmation && JSON.stringify(demand.confirmation),
     demand.caches.join('\u0000'),
     demand.group,

@@ -5,6 +5,7 @@
 import type { Candidate } from './candidate.ts';
 import type { Demand } from './demand.ts';
 import type { Explanation, NodeVerdict, RuleVerdict } from './explanation.ts';
+import { isRemote } from './remote-mounts.ts';
 import { rules, unregisteredNodeRules } from './rules.ts';
 
 /** Returns the name of the first rule that rejects the node, or null if the task may run there. */
@@ -17,6 +18,8 @@ export function firstFailedRule(node: Candidate, demand: Demand, among = rules):
  * Penalty for a node that lacks one of the task's cache directories. It counts as much as 50% load.
  */
 const coldCacheCost = 0.5;
+/** Penalty for a node that would mount a share over the network. It outweighs any load. */
+const remoteShareCost = 1;
 
 /**
  * Scores a node for a task; lower is better. The base cost is the utilisation (0 to 1) that the
@@ -38,7 +41,8 @@ export function costOf(node: Candidate, demand: Demand): number {
   );
   const isCold = demand.caches.length > 0 && demand.caches.some((name) => !node.caches?.has(name));
   const penalties = riskOf(node, demand) + (isCold ? coldCacheCost : 0) + learnedCost(node, demand);
-  return (demand.isPacked ? 1 - load : load) + penalties;
+  const isFar = demand.mounts.length > 0 && demand.mounts.some((mount) => isRemote(node, mount));
+  return (demand.isPacked ? 1 - load : load) + penalties + (isFar ? remoteShareCost : 0);
 }
 
 /** The cost of a node that loses half of its attempts equals that of one that is twice as slow. */
@@ -211,7 +215,9 @@ export function blockersText(verdicts: readonly NodeVerdict[]): string {
   const blocked = Map.groupBy(verdicts, (verdict) => {
     const { rule = '', detail } = blockerOf(verdict) ?? {};
     // These rules cover several conditions, and each node can fail a different one.
-    return rule === 'node' || rule === 'online' || rule.startsWith('policy') ? detail : rule;
+    return ['node', 'online', 'served shares'].includes(rule) || rule.startsWith('policy')
+      ? detail
+      : rule;
   });
   return [...blocked.values()]
     .map(

@@ -15,6 +15,7 @@ import { containerRefusal, privilegeRefusal } from './container-demand.ts';
 import type { Demand, Feature } from './demand.ts';
 import { consentRefusal, isolationGap } from './isolation-gap.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
+import { isRemote, offlineServer, servedShareRefusal, serversOf } from './remote-mounts.ts';
 
 /**
  * One placement rule. A permanent rule checks static properties of a node, and the others check its
@@ -47,12 +48,17 @@ export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =
   Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
 
 /** Anyone can name a project in a mount, but admission protects `confirmation`. */
-const firstMissingShare = ({ id, shares = {} }: Candidate, { mounts, confirmation }: Demand) =>
+const firstMissingShare = (node: Candidate, { mounts, confirmation }: Demand) =>
   mounts.find(
     (mount) =>
-      missingShare(shares, mount) !== undefined ||
+      (missingShare(node.shares ?? {}, mount) !== undefined &&
+        !(
+          mount.project === undefined &&
+          isRemote(node, mount) &&
+          serversOf(node, mount).length > 0
+        )) ||
       (mount.project !== undefined &&
-        !(confirmation?.project === mount.project && confirmation.nodes.includes(id))),
+        !(confirmation?.project === mount.project && confirmation.nodes.includes(node.id))),
   );
 
 /** Whether a task needs more disk than a pool declares. Unlike a node's free space, that cannot grow. */
@@ -290,8 +296,20 @@ export const rules: readonly Rule[] = [
       const needed = `${mount.source}${mount.writable ? ' for writing' : ''}`;
       if (mount.project !== undefined)
         return `needs ${needed}, which the node's owner has not confirmed for the project ${mount.project}: run muster deploy on that node`;
-      return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} on that node`;
+      const orServe = isRemote(node, mount)
+        ? ', or add --serve on a trusted node that has the files'
+        : '';
+      return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} on that node${orServe}`;
     },
+  },
+  {
+    name: 'served shares',
+    isPermanent: true,
+    passes: (node, demand) =>
+      demand.mounts.every((it) => servedShareRefusal(node, demand, it) === null),
+    describe: (node, demand) =>
+      demand.mounts.map((it) => servedShareRefusal(node, demand, it)).find(Boolean) ??
+      'no served share excludes the node',
   },
   {
     name: 'volumes',
@@ -335,6 +353,17 @@ export const rules: readonly Rule[] = [
     describe: ({ online, isAsleep }) => {
       if (isAsleep) return 'the node is asleep';
       return online ? 'the node is connected' : 'the node is not connected';
+    },
+  },
+  {
+    name: 'share server',
+    isPermanent: false,
+    passes: (node, demand) => offlineServer(node, demand) === undefined,
+    describe: (node, demand) => {
+      const server = offlineServer(node, demand);
+      return server
+        ? `${server.name} serves a share that the task mounts, and is not connected`
+        : 'the task needs no share of a disconnected node';
     },
   },
   {

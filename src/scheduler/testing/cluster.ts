@@ -26,6 +26,8 @@ export interface Registration {
   readonly session?: number;
   /** The daemon's boot id. By default it is omitted, so registrations do not look like restarts. */
   readonly boot?: string;
+  readonly gatewayPort?: number;
+  readonly lending?: DataOf<'register'>['lending'];
   readonly platform?: string;
   readonly cpus?: number;
   readonly memoryBytes?: number;
@@ -64,6 +66,8 @@ export function registration(overrides: Registration = {}): DataOf<'register'> {
     heartbeat_ms: 5000,
     addresses: [],
     https_port: 0,
+    ...(overrides.gatewayPort && { gateway_port: overrides.gatewayPort }),
+    ...(overrides.lending && { lending: overrides.lending }),
     ...(overrides.boot !== undefined && { boot: overrides.boot }),
   };
 }

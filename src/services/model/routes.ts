@@ -237,7 +237,10 @@ function replicaRoute(
   return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
 }
 
-function gatewayOf(state: RoutingState, nodeId: string): { readonly gateway?: string } {
+export function gatewayOf(
+  state: Pick<RoutingState, 'addressOf' | 'tasks'>,
+  nodeId: string,
+): { readonly gateway?: string } {
   const host = state.addressOf(nodeId);
   const gatewayPort = state.tasks.node(nodeId)?.registration?.gateway_port;
   if (gatewayPort !== undefined && state.tasks.node(nodeId)?.isOutbound)

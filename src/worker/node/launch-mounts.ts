@@ -54,7 +54,7 @@ export async function mountsOf(
   )) {
     const { isEngine = false } = runtimeFor(isolationLevel);
     const options = { writable, create, ...(project && { project }) };
-    const { path, ...share } = await sharedDirectory({ source, ...options }, isEngine);
+    const { path, ...share } = await sharedDirectory({ source, ...options }, isEngine, assignment);
     mounts[target] = path;
     mountOptions[target] = { ...options, ...share };
   }

@@ -1,6 +1,7 @@
 /** The dependencies of the worker. */
 
-import type { DriverCapabilities, WorkerDriver } from '../../drivers/ports.ts';
+import type { Assignment } from '../../domain/tasks/assignment.ts';
+import type { DriverCapabilities, RemoteSource, WorkerDriver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { GpuProbe, SharedPath, SharedPathRequest } from '../../nodes/inventory/ports.ts';
@@ -34,8 +35,12 @@ export interface WorkerDeps {
   readonly baseEnv: Readonly<Record<string, string>>;
   /** The resources that this node lends, given the driver's current capabilities. */
   lend(capabilities: DriverCapabilities): Lending;
-  /** Resolves a host directory that the node's owner shares; see `SharedDirectories.find`. */
-  sharedDirectory(mount: SharedPathRequest, isForEngine: boolean): Promise<SharedPath>;
+  /** Resolves a shared host directory (see `SharedDirectories.find`), or connects to a served one. */
+  sharedDirectory(
+    mount: SharedPathRequest,
+    isForEngine: boolean,
+    assignment: Assignment,
+  ): Promise<SharedPath & { readonly remote?: RemoteSource }>;
   /** Called when an attempt cannot start because the disk is full or not writable. */
   onDiskUnwritable(): void;
   /** Called when an attempt starts or stops accepting requests. */

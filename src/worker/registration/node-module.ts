@@ -38,6 +38,7 @@ export function statusModule(
       measured: measuring.latest,
       diskBytes,
       driver: capabilities.driver,
+      hasRemoteMounts: capabilities.hasRemoteMounts,
       hasEngineNetworks: capabilities.hasEngineNetworks,
       fault: capabilities.fault,
       isolationLevels: allowedLevels(capabilities, isolationMin),

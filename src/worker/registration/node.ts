@@ -8,6 +8,7 @@ import { joinAddressOf } from '../../cluster/identity/node/membership.ts';
 import type { Gpu, MachineProfile } from '../../domain/nodes/inventory.ts';
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import type { NodePolicy } from '../../domain/nodes/policy.ts';
+import { remoteMountsFeature } from '../../domain/nodes/served-shares.ts';
 import { apiRoles } from '../../domain/roles.ts';
 import { type IsolationLevel, levelNumber } from '../../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../../domain/runtimes/network-mode.ts';
@@ -58,6 +59,7 @@ interface WorkerState {
   readonly diskBytes: number;
   readonly driver: string;
   readonly hasEngineNetworks?: boolean | undefined;
+  readonly hasRemoteMounts?: boolean | undefined;
   readonly fault?: string | undefined;
   readonly isolationLevels: readonly IsolationLevel[];
   readonly attempts: DataOf<'register'>['attempts'];
@@ -116,6 +118,7 @@ export function registration(
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
       ...(isPortable ? [] : [copiesFeature]),
+      ...(runs.hasRemoteMounts ? [remoteMountsFeature] : []),
       blobPeersFeature,
       gatewayAuthFeature,
       keptContainersFeature,

@@ -11,10 +11,18 @@ import {
   projectDigestPattern,
   projectNamePattern,
 } from '../../../domain/nodes/lending-rules.ts';
-import { projectPathsOf, type Shares, shareNamePattern } from '../../../domain/nodes/shares.ts';
+import {
+  projectPathsOf,
+  type Serving,
+  type Shares,
+  shareNamePattern,
+  shareUserPattern,
+} from '../../../domain/nodes/shares.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
+import { findSftpServer } from '../../../lib/system/programs.ts';
+import type { ShareView } from '../../../services/shares/api.ts';
 import type { LendingView } from '../../api.ts';
 import { lentText, nextChangeText } from '../../cli/views.ts';
 import {
@@ -144,12 +152,82 @@ interface ShareFlags {
   readonly write?: boolean;
   readonly readOnly?: boolean;
   readonly as?: string;
+  readonly serve?: boolean;
+  /** False with `--no-locks`. */
+  readonly locks?: boolean;
+  readonly user?: Arguments;
+  readonly all?: boolean;
 }
+
+const invalid = (message: string, suggestion: string) =>
+  new MusterError('INVALID_ARGUMENT', message, { suggestion });
+const noShares = 'no shared directories; share one with: muster shares create /mnt/models';
+
+function servingOf({
+  serve,
+  locks = true,
+  user = [],
+  write,
+  as: name,
+}: ShareFlags): Serving | undefined {
+  if (!locks && !(serve && write))
+    throw invalid('--no-locks requires --serve and --write', 'add them, or remove --no-locks');
+  if (!serve && user.length > 0)
+    throw invalid('--user requires --serve', 'add it, or use: muster shares grant');
+  if (!serve) return undefined;
+  if (name === undefined)
+    throw invalid('--serve requires a name, by which other nodes mount the share', 'add --as NAME');
+  const users = user.map((one) => (one.includes(':') ? one : `user:${one}`));
+  const wrong = users.find((one) => !new RegExp(shareUserPattern).test(one));
+  if (wrong !== undefined)
+    throw invalid(
+      `--user: invalid name ${JSON.stringify(wrong)}`,
+      'use one user name, or key:NAME',
+    );
+  if (findSftpServer() === undefined)
+    throw invalid(
+      '--serve requires OpenSSH’s sftp-server',
+      'run: sudo muster setup; on Fedora, RHEL and SUSE, install openssh-server',
+    );
+  return { ...(!locks && { no_locks: true }), ...(users.length > 0 && { users }) };
+}
+
+function servingNotes(
+  name: string,
+  isWritable: boolean,
+  { no_locks: noLocks, users = [] }: Serving,
+) {
+  const writing = noLocks
+    ? 'file locks do not work in this share: SQLite and other databases lose data if two tasks write to them'
+    : 'tasks that write to this share run only on this node; --no-locks lets other nodes write';
+  const grants = users.map(
+    (user) =>
+      `a submitter also needs a grant: muster shares grant ${name} ${user}${isWritable ? ' --write' : ''}`,
+  );
+  return [...(isWritable ? [writing] : []), ...grants];
+}
+
+const servedText = (isServed: boolean, isWritten = false) => {
+  if (!isServed) return 'no';
+  return isWritten ? 'write' : 'read';
+};
+
+const shareView: View<ShareView> = {
+  id: ({ name, path }) => name ?? path,
+  columns: [
+    { key: 'node', value: (it) => it.node },
+    { key: 'directory', value: (it) => it.path },
+    { key: 'access', value: (it) => (it.is_writable ? 'write' : 'read') },
+    { key: 'name', value: (it) => it.name ?? '' },
+    { key: 'served', value: (it) => servedText(it.is_served, it.is_remote_writable) },
+    { key: 'users', value: (it) => it.users?.join(' ') ?? '' },
+  ],
+};
 
 export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags): Promise<void> {
   const { write: isWritable = false, readOnly, as: name } = flags;
-  const invalid = (message: string, suggestion: string) =>
-    new MusterError('INVALID_ARGUMENT', message, { suggestion });
+  if (flags.all) return await cli.showList(shareView, await cli.request('GET /shares'), noShares);
+  const serving = servingOf(flags);
   if (isWritable && readOnly)
     throw invalid('--write contradicts --read-only', 'remove one of them');
   if (name !== undefined && !new RegExp(shareNamePattern).test(name))
@@ -163,8 +241,18 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
   const before = (await client.request('GET /node/lending')).rules;
   if (directory === undefined) return await showShares(cli, before);
   const path = await realpath(directory).catch(() => resolve(directory));
-  const change = { share: path, isWritable, name };
+  if (serving && !Object.hasOwn(before.named_directories ?? {}, name ?? '')) {
+    const other = (await client.request('GET /shares')).find((one) => one.name === name);
+    if (other)
+      throw invalid(
+        `${other.node} already shares ${other.path} as ${name}`,
+        'choose another name with --as',
+      );
+  }
+  const change = { share: path, isWritable, name, serving };
   await showShares(cli, (await changeLocally(cli, change, changedShares(before, change))).rules);
+  for (const note of serving ? servingNotes(name ?? '', isWritable, serving) : [])
+    await cli.note(note);
 }
 
 export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
@@ -187,6 +275,7 @@ export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<vo
 
 async function showShares(cli: Cli, shares: Shares): Promise<void> {
   const named = Object.entries(shares.named_directories ?? {});
+  const { served_directories: served = {} } = shares;
   const view = {
     id: (path: string) => path,
     columns: [
@@ -196,13 +285,14 @@ async function showShares(cli: Cli, shares: Shares): Promise<void> {
         value: (path: string) => (shares.writable_directories?.includes(path) ? 'write' : 'read'),
       },
       { key: 'name', value: (path: string) => named.find(([, it]) => it === path)?.[0] ?? '' },
+      {
+        key: 'served',
+        value: (path: string) => servedText(path in served, served[path]?.no_locks),
+      },
+      { key: 'users', value: (path: string) => served[path]?.users?.join(' ') ?? '' },
     ],
   };
-  await cli.showList(
-    view,
-    shares.directories ?? [],
-    'no shared directories; share one with: muster shares create /mnt/models',
-  );
+  await cli.showList(view, shares.directories ?? [], noShares);
 }
 
 async function changeLocally(

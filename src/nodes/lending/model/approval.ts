@@ -14,6 +14,7 @@ import {
   type CommonShares,
   type ProjectPaths,
   projectPathsOf,
+  type Serving,
   type Shares,
   unconfirmedPaths,
 } from '../../../domain/nodes/shares.ts';
@@ -27,7 +28,12 @@ import { withExpiredPause } from './clock-rules.ts';
 export type OwnerChange =
   | { readonly rules: Omit<LendingChange, keyof Shares | 'confirmed_projects'> }
   | ProjectChange
-  | { readonly share: string; readonly isWritable?: boolean; readonly name?: string | undefined }
+  | {
+      readonly share: string;
+      readonly isWritable?: boolean;
+      readonly name?: string | undefined;
+      readonly serving?: Serving | undefined;
+    }
   | { readonly unshare: string };
 
 /** Confirms a version of a project. A digest of null revokes its privileges and paths. */
@@ -159,7 +165,23 @@ const comparisons: readonly Comparison[] = [
       writable.every((path) => approved.writable_directories?.includes(path)),
     command: 'shares create DIR --write',
   },
+  {
+    name: 'served_directories',
+    isWithin: ({ directories = [], served_directories: served = {} }, approved) =>
+      directories.every((path) =>
+        isServedWithin(served[path], approved.served_directories?.[path]),
+      ),
+    command: 'shares create DIR --as NAME --serve',
+  },
 ];
+
+function isServedWithin(serving: Serving | undefined, approved: Serving | undefined): boolean {
+  if (approved === undefined) return serving === undefined;
+  if (serving?.no_locks && !approved.no_locks) return false;
+  return (
+    !approved.users || serving?.users?.every((user) => approved.users?.includes(user)) === true
+  );
+}
 
 /** Returns the shares after a directory has been shared with exactly these settings, or unshared. */
 export function changedShares(
@@ -167,7 +189,8 @@ export function changedShares(
   change: Exclude<OwnerChange, { readonly rules: unknown } | ProjectChange>,
 ): CommonShares {
   const path = 'share' in change ? change.share : change.unshare;
-  const { isWritable = false, name } = 'share' in change ? change : {};
+  const { isWritable = false, name, serving } = 'share' in change ? change : {};
+  const { [path]: _serving, ...served } = before.served_directories ?? {};
   const listWith = (paths: readonly string[] = [], isListed = false) =>
     [...paths.filter((other) => other !== path), ...(isListed ? [path] : [])].toSorted();
   const named = Object.entries(before.named_directories ?? {}).filter(
@@ -176,6 +199,9 @@ export function changedShares(
   return {
     directories: listWith(before.directories, 'share' in change),
     writable_directories: listWith(before.writable_directories, isWritable),
+    ...((serving ?? before.served_directories) && {
+      served_directories: { ...served, ...(serving && { [path]: serving }) },
+    }),
     named_directories: {
       ...Object.fromEntries(named),
       ...(name !== undefined && { [name]: path }),
@@ -201,6 +227,7 @@ export function corrections(
     privileged: false,
     confirmed_projects: {},
     project_paths: {},
+    served_directories: {},
     sleep_after_ms: null,
     ...approved,
     directories,

@@ -36,7 +36,15 @@ export interface ControllerFacts {
 }
 
 /** The programs that the self-test does not cover. */
-export const programNames = ['unshare', 'bwrap', 'restic', 'rsync', 'keepalived'] as const;
+export const programNames = [
+  'unshare',
+  'bwrap',
+  'restic',
+  'rsync',
+  'keepalived',
+  'sshfs',
+  'sftp-server',
+] as const;
 type ProgramName = (typeof programNames)[number];
 
 export interface MachineFacts {

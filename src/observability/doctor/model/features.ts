@@ -43,6 +43,9 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
     ),
     programFinding(machine, 'volume backups', ['bwrap', 'restic', 'rsync']),
     programFinding(machine, 'replication', ['bwrap', 'rsync']),
+    ...(test.has_own_uids
+      ? [programFinding(machine, 'served shares', ['bwrap', 'sshfs', 'sftp-server'])]
+      : []),
     ...(machine.hasVirtualIp
       ? [programFinding(machine, 'virtual IP', ['keepalived'], 'warning')]
       : []),

@@ -1,0 +1,163 @@
+/** End-to-end tests of shares that one node serves to the others. */
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync } from 'node:fs';
+import { readFile, stat, symlink, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import { descendants, readProcessTable } from '../../src/lib/system/process-table.ts';
+import { serviceUids } from '../../src/lib/system/service-users.ts';
+import { makeImage } from '../support/images.ts';
+import { until } from '../support/until.ts';
+import type { MusterNode } from './support/muster-node.ts';
+import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
+import { type ServedShare, serveShare, shareOwner, skipReason } from './support/served-share.ts';
+import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
+
+const processesOf = ({ machine }: MusterNode, pattern: RegExp) =>
+  machine.processes().filter(({ commandLine }) => pattern.test(commandLine));
+
+/** The host pids of the SFTP servers. Each is the last process in its sandbox. */
+async function sftpServersOn(node: MusterNode): Promise<number[]> {
+  const table = await readProcessTable();
+  return processesOf(node, /sftp-server/)
+    .flatMap(({ pid }) => descendants(table, pid))
+    .filter((pid) => !table.some(({ parentPid }) => parentPid === pid));
+}
+
+describe('served shares', { skip: skipReason }, () => {
+  let bed: TestBed;
+  let lab: ServedShare;
+  useTestBed(async (created) => {
+    bed = created;
+    lab = await serveShare(bed);
+  });
+
+  const onRig = (mount: string, script: string, ...flags: string[]) => [
+    'run',
+    '--on',
+    'rig',
+    '--mount',
+    mount,
+    ...flags,
+    '--',
+    'sh',
+    '-ec',
+    script,
+  ];
+  const run = (...args: Parameters<typeof onRig>) => lab.nas.expect(...onRig(...args));
+  const refusal = async (...args: Parameters<typeof onRig>) =>
+    (await lab.nas.muster(onRig(...args))).stderr;
+  const untilUnmounted = () =>
+    until('no helper is left', () =>
+      [lab.nas, lab.rig].every((it) => processesOf(it, /sshfs|sftp-server/).length === 0),
+    );
+
+  test('another node writes as the owner of the share, and leaves no setuid file', async () => {
+    const script = 'echo one >a; cp -a a b; chown "$(id -u):$(id -g)" b; test -O b; ! chmod u+s a';
+    await run('lab/out:/home/alice/project:rw,create', script, '--workdir', '/home/alice/project');
+    const { uid, gid, mode } = await stat(lab.at('out/a'));
+    assert.deepEqual([uid, gid, mode & 0o7777], [shareOwner, shareOwner, 0o644]);
+    assert.equal(await run('lab/out/b:/file', 'cat /file'), 'one\n');
+    assert.match(await refusal('lab:/lab', 'echo two >/lab/out/a'), /Read-only file system/);
+    assert.match(
+      await lab.rig.expect('shares', 'list', '--all'),
+      /nas\s+\S+\s+write\s+lab\s+write/,
+    );
+    await untilUnmounted();
+  });
+
+  test('a symbolic link does not lead out of a served share', async () => {
+    const [models, outside] = [
+      await bed.sharedDirectory('models'),
+      await bed.sharedDirectory('outside'),
+    ];
+    await writeFile(join(outside, 'secret'), 'secret');
+    await symlink(outside, join(models, 'link'));
+    await lab.nas.expect('shares', 'create', models, '--as', 'models', '--serve');
+    assert.equal(await run('models:/m', 'ls /m; ! cat /m/link/secret'), 'link\n');
+    assert.match(await refusal('models/link:/m', 'cat /m/secret'), /not available to tasks/);
+  });
+
+  test('a Python environment in the share starts', async () => {
+    await run('lab:/lab:rw', '/usr/bin/python3 -m venv --without-pip /lab/env');
+    assert.equal(
+      await run('lab:/lab', '/lab/env/bin/python -c "import sys; print(sys.prefix)"'),
+      '/lab/env\n',
+    );
+  });
+
+  for (const runtime of ['runc', 'dockerd']) {
+    test(`a container under ${runtime} reads and writes`, {
+      skip: runtimeSkipReason(runtime),
+    }, async (t) => {
+      const node = runtime === 'runc' ? lab.rig : await bed.node(runtime);
+      if (node !== lab.rig) {
+        const { code } = await (await lab.nas.client()).request('POST /join/codes');
+        await node.up({ join: code, env: (await runtimes[runtime]?.(node.machine)) ?? {} });
+        await untilOnline(lab.nas, 3);
+        t.after(() => node.stop());
+      }
+      const flags = ['--on', node.name, '--mount', 'lab:/lab:rw', '--image', await makeImage(t)];
+      await lab.nas.expect('run', ...flags, '--', 'sh', '-ec', `cat /lab/out/a >/lab/${runtime}`);
+      assert.equal(await readFile(lab.at(runtime), 'utf8'), 'one\n');
+      assert.equal((await stat(lab.at(runtime))).uid, shareOwner);
+    });
+  }
+
+  test('a read continues after an outage and a restart of both daemons', () =>
+    lab.readDuring(async () => {
+      const [server] = await sftpServersOn(lab.nas);
+      const visible = readdirSync(`/proc/${server}/root`).filter((it) => !it.startsWith('lib'));
+      assert.deepEqual(visible.toSorted(), ['dev', 'etc', 'share', 'usr']);
+      for (const helper of [server, ...processesOf(lab.rig, /sshfs/).map(({ pid }) => pid)])
+        assert.match(
+          readFileSync(`/proc/${helper}/status`, 'utf8'),
+          new RegExp(`Uid:\\s+${serviceUids.shares}`),
+        );
+      await bed.lan.cut(lab.rig.machine);
+      for (const node of [lab.nas, lab.rig]) await node.kill();
+      await lab.nas.up();
+      await bed.lan.heal(lab.rig.machine);
+      await lab.rig.up();
+    }));
+
+  test('a closed tunnel loses the attempt, whatever its exit status', async () => {
+    const script = (status: number) =>
+      `[ -e ran-${status} ] && exit 0; touch ran-${status}; while cat out/a >/dev/null; do sleep 0.1; done; exit ${status}`;
+    const ids = [await lab.start('ran-0', script(0)), await lab.start('ran-3', script(3))];
+    // Without a daemon, nothing kills the commands before they have seen the error.
+    await lab.rig.kill();
+    for (const pid of await sftpServersOn(lab.nas)) process.kill(pid, 'SIGKILL');
+    await until('the commands have exited', () => lab.rig.machine.busyRunners().length === 0);
+    await lab.rig.up();
+    for (const id of ids) {
+      const { state, attempt } = await lab.ended(id);
+      assert.deepEqual([state, attempt], ['completed', 2]);
+    }
+  });
+
+  test('a task that waits for a stalled server can be killed', async () => {
+    const id = await lab.start('stalled', 'touch stalled; while :; do cat out/a >/dev/null; done');
+    const servers = await sftpServersOn(lab.nas);
+    for (const pid of servers) process.kill(pid, 'SIGSTOP');
+    await lab.nas.expect('run', '--on', 'rig', '--cpus', '0.1', '--network', '--', 'true');
+    await lab.nas.expect('tasks', 'cancel', id);
+    assert.equal((await lab.ended(id)).state, 'cancelled');
+    for (const pid of servers) process.kill(pid, 'SIGCONT');
+    await untilUnmounted();
+  });
+
+  test('a tunnel ends when the share no longer permits it', async () => {
+    const id = await lab.start('revoked', 'touch revoked; sleep 1000');
+    await lab.share();
+    await lab.nas.untilTask(id, 'is requeued', ({ state }) => state === 'queued');
+    await untilUnmounted();
+    assert.match(await refusal('lab:/lab:rw', 'true'), /--no-locks/);
+    await lab.share('--user', 'key:ann');
+    assert.match(await refusal('lab:/lab', 'true'), /only key:ann may mount/);
+    const key = await lab.nas.expect('keys', 'create', '--name', 'ann', '--role', 'operator', '-q');
+    const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: '127.0.0.1' };
+    const { stdout, stderr } = await lab.nas.muster(onRig('lab:/lab', 'cat /lab/out/a'), { env });
+    assert.equal(stdout, 'one\n', stderr);
+  });
+});
