@@ -111,9 +111,14 @@ test('a running task cannot race the mount points in its volume or cache', async
     volumes: { '/a': 'raced', '/a/point': 'inner' },
   });
   await assert.rejects(inVolume, { message: /a mount conflicts with one of attempt/ });
-  // A concurrent attempt gets its own copy of the cache.
+  // A concurrent attempt gets its own copy of the cache, which may have caught the link.
   const inCache = { ...sandboxed, caches, volumes: { '/work/.cache/r/point': 'inner' } };
-  assert.equal((await world.run(['ls', '-A', '.cache/r'], inCache)).stdout, 'point\n');
+  await world
+    .run(['sh', '-c', 'for i in $(seq 200); do test ! -L .cache/r/point || exit; done'], inCache)
+    .then(
+      ({ exit }) => assert.equal(exit.exitCode, 0),
+      (error: unknown) => assert.match(String(error), /invalid mount point/),
+    );
   await world.driver.signal(racer.key, 'SIGKILL');
   await racer.exited;
 });

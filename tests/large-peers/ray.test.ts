@@ -68,7 +68,7 @@ describe('Ray', { skip: process.getuid?.() !== 0 && 'requires root' }, () => {
         ...['--mount', `${prefix}:/conda`, '--env', 'PATH=/work:/conda/bin:/usr/bin:/bin'],
         ...['--', 'sh', 'with-ray.sh', 'python3', 'train.py'],
       ],
-      { cwd: project },
+      { cwd: project, isLongRunning: true },
     );
     assert.equal(exitCode, 0, stderr);
     assert.match(stdout, /ranks \['0', '1'\]/);

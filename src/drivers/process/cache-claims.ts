@@ -27,9 +27,11 @@ type CacheUser = Pick<
 >;
 
 const copyMsMax = 10 * 60_000;
-/** Fails if the files need more than `$1` KiB, or if one is written meanwhile. Lock files are empty. */
+/** Many programs write to their cache only while they start. */
+const copyTriesMax = 2;
+/** Fails if the files need more than `$1` KiB, or if they change meanwhile. Lock files are empty. */
 const copyScript = `touch /tmp/start && test "$(du -sk /source | cut -f1)" -le "$1" &&
-  cp -a --reflink=auto /source/. /copy && test -z "$(find /source -type f -size +0 -newer /tmp/start)"`;
+  cp -a --reflink=auto /source/. /copy && test -z "$(find /source ! -empty -newer /tmp/start)"`;
 
 export class CacheClaims {
   readonly #volumes: Volumes;
@@ -59,7 +61,8 @@ export class CacheClaims {
     this.#claims.set(attempt, { group, names: chosen.map(({ name }) => name) });
     // If the copy fails, the attempt only has to download more.
     for (const { name, first } of chosen)
-      if (name !== first) await succeeds(this.#copy(first, name));
+      for (let tries = 0; name !== first && tries < copyTriesMax; tries++)
+        if (await succeeds(this.#copy(first, name))) break;
     return Object.fromEntries(chosen.map(({ path, name }) => [path, name]));
   }
 
