@@ -98,6 +98,7 @@ export function nixosModule(interfaces: readonly string[], ports: readonly strin
   );
   return `{ pkgs, ... }: {
   programs.nix-ld.enable = true;
+  environment.pathsToLink = [ "/libexec" ];
   environment.systemPackages = with pkgs; [ ${[...packages].join(' ')} ];
 ${rules.join('')}  systemd.units."muster.service" = {
     text = builtins.readFile ./muster.service;

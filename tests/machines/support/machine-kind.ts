@@ -23,10 +23,12 @@ export const helperPackages = [
   'bubblewrap',
   'iproute2',
   'nftables',
+  'openssh-sftp-server',
   'restic',
   'rsync',
   'runc',
   'slirp4netns',
+  'sshfs',
   'tini',
 ];
 
