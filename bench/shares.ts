@@ -8,12 +8,12 @@ import { ensurePackages } from '../tests/setup/prepare.js';
 import { median, spread } from './support/median.ts';
 import { record } from './support/results.ts';
 
-const mebibytes = 192;
+const mebibytes = 128;
 const rounds = 3;
 
 const commands = {
   'Sequential reads': 'dd if=large of=/dev/null bs=1M status=none',
-  'Sequential writes': 'dd if=/dev/zero of=written bs=1M count=64 status=none; rm written',
+  'Sequential writes': 'dd if=/dev/zero of=written bs=1M count=32 status=none; rm written',
   'The start of a Python environment': 'env/bin/python -c pass',
 };
 

@@ -4,14 +4,17 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { readFile, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { tunnelProtocol } from '../../src/gateway/proxy/tunnels.ts';
+import { readHead } from '../../src/lib/net/read-head.ts';
 import { descendants, readProcessTable } from '../../src/lib/system/process-table.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
 import { makeImage } from '../support/images.ts';
-import { until } from '../support/until.ts';
+import { timeoutMs, until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
 import { type ServedShare, serveShare, shareOwner, skipReason } from './support/served-share.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
+import { Tunnel } from './support/tunnel.ts';
 
 const processesOf = ({ machine }: MusterNode, pattern: RegExp) =>
   machine.processes().filter(({ commandLine }) => pattern.test(commandLine));
@@ -76,6 +79,20 @@ describe('served shares', { skip: skipReason }, () => {
     await lab.nas.expect('shares', 'create', models, '--as', 'models', '--serve');
     assert.equal(await run('models:/m', 'ls /m; ! cat /m/link/secret'), 'link\n');
     assert.match(await refusal('models/link:/m', 'cat /m/secret'), /not available to tasks/);
+  });
+
+  test('the certificate of a trusted node opens no tunnel without a ticket', async () => {
+    const address = (await lab.nas.nodes()).find(({ name }) => name === 'nas')?.address ?? '';
+    const tunnel = await Tunnel.open(lab.rig.machine, address, 443);
+    for (const guess of ['lab', '0'.repeat(32)]) {
+      const socket = await tunnel.connect({
+        ...lab.rig.tlsCredentials('gateway'),
+        ALPNProtocols: [tunnelProtocol],
+      });
+      assert.equal(socket.alpnProtocol, tunnelProtocol);
+      socket.write(`share ${guess}\n`);
+      assert.equal(await readHead(socket, '\n', 100, timeoutMs), null);
+    }
   });
 
   test('a Python environment in the share starts', async () => {

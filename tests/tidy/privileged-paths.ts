@@ -25,7 +25,7 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/drivers/mounts/mount-stage.ts':
     'creates mount points in a directory that only root can write',
   'src/drivers/mounts/share-sandbox.ts': 'creates sockets in a directory that only root can write',
-  'src/drivers/mounts/remote-mounts.ts': 'opens /dev/fuse, and files in /proc and /sys',
+  'src/drivers/mounts/remote-mounts.ts': 'opens /dev/fuse',
   'src/drivers/volumes/freezer.ts': 'uses /proc, cgroups and a list that only the driver can write',
   'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
   'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",

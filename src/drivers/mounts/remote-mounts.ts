@@ -6,7 +6,6 @@
  * accesses such a mount, not even with stat(2).
  */
 import { openSync } from 'node:fs';
-import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -122,18 +121,10 @@ export async function mountRemoteShares(launch: Launch, id: number, pid?: number
           'check that this node can reach the gateway port of that node, and see the logs of both',
       });
     }
-    await succeeds(raiseReadAhead(path));
     binds.push({ source: path, target, isReadOnly, isFile, kind: 'remote' } as const);
   }
   if (pid !== undefined) await stage.showTo(pid);
   return binds;
-}
-
-/** The default of 128 KiB leaves the tunnel idle for most of each round trip. /sys may be read-only. */
-async function raiseReadAhead(path: string): Promise<void> {
-  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n');
-  const device = lines.map((line) => line.split(' ')).find((fields) => fields[4] === path)?.[2];
-  await writeFile(`/sys/class/bdi/${device}/read_ahead_kb`, '1024');
 }
 
 /** Sends a request that no cache can answer. During an outage, it waits like any other. */
