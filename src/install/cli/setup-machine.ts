@@ -52,7 +52,14 @@ export async function packageChanges(
   const isInstalled = (program: string) =>
     (program === 'keepalived' && !hasVirtualIp) || hasProgram(program, PATH);
   const manager = packageManagers.find(({ program }) => findProgram(program, PATH));
-  const packages = missingPackages(manager, isInstalled);
+  // A running node finds a new sftp-server. The Debian package cannot recommend it without pulling in an SSH
+  // server, and cannot install it while dpkg holds its lock.
+  const neededAtStart = () =>
+    missingPackages(manager, (program) => program === 'sftp-server' || isInstalled(program));
+  const needed = neededAtStart();
+  const packages = cli.env['DPKG_MAINTSCRIPT_NAME']
+    ? needed
+    : missingPackages(manager, isInstalled);
   if (packages.length === 0) return [];
   if (manager === undefined) {
     await cli.note(
@@ -91,7 +98,7 @@ export async function packageChanges(
   return [
     {
       description: `install with ${program}: ${packages.join(' ')}`,
-      needsRestart: () => missingPackages(manager, isInstalled).length < packages.length,
+      needsRestart: () => neededAtStart().length < needed.length,
       apply,
     },
   ];
