@@ -25,7 +25,9 @@ import {
   type ElementMarks,
   indexOf,
   isEnding,
+  isSkipped,
   newProgress,
+  positionOfIndex,
 } from '../model/array.ts';
 
 /** Key of the only document in `group-numbers`, which holds the last array number issued. */
@@ -50,6 +52,7 @@ export class JobArrays implements Reconciler {
   readonly #notifications: EndNotifier | undefined;
   // The stored collections keep the names that earlier releases gave them.
   readonly #arrays = new Collection<ArrayRecord>('groups');
+  readonly #byKey = this.#arrays.index(({ owner, key }) => `${owner} ${key}`);
   readonly #progress = new Collection<ArrayProgress>('group-progress');
   /**
    * Bitmaps of the failed, cancelled and retried elements, keyed by array id and block number, such
@@ -91,6 +94,11 @@ export class JobArrays implements Reconciler {
     return this.#arrays.get(id);
   }
 
+  /** Finds an array by the idempotency key of its submission. */
+  withKey(owner: string, key: string): ArrayRecord | undefined {
+    return this.#byKey(`${owner} ${key}`);
+  }
+
   progressOf({ id, createdAt }: ArrayRecord): ArrayProgress {
     return this.#progress.get(id) ?? newProgress(createdAt);
   }
@@ -121,6 +129,21 @@ export class JobArrays implements Reconciler {
   async save(array: ArrayRecord, commit: AuditedCommit): Promise<void> {
     await commit.commit(this.#store, [], [this.#arrays.put(array.id, array)]);
     this.#markDue(array);
+  }
+
+  /** Cancels single elements, whether or not they have a task. Unknown indexes are ignored. */
+  async skip(array: ArrayRecord, indexes: readonly number[], commit: AuditedCommit): Promise<void> {
+    const added = [...new Set(indexes)].filter((index) => {
+      const position = positionOfIndex(array, index);
+      return (
+        position < array.count && indexOf(array, position) === index && !isSkipped(array, index)
+      );
+    });
+    const skipped = [...(array.skipped ?? []), ...added];
+    await this.save(
+      { ...array, skipped, listBytes: array.listBytes + added.join().length },
+      commit,
+    );
   }
 
   #markDue({ id }: ArrayRecord): void {
@@ -216,6 +239,11 @@ export class JobArrays implements Reconciler {
       // Cancelling one rank cancels a whole multi-node job.
       for (const { record } of array.spec.nodes === undefined ? active : active.slice(0, 1)) {
         if (record.cancelReason === null) out.stop.push({ taskId: record.id, reason });
+      }
+    } else if (array.skipped) {
+      for (const { record } of active) {
+        if (record.cancelReason === null && isSkipped(array, record.group?.index ?? -1))
+          out.stop.push({ taskId: record.id, reason: 'the element was cancelled' });
       }
     }
     const placed = active.filter(({ isPlaced }) => isPlaced).length;

@@ -188,7 +188,13 @@ export class ArrayOperations {
       if (changes.resources) checkFields(spec, request);
       this.#deps.admission.check(['restart'], spec, request);
       this.#deps.queue.checkPolicies(spec, array.owner);
-      const retried = { ...array, spec, cancelReason: null, repeats: array.repeats + 1 };
+      const retried = {
+        ...array,
+        spec,
+        cancelReason: null,
+        skipped: [],
+        repeats: array.repeats + 1,
+      };
       await this.#deps.arrays.save(retried, commit);
       return this.#view(this.#find(id));
     },

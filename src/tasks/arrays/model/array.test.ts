@@ -146,3 +146,17 @@ test('fail-fast ends an array at the first failure, and a retry resumes it', () 
   assert.deepEqual(harness.start(), [0, 1]);
   assert.equal(harness.progress.endedAt, null);
 });
+
+test('skipped elements count as cancelled and take no slot', () => {
+  const turn = new ArrayTurn(
+    array({ count: 5, maxRunning: 2, skipped: [0, 2, 4] }),
+    newProgress(0),
+    () => undefined,
+  );
+  const idle = { placed: 0, waiting: 0 };
+  assert.deepEqual(turn.start(idle, 1), [1, 3]);
+  for (const index of [1, 3]) turn.end(index, { state: 'completed', attempt: 1, reason: null });
+  assert.deepEqual(turn.start(idle, 1), []);
+  turn.settle(7);
+  assert.partialDeepStrictEqual(turn.progress, { done: 2, cancelled: 3, endedAt: 7 });
+});

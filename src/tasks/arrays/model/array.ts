@@ -34,7 +34,7 @@ export interface ArrayRecord extends Owned {
   readonly items: readonly ArrayItem[] | null;
   /** The command is `[SHELL, '-c', SCRIPT]`, and the values of the items are passed to the script as data. */
   readonly isShell?: boolean;
-  /** Size of `items` or `indexes` as JSON. */
+  /** Size of `items` or `indexes` as JSON. It includes `skipped`. */
   readonly listBytes: number;
   /** Maximum number of concurrent tasks, or null for no limit. */
   readonly maxRunning: number | null;
@@ -42,6 +42,8 @@ export interface ArrayRecord extends Owned {
   readonly failFast: boolean;
   /** Human-readable reason for the cancellation, or null if the array was not cancelled. */
   readonly cancelReason: string | null;
+  /** Indexes of elements that were cancelled individually, possibly before they had a task. */
+  readonly skipped?: readonly number[];
   /** Number of times that a retry of the failed and cancelled elements was requested. */
   readonly repeats: number;
   /** Idempotency key of the submission, or null if it had none. */
@@ -157,6 +159,15 @@ export function elementSpec(array: ArrayTemplate, position: number): TaskSpec {
   return specOf(array.spec, array.items?.[position], indexOf(array, position), array.isShell);
 }
 
+const skippedSets = new WeakMap<readonly number[], ReadonlySet<number>>();
+
+export function isSkipped({ skipped }: ArrayRecord, index: number): boolean {
+  if (skipped === undefined) return false;
+  const set = skippedSets.get(skipped) ?? new Set(skipped);
+  skippedSets.set(skipped, set);
+  return set.has(index);
+}
+
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
 
 /**
@@ -226,8 +237,24 @@ export class ArrayTurn {
     const allowed = (max ?? Number.POSITIVE_INFINITY) - placed - waiting;
     const { again, next } = this.progress;
     const requested = grant(Math.max(0, Math.min(capacity, allowed, again + count - next)));
-    const repeated = this.#takeRetries(Math.min(requested, again));
-    const fresh = requested - repeated.length;
+    const started: number[] = [];
+    while (started.length < requested) {
+      const positions = this.#take(requested - started.length);
+      if (positions.length === 0) break;
+      for (const position of positions) {
+        if (isSkipped(this.#array, indexOf(this.#array, position))) {
+          this.#markUnfinished(position);
+          this.progress = { ...this.progress, cancelled: this.progress.cancelled + 1 };
+        } else started.push(position);
+      }
+    }
+    return started;
+  }
+
+  #take(countMax: number): readonly number[] {
+    const { again, next } = this.progress;
+    const repeated = this.#takeRetries(Math.min(countMax, again));
+    const fresh = Math.min(countMax - repeated.length, this.#array.count - next);
     this.progress = { ...this.progress, again: again - repeated.length, next: next + fresh };
     return [...repeated, ...Array.from({ length: fresh }, (_, index) => next + index)];
   }
@@ -278,7 +305,8 @@ export class ArrayTurn {
   end(index: number, { state, attempt, reason }: EndedElement): number {
     const position = positionOfIndex(this.#array, index);
     const { done, failed, cancelled, ended } = this.progress;
-    const isFirst = awaitsDependencies(this.#array, this.progress);
+    const isFirst =
+      awaitsDependencies(this.#array, this.progress) && !isSkipped(this.#array, index);
     const counted = {
       ...this.progress,
       ended: ended + 1,
@@ -286,10 +314,7 @@ export class ArrayTurn {
     };
     if (state === 'completed') this.progress = { ...counted, done: done + 1 };
     else {
-      const block = Math.floor(position / elementsPerBlock);
-      const marks = this.#marks(block);
-      const unfinished = withBit(marks.unfinished, position % elementsPerBlock, true);
-      this.marks.set(block, { ...marks, unfinished });
+      this.#markUnfinished(position);
       const isCancelled = state === 'cancelled';
       this.progress = isCancelled
         ? { ...counted, cancelled: cancelled + 1 }
@@ -309,6 +334,13 @@ export class ArrayTurn {
     const isAllStarted = next === this.#array.count && again === 0;
     if (!isAllStarted && !isEnding(this.#array, this.progress)) return;
     this.progress = { ...this.progress, endedAt: at };
+  }
+
+  #markUnfinished(position: number): void {
+    const block = Math.floor(position / elementsPerBlock);
+    const marks = this.#marks(block);
+    const unfinished = withBit(marks.unfinished, position % elementsPerBlock, true);
+    this.marks.set(block, { ...marks, unfinished });
   }
 
   #marks(block: number): ElementMarks {
