@@ -10,6 +10,7 @@ import type { ActiveTask } from './active-task.ts';
 /** Whether a dependency's final state is the outcome that the dependent task requires. */
 function isSatisfied(required: DependencyCondition, state: TaskState): boolean {
   if (required === 'any') return true;
+  if (required === 'not_ok') return state !== 'completed';
   return required === 'ok' ? state === 'completed' : state === 'failed' || state === 'timeout';
 }
 

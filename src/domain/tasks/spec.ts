@@ -480,12 +480,12 @@ export const TaskSpec = Type.Object(
       }),
       after: Type.Record(
         Type.String({ pattern: '^[^\\u0000]+$', maxLength: taskLimits.taskNameLengthMax }),
-        Type.Enum(['ok', 'any', 'failed']),
+        Type.Enum(['ok', 'any', 'failed', 'not_ok']),
         {
           maxProperties: taskLimits.batchTasksMax,
           description:
             'tasks and job arrays to wait for, by id or by name within one submission, each with its required outcome; ' +
-            'the task is cancelled if one has a different outcome',
+            'the task is cancelled if one has a different outcome; `not_ok` is `failed` or cancelled',
         },
       ),
       sync: Type.Object(archiveFields, {

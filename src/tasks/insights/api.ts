@@ -24,7 +24,7 @@ const GraphNode = namedObject('TaskGraphNode', {
   kind: Type.Enum(['task', 'job_array']),
   name: nullable(Type.String()),
   state: Type.Enum([...taskStates]),
-  after: Type.Record(Type.String(), Type.Enum(['ok', 'any', 'failed']), {
+  after: Type.Record(Type.String(), Type.Enum(['ok', 'any', 'failed', 'not_ok']), {
     description: 'the required outcome of each dependency, by id',
   }),
 });
