@@ -11,6 +11,7 @@ import { network } from './cluster/discovery/api.ts';
 import { joining } from './cluster/enrolment/api.ts';
 import { memberSearch, members } from './cluster/gossip/api.ts';
 import { ca } from './cluster/pki/api.ts';
+import { slurm } from './compat/slurm/api.ts';
 import { controllers, promotion } from './controllers/api.ts';
 import { backups, recoveryKey } from './controllers/backups/api.ts';
 import { host, state } from './daemon/api.ts';
@@ -89,6 +90,7 @@ export const apiResources = {
   state,
   tasks,
   timeouts,
+  slurm,
   upgrades,
   users,
   volumes,

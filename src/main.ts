@@ -47,6 +47,12 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   },
   __backup: () => import('./controllers/backups/main.ts'),
   __command: () => import('./web/command-process/main.ts'),
+  __slurm: async () => {
+    const { runSlurmCommand } = await import('./compat/slurm/cli/program.ts');
+    const { currentProcessContext } = await import('./cli/environment.ts');
+    // oxlint-disable-next-line eslint/no-restricted-properties -- a command may leave handles open
+    process.exit(await runSlurmCommand(process.argv.slice(3), currentProcessContext(null)));
+  },
   __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {
     const { runMemory } = await import('./memory/main.ts');

@@ -49,6 +49,10 @@ const files = {
   'compose.yaml': `services: { app: { image: '127.0.0.1:9/app', command: ${canary} } }`,
 };
 await create(owner, 'projects', { name: 'shop', files });
+await create(owner, 'slurm/jobs', {
+  spec: { ...waiting, env: { MUSTER_SLURM_COMMENT: canary } },
+  ...{ user: 'ann', host: 'h', paths: [], idempotency_key: 'a' },
+});
 // The operations that query a node would wait for this one to respond.
 worker.disconnect();
 const schedule = await create(owner, 'schedules', { spec, cron: '0 0 1 1 *' });
@@ -102,6 +106,7 @@ test("no operation reveals an account's specs or output to another account", asy
     `tasks/${task}/logs`,
     `arrays/${array}/results`,
     'schedules',
+    'slurm/jobs',
     'services/web',
     'events',
   ];

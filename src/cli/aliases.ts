@@ -23,7 +23,7 @@ export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
   ],
   system: [
     ...['restart', 'leave', 'upgrade', 'signing-key', 'uninstall', 'daemon', 'config', 'lend'],
-    ...['shares', 'lab', 'clusters', 'logout', 'completion', 'mcp', 'version'],
+    ...['shares', 'lab', 'clusters', 'logout', 'completion', 'mcp', 'slurm', 'version'],
   ],
 };
 

@@ -53,7 +53,7 @@ const signals = ['SIGINT', 'SIGTERM'] as const;
 const cleanUpMsMax = 2000;
 
 /** Returns the context of the current process. */
-export function currentProcessContext(daemonCode: DaemonCode): CliContext {
+export function currentProcessContext(daemonCode: DaemonCode | null): CliContext {
   const stdout = directOutput('stdout', 1);
   const stderr = directOutput('stderr', 2);
   return { env: process.env, stdout, stderr, remoteCaller: null, daemonCode };

@@ -29,7 +29,7 @@ export const equivalentCommands = table(`
   sinfo: muster nodes
   srun: muster run
   salloc: muster run -it
-  sbatch: muster run --detach
+  sbatch: muster run --detach, or sbatch itself after muster slurm install
   scp rsync: muster cp
 `);
 

@@ -39,6 +39,7 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
     () => import('../daemon/cli/commands.ts'),
   ],
   ['lend shares', () => import('../nodes/lending/cli/commands.ts')],
+  ['slurm', () => import('../compat/slurm/cli/commands.ts')],
   ['completion mcp version', () => import('./help-commands.ts')],
   ['admin system', async () => ({ define: defineGroups })],
 ];

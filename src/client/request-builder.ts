@@ -27,6 +27,8 @@ export interface BuiltApiRequest {
 }
 
 const idempotentRoutes: ReadonlySet<Route> = new Set([
+  'POST /slurm/jobs',
+  'POST /slurm/jobs/:id/cancel',
   'POST /secrets',
   'POST /services',
   'POST /projects/plan',

@@ -25,6 +25,7 @@ export type Subprocess =
   | '__upgrade'
   | '__backup'
   | '__command'
+  | '__slurm'
   | '__gateway'
   | '__memory';
 

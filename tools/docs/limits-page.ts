@@ -3,6 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { accountLimits } from '../../src/accounts/limits.ts';
 import { serfLimits, swimLimits, wireLimits } from '../../src/cluster/gossip/model/wire/limits.ts';
+import { slurmLimits } from '../../src/compat/slurm/limits.ts';
 import { clusterLimits } from '../../src/domain/cluster/limits.ts';
 import { memoryLimits } from '../../src/domain/memory/limits.ts';
 import { driverLimits } from '../../src/domain/runtimes/limits.ts';
@@ -35,6 +36,7 @@ const sections: readonly Section[] = [
     values: clusterLimits,
   },
   { title: 'Tasks', source: 'src/domain/tasks/limits.ts', values: taskLimits },
+  { title: 'Slurm’s commands', source: 'src/compat/slurm/limits.ts', values: slurmLimits },
   { title: 'Policies', source: 'src/policy/limits.ts', values: policyLimits },
   { title: 'Pools', source: 'src/pools/limits.ts', values: poolLimits },
   { title: 'Drivers and images', source: 'src/domain/runtimes/limits.ts', values: driverLimits },

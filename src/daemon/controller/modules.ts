@@ -10,6 +10,7 @@ import {
 } from '../../cluster/enrolment/controller-module.ts';
 import { type GossipAdapters, gossipModule } from '../../cluster/gossip/controller-module.ts';
 import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
+import { slurmModule } from '../../compat/slurm/controller-module.ts';
 import {
   type BackupsAdapters,
   backupsModule,
@@ -453,6 +454,12 @@ export function createControllerModules(
     scheduler,
     tasks,
     timeouts: timeoutsModule(context, { links, ...scheduling() }),
+    slurm: slurmModule(context, {
+      ...scheduling(),
+      nodeDirectory,
+      arrays: arrays.arrays,
+      arrayOperations: arrays.operations,
+    }),
     taskInsights: taskInsightsModule({
       queue,
       arrays: taskCreators.arrays,

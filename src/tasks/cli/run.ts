@@ -2,6 +2,7 @@
 
 import { type Cli, commandName } from '../../cli/cli.ts';
 import type { SubmitOptions } from '../../client/client.ts';
+import { rejectBatchScript } from '../../compat/slurm/cli/batch-script.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
@@ -39,6 +40,7 @@ export async function run(
   options: RunOptions & { readonly dryRun?: boolean },
 ): Promise<number> {
   requireCommand(command, options);
+  if (cli.remoteCaller === null) rejectBatchScript(command);
   const isSchedule =
     options.every !== undefined && !(options.nodes ?? options.array ?? options.each);
   if (options.dryRun && !isSchedule) {

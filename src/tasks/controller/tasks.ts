@@ -116,6 +116,12 @@ export class TaskOperations {
     return { ...this.view(task), ...this.policyWarnings(caller, [spec]) };
   }
 
+  /** Returns the id that `submit` gives the caller's task with this idempotency key. */
+  idFor(caller: AuthenticatedCaller, key: string): string {
+    const owner = ownerOf({ caller });
+    return idsOfKey(owner, key, this.#deps.identities.heldSince(owner) ?? 0, 1)[0] ?? '';
+  }
+
   /** Returns the `policy_warnings` field for specs that the caller has submitted. */
   policyWarnings(caller: AuthenticatedCaller, specs: readonly TaskSpec[]) {
     const stored = specs.map((spec) => this.#deps.admission.withDefaults(spec, { caller }));
@@ -579,6 +585,15 @@ export function timeOf(text: string): number {
   });
 }
 
+function idsOfKey(owner: string, key: string, since: number, count: number): readonly string[] {
+  return derivedTaskIds(
+    createHash('sha256')
+      .update(JSON.stringify([owner, key, since]))
+      .digest(),
+    count,
+  );
+}
+
 /** Admits all specs of a submission. */
 type AdmitAll = (skipped: readonly OptionalStage[]) => readonly AdmittedSpec[];
 
@@ -612,12 +627,9 @@ class SubmitOnce {
    * @param since When the owner got its name, to distinguish it from earlier holders.
    */
   async submit(key: string, since: number, submission: Submission): Promise<readonly TaskRecord[]> {
-    const hash = createHash('sha256')
-      .update(JSON.stringify([submission.owner, key, since]))
-      .digest();
     // Derive one more id than there are specs. If a task with that id exists, the key was used
     // before for a larger submission.
-    const ids = derivedTaskIds(hash, submission.count + 1);
+    const ids = idsOfKey(submission.owner, key, since, submission.count + 1);
     const [first = ''] = ids;
     for (;;) {
       const other = this.#inFlight.get(first);

@@ -1,0 +1,139 @@
+/** Builds and submits the job of `sbatch` or `srun`. */
+import { existsSync, readlinkSync, realpathSync } from 'node:fs';
+import { hostname } from 'node:os';
+import { basename, dirname, join, resolve } from 'node:path';
+import type { Cli } from '../../../cli/cli.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { printable } from '../../../lib/printable.ts';
+import { allocationOf, definedVariables, exportedVariables } from '../model/allocation.ts';
+import type { JobPath } from '../model/mounts.ts';
+import type { Options } from '../model/options.ts';
+import { invalid } from '../model/values.ts';
+import { defaultAccount, loginName, usage } from './command.ts';
+import jobScript from './job.sh' with { type: 'text' };
+import redirectScript from './redirect.sh' with { type: 'text' };
+import signalScript from './signal.sh' with { type: 'text' };
+import srunScript from './srun.sh' with { type: 'text' };
+
+export const jobOptions = `job-name/J= chdir/D= input/i= output/o= error/e= open-mode= export= time/t= begin/b= signal=
+  dependency/d= nodes/N= ntasks/n= ntasks-per-node= cpus-per-task/c= cpus-per-gpu= mem= mem-per-cpu= mem-per-gpu= tmp=
+  gres= gpus/G= gpus-per-node= gpus-per-task= exclusive partition/p= constraint/C= nodelist/w= exclude/x=
+  account/A= comment= wckey= quiet/Q`;
+
+interface Job {
+  readonly name: string;
+  readonly script: string;
+  readonly args: readonly string[];
+  readonly variables: Options;
+  readonly fields?: Partial<TaskSpec>;
+}
+
+/** Every job stores the scripts, so they are sent without comments and indentation. */
+const compact = (script: string) => script.replace(/^\s*(#.*\n)?/gm, '');
+
+export async function submit(cli: Cli, program: string, options: Options, job: Job) {
+  const { array, dependency, 'open-mode': openMode, 'job-name': name = job.name } = options;
+  const allocation = usage(() => {
+    if (!/^(append|truncate)$/.test(openMode ?? 'append'))
+      throw invalid('Invalid --open-mode specification');
+    return allocationOf(options, Date.now());
+  });
+  const directory = resolve(options['chdir'] ?? '.');
+  const exported = exportedVariables(options['export'] ?? 'ALL', cli.env);
+  const [user, host] = [loginName(cli), hostname()];
+  const env = definedVariables({
+    ...exported,
+    ...allocation.env,
+    ...job.variables,
+    SLURM_CLUSTER_NAME: 'muster',
+    SLURM_JOB_NAME: name,
+    SLURM_JOB_USER: user,
+    SLURM_JOB_UID: process.getuid?.(),
+    SLURM_JOB_GID: process.getgid?.(),
+    SLURM_JOB_ACCOUNT: options['account'] ?? defaultAccount,
+    SLURM_JOB_DEPENDENCY: dependency,
+    SLURM_OPEN_MODE: openMode?.charAt(0),
+    SLURM_SUBMIT_DIR: process.cwd(),
+    SLURM_SUBMIT_HOST: host,
+    MUSTER_SLURM_COMMENT: options['comment'],
+    MUSTER_SLURM_DIRECTORY: directory,
+    MUSTER_SLURM_UMASK: process.umask(0o077).toString(8),
+    MUSTER_SLURM_SCRIPT: job.script,
+    MUSTER_SLURM_JOB: compact(jobScript),
+    MUSTER_SLURM_REDIRECT: compact(redirectScript),
+    MUSTER_SLURM_SIGNAL: compact(signalScript),
+    MUSTER_SLURM_SRUN: compact(srunScript),
+  });
+  const python = exported['PATH']
+    ?.split(':')
+    .find((entry) => entry.startsWith('/') && existsSync(join(entry, 'python3')));
+  const client = await cli.client();
+  const submitted = await client.request('POST /slurm/jobs', {
+    spec: {
+      ...allocation,
+      ...job.fields,
+      name: name.slice(0, taskLimits.taskNameLengthMax),
+      command: ['/bin/sh', '-c', 'eval "$MUSTER_SLURM_JOB"', program, ...job.args],
+      isolation: 'sandbox',
+      env,
+    },
+    paths: [
+      ...jobPaths('write', [
+        directory,
+        ...[options['output'], options['error']].map((file) => parentOf(directory, file)),
+      ]),
+      ...jobPaths('read', [
+        parentOf(directory, options['input']),
+        ...environmentsOf(exported),
+        ...(cli.env['MUSTER_SLURM_PATHS']?.split(':') ?? []),
+      ]),
+      ...jobPaths('optional', [exported['HOME'], process.cwd(), python]),
+    ],
+    ...{ user, host, array, dependency, exclusive: 'exclusive' in options },
+    idempotency_key: crypto.randomUUID(),
+  });
+  const warnings = [...submitted.warnings];
+  if (python && submitted.invisible_paths.includes(resolve(python)))
+    warnings.push(`${python} is not shared, so python3 in the job is that of the node`);
+  for (const warning of warnings) await cli.note(`${program}: warning: ${printable(warning)}`);
+  return submitted;
+}
+
+/** Returns the directory of a file name pattern, up to its first placeholder. */
+function parentOf(directory: string, pattern: string | undefined): string | undefined {
+  if (pattern === undefined || /^\/dev\/(null|stdout|stderr)$/.test(pattern)) return undefined;
+  return dirname(resolve(directory, pattern.replace(/%.*/s, '%')));
+}
+
+/** Returns the active environments, and the installation to which a virtual environment links. */
+function environmentsOf({ VIRTUAL_ENV: virtual, CONDA_PREFIX: conda }: Options) {
+  if (!virtual) return [conda];
+  const bin = resolve(virtual, 'bin');
+  const interpreters = ['python', 'python3'].flatMap((name) => {
+    try {
+      return [resolve(bin, readlinkSync(join(bin, name))), realpathSync(join(bin, name))];
+    } catch {
+      // The environment has its own copy.
+      return [];
+    }
+  });
+  return [conda, virtual, ...interpreters.map((path) => dirname(dirname(path)))];
+}
+
+/** A job takes these from its node. job.sh checks that an environment in them exists. */
+const installedSoftware = /^\/(usr|bin|opt|nix|gnu|run\/current-system|)(\/|$)/;
+
+function jobPaths(
+  need: JobPath['need'],
+  paths: readonly (string | undefined)[],
+): readonly JobPath[] {
+  return [...new Set(paths.flatMap((path) => (path ? resolve(path) : [])))]
+    .filter((path) => need === 'write' || !installedSoftware.test(path))
+    .map((path) => ({ path, real_path: realPathOf(path), need }));
+}
+
+/** The path need not exist, because an earlier job may create it. */
+function realPathOf(path: string): string {
+  return existsSync(path) ? realpathSync(path) : join(realPathOf(dirname(path)), basename(path));
+}

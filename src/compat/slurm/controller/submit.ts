@@ -1,0 +1,224 @@
+/** Completes the spec of a Slurm job, and submits it as the caller's task or job array. */
+
+import type { DependencyCondition, TaskSpec } from '../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { elementId } from '../../../lib/ids.ts';
+import { ownedBy } from '../../../lib/principals.ts';
+import type { Call } from '../../../platform/controller/module.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Input } from '../../../platform/http/api/endpoint.ts';
+import { pinned } from '../../../scheduler/placement/selector.ts';
+import { indexesOf, parseArraySelection } from '../../../tasks/arrays/model/index-ranges.ts';
+import type { slurm } from '../api.ts';
+import { slurmLimits } from '../limits.ts';
+import { definedVariables } from '../model/allocation.ts';
+import { planMounts } from '../model/mounts.ts';
+import { invalid, parseDependency, parseJobId } from '../model/values.ts';
+import type { SlurmDeps } from './deps.ts';
+
+type Submission = Input<(typeof slurm)['submit']>;
+
+/** The highest index that Slurm can be configured for. */
+const indexMax = 4_000_000;
+
+export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) {
+  const { numbers, tasks, queue, context } = deps;
+  const { caller } = call;
+  const array = input.array === undefined ? undefined : elementsOf(input.array);
+  const origin = submittingNode(deps, caller, input.host);
+  const { mounts, invisible, isLocal } = planMounts(
+    origin.shares,
+    input.paths,
+    caller.principal.actor,
+  );
+  // The request type is a read-only TaskSpec, and it is not modified.
+  const requested = input.spec as TaskSpec;
+  const connected = withNetwork(deps, caller, {
+    ...requested,
+    mounts,
+    ...(isLocal && { requirements: pinned(requested, origin.id) }),
+    ...(await dependenciesOf(deps, caller, input)),
+  });
+  const placed = input.exclusive ? onWholeNode(deps, caller, connected) : connected;
+  const job = await numbers.assign({
+    ...ownedBy(caller.principal),
+    createdAt: context.clock.wallNow(),
+    key: tasks.idFor(caller, input.idempotency_key),
+    span: array?.span ?? 1,
+    isArray: array !== undefined,
+    name: placed.name ?? '',
+    user: input.user,
+  });
+  const variables = {
+    ...array?.variables,
+    SLURM_JOB_ID: job.id,
+    SLURM_CPUS_ON_NODE: placed.resources?.cpus,
+  };
+  const spec = { ...placed, env: { ...placed.env, ...definedVariables(variables) } };
+  const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = array
+    ? await deps
+        .arrayOperations()
+        .endpoints.submit(
+          { ...array.fields, spec: { ...spec, fresh_sandbox: true }, idempotency_key: job.key },
+          call,
+        )
+    : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
+  const warnings = [...(work.policy_warnings ?? [])];
+  if (!spec.host_network)
+    warnings.push(
+      'the job cannot accept connections, as Dask workers must; that requires the operator role, or worker.host_network = "everyone" on the nodes',
+    );
+  return { id: job.id, work_id: work.id, invisible_paths: invisible, warnings };
+}
+
+function elementsOf(text: string) {
+  const selection = parseArraySelection(text);
+  const countMax = slurmLimits.slurmArrayElementsMax;
+  const refusal = invalid(
+    'Invalid job array specification',
+    `use a list such as 1,5-99:2%4, with at most ${countMax} indexes up to ${indexMax}`,
+  );
+  if (!selection) throw refusal;
+  const { count, first, step, indexes } = indexesOf(selection.ranges);
+  const last = indexes?.at(-1) ?? first + (count - 1) * step;
+  if (count > countMax || last > indexMax) throw refusal;
+  return {
+    span: (last - first) / step + 1,
+    fields: {
+      array: selection.ranges,
+      ...(selection.maxRunning && { max_running: selection.maxRunning }),
+    },
+    variables: {
+      SLURM_ARRAY_TASK_COUNT: count,
+      SLURM_ARRAY_TASK_MIN: first,
+      SLURM_ARRAY_TASK_MAX: last,
+      SLURM_ARRAY_TASK_STEP: step,
+    },
+  };
+}
+
+/** A false host name gains nothing, because the resulting mounts pass admission like any others. */
+function submittingNode(
+  { context, nodeDirectory, queue }: SlurmDeps,
+  { principal }: AuthenticatedCaller,
+  host: string,
+) {
+  const [node, other] = nodeDirectory
+    .list()
+    .filter(({ id, profile }) => {
+      if (principal.kind === 'local') return id === context.node().id;
+      if (principal.kind === 'forwarded') return id === principal.nodeId;
+      return profile?.hostname === host && !queue.dispatcher.node(id)?.isUntrusted;
+    })
+    .flatMap(({ id }) => queue.dispatcher.node(id) ?? []);
+  if (node && !other) return node;
+  throw new MusterError('UNSATISFIABLE', 'the job could not read the files of this machine', {
+    details: `${other ? 'more than one' : 'no'} worker has the host name ${JSON.stringify(host)}`,
+    suggestion: other
+      ? 'give each machine its own host name'
+      : 'submit on a node, or add this machine with: muster join',
+  });
+}
+
+/** Selects the host network, unless that leaves the caller fewer nodes. */
+function withNetwork(
+  { queue, admission }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+): TaskSpec {
+  const count = (one: TaskSpec) =>
+    queue.dispatcher.countCandidates(
+      admission.withDefaults(one, { caller }),
+      caller.principal.actor,
+    );
+  const [host, isolated] = [
+    { ...spec, host_network: true },
+    { ...spec, network: true },
+  ];
+  try {
+    admission.check(['access'], admission.withDefaults(host, { caller }), { caller });
+    queue.checkPolicies(host, caller.principal.actor);
+  } catch {
+    // The submission reports any cause other than the network.
+    return isolated;
+  }
+  return count(host) >= count(isolated) ? host : isolated;
+}
+
+/** A spec requests a fixed number of CPUs, so this selects the size of node that has the least work. */
+function onWholeNode(
+  { queue: { dispatcher } }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+): TaskSpec {
+  const waiting = dispatcher.waitingDemands();
+  const sizes = Map.groupBy(
+    dispatcher.nodesFor(spec, caller.principal.actor),
+    ({ capacity }) => capacity.milliCpus,
+  );
+  const loads = [...sizes].map(([milliCpus, nodes]) => {
+    const queued = waiting.reduce(
+      (sum, { demand, count }) => sum + (demand.resources.milliCpus === milliCpus ? count : 0),
+      0,
+    );
+    const busy = nodes.filter(
+      (node) => node.reserved.milliCpus > 0 || node.draining || node.closedReason !== null,
+    );
+    return { cpus: milliCpus / 1000, load: (queued + busy.length) / nodes.length };
+  });
+  const cpus = loads.sort((a, b) => a.load - b.load || b.cpus - a.cpus)[0]?.cpus;
+  if (cpus === undefined)
+    throw new MusterError('UNSATISFIABLE', 'Requested node configuration is not available', {
+      suggestion: 'for the reason, submit the job without --exclusive',
+    });
+  const node = `${spec.requirements?.node ?? ''} cpus=${cpus}`.trim();
+  return {
+    ...spec,
+    resources: { ...spec.resources, cpus },
+    requirements: { ...spec.requirements, node },
+  };
+}
+
+async function dependenciesOf(
+  { numbers, access, tasks }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  { dependency = '', spec, user }: Submission,
+) {
+  const find = numbers.finder();
+  const namesakes = () =>
+    numbers.all
+      .filter(
+        (job) =>
+          job.name === spec.name &&
+          job.user === user &&
+          access.owns(caller, job) &&
+          numbers.isActive(job),
+      )
+      .map((job) => numbers.arrayOf(job)?.id ?? job.key);
+  const workOf = async (text: string) => {
+    const { id, ranges } = parseJobId(text);
+    const job = find(id);
+    const array = job && numbers.arrayOf(job);
+    if (!job || (ranges && !array))
+      throw invalid(`Job dependency problem: there is no job ${text}`);
+    if (!array) return job.key;
+    if (!ranges && id === job.id) return array.id;
+    const index = ranges?.[0]?.first ?? array.first + (id - job.id) * array.step;
+    const task = await tasks.find(elementId(array.id, index)).catch(() => {
+      throw invalid(
+        `Job dependency problem: the element ${text} has not been queued`,
+        `depend on the whole job ${job.id}`,
+      );
+    });
+    return task.id;
+  };
+  const after: Record<string, DependencyCondition> = {};
+  for (const [text, condition] of parseDependency([...new Set(dependency.split(','))].join())) {
+    for (const id of text === 'singleton' ? namesakes() : [await workOf(text)]) {
+      if ((after[id] ?? 'any') === 'any') after[id] = condition;
+      else if (condition !== 'any' && condition !== after[id])
+        throw invalid(`Job dependency problem: ${text} cannot both succeed and fail`);
+    }
+  }
+  return Object.keys(after).length > 0 ? { after } : {};
+}
