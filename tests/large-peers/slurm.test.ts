@@ -1,15 +1,14 @@
 /** Runs a pool on a real Slurm cluster, as an unprivileged user. */
 import assert from 'node:assert/strict';
-import { randomBytes } from 'node:crypto';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
-import { hostname } from 'node:os';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { observe } from '../support/pools.ts';
 import { until } from '../support/until.ts';
 import { address, privateNetwork } from './support/private-network.ts';
+import { slurmVariables, startSlurm } from './support/slurm.ts';
 
-const network = await privateNetwork((at) => ({ SLURM_CONF: join(at, 'slurm.conf') }));
+const network = await privateNetwork(slurmVariables);
 const { directory, run, muster } = network;
 const { json, pool, submit, running, empty, nodeNames } = observe(network);
 after(async () => {
@@ -19,41 +18,9 @@ after(async () => {
   );
 });
 
-const [host] = hostname().split('.');
-const configuration = `ClusterName=test
-SlurmctldHost=${host}(${address})
-AuthInfo=socket=${directory}/munge.sock
-SlurmUser=root
-StateSaveLocation=${directory}/state
-SlurmdSpoolDir=${directory}/spool
-SlurmctldPidFile=${directory}/slurmctld.pid
-SlurmdPidFile=${directory}/slurmd.pid
-ProctrackType=proctrack/linuxproc
-TaskPlugin=task/none
-MpiDefault=none
-SelectType=select/cons_tres
-SelectTypeParameters=CR_Core
-SchedulerParameters=sched_min_interval=2,batch_sched_delay=0,sched_interval=1
-SlurmdParameters=config_overrides
-ReturnToService=2
-NodeName=${host} NodeAddr=${address} CPUs=8 RealMemory=8000
-PartitionName=batch Nodes=${host} MaxTime=120 State=UP
-`;
-
 test('Slurm and Muster start', async () => {
-  await writeFile(join(directory, 'slurm.conf'), configuration);
-  await writeFile(join(directory, 'munge.key'), randomBytes(1024), { mode: 0o600 });
-  for (const name of ['state', 'spool']) await mkdir(join(directory, name));
-  const files = ['key', 'pid', 'seed'].map((name) => `--${name}-file=${directory}/munge.${name}`);
-  const socket = `--socket=${directory}/munge.sock`;
-  network.serve('munged', 'munged', '--foreground', '--force', socket, ...files);
-  await network.ready('munged', async () => (await run('munge', '--no-input', socket)) !== '');
-  network.serve('slurmctld', 'slurmctld', '-D', '-i');
-  network.serve('slurmd', 'slurmd', '-D', '-N', host ?? '');
+  await startSlurm(network, { cpus: 8, partition: 'batch MaxTime=120' });
   await muster('up', '--detach', '--name', 'login', '--bind', address);
-  await network.ready('slurmd', async () =>
-    (await run('sinfo', '-h', '-o', '%T')).includes('idle'),
-  );
 });
 
 const add = (...args: readonly string[]) =>

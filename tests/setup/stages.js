@@ -303,6 +303,7 @@ export const stages = [
     name: 'large-peers',
     about: 'tests against programs that are large downloads or slow to start',
     tests: ['tests/large-peers'],
+    minutesMax: 40,
     startsMuster: true,
     wants: [
       // For slurm.test.ts.
@@ -310,6 +311,17 @@ export const stages = [
       'slurm-client',
       'slurmctld',
       'slurmd',
+      // For slurm-commands.test.ts.
+      'mariadb-client-core',
+      'mariadb-server-core',
+      'slurmdbd',
+      // For workflow-tools.test.ts.
+      'dask-jobqueue',
+      'openssh-sftp-server',
+      'parsl',
+      'snakemake',
+      'sshfs',
+      'submitit',
       // For kubernetes.test.ts.
       'busybox',
       'containerd',

@@ -36,6 +36,7 @@ export const systemPackages = /** @type {const} */ ({
   'containernetworking-plugins': '/usr/lib/cni/ptp',
   cosign: 'cosign',
   curl: 'curl',
+  'dask-jobqueue': 'dask',
   'dnsmasq-base': 'dnsmasq',
   'docker-compose': 'docker-compose',
   'docker.io': 'dockerd',
@@ -65,6 +66,8 @@ export const systemPackages = /** @type {const} */ ({
   // See `testKernel`.
   'linux-image-amd64': 'vmlinuz',
   'llama.cpp=*=cpu*': 'llama-server',
+  'mariadb-client-core': 'my_print_defaults',
+  'mariadb-server-core': 'mariadbd',
   'mesa-vulkan-drivers': '/usr/share/vulkan/icd.d',
   mlflow: 'mlflow',
   mmdebstrap: 'mmdebstrap',
@@ -76,6 +79,7 @@ export const systemPackages = /** @type {const} */ ({
   nginx: 'nginx',
   openssl: 'openssl',
   parallel: 'parallel',
+  parsl: 'process_worker_pool.py',
   pebble: 'pebble',
   pgbouncer: 'pgbouncer',
   'pocl-opencl-icd': '/usr/share/pocl',
@@ -111,6 +115,10 @@ export const systemPackages = /** @type {const} */ ({
   'slurm-client': 'sbatch',
   slurmctld: 'slurmctld',
   slurmd: 'slurmd',
+  slurmdbd: 'slurmdbd',
+  snakemake: 'snakemake',
+  // A module of conda-forge's Python.
+  submitit: 'submitit',
   'systemd-container': 'systemd-nspawn',
   tini: 'tini-static',
   'tinyproxy-bin': 'tinyproxy',
@@ -137,6 +145,7 @@ const pythonModules = new Set([
 export const condaPackages = new Set([
   'actionlint',
   'cosign',
+  'dask-jobqueue',
   'docker-compose',
   'garage',
   'grpcurl',
@@ -147,8 +156,10 @@ export const condaPackages = new Set([
   'kubernetes-server',
   'llama.cpp=*=cpu*',
   'mlflow',
+  'parsl',
   'powershell',
   'pytorch-cpu',
+  'submitit',
   'uv',
 ]);
 export const condaPrefix = fileURLToPath(
@@ -192,6 +203,7 @@ export function missingPackages(names) {
     if (name === 'rsyslog-gnutls') return !hasRsyslogTls();
     if (name === 'openssh-sftp-server') return !existsSync(systemPackages[name]);
     if (name === 'librust-native-tls-dev') return !hasCrate(systemPackages[name]);
+    if (name === 'submitit') return !hasPythonModule(name, join(condaPrefix, 'bin/python'));
     if (pythonModules.has(name)) return !hasPythonModule(systemPackages[name]);
     return name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]);
   });
@@ -204,10 +216,10 @@ function hasCrate(name) {
 }
 
 /** @param {string} name */
-function hasPythonModule(name) {
+function hasPythonModule(name, python = 'python3') {
   const program = `import importlib.util, sys; sys.exit(not importlib.util.find_spec("${name}"))`;
   const env = { ...process.env, PATH: systemPath() };
-  return spawnSync('python3', ['-c', program], { env }).status === 0;
+  return spawnSync(python, ['-c', program], { env }).status === 0;
 }
 
 /** The package contains no program, only a module in an architecture's library directory. */

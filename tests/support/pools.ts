@@ -39,13 +39,14 @@ export function observe({ muster }: Commands) {
 }
 
 /** Creates a directory that every user can write to, with Muster's executable in `bin/muster`. */
-export async function sharedDirectory(): Promise<string> {
+export async function sharedDirectory(build?: (bin: string) => void): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'pools-'));
   await chmod(directory, 0o1777);
   await mkdir(join(directory, 'bin'));
   const path = join(directory, 'bin', 'muster');
   const [program, ...args] = musterCommand;
-  if (builtExecutable !== undefined) await copyFile(builtExecutable, path);
+  if (build) build(join(directory, 'bin'));
+  else if (builtExecutable !== undefined) await copyFile(builtExecutable, path);
   else await promisify(execFile)(program, [...args, '__program', `linux-${process.arch}`, path]);
   return directory;
 }

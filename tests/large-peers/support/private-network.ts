@@ -11,8 +11,12 @@ import { until } from '../../support/until.ts';
 
 export const address = '10.27.2.2';
 
-export async function privateNetwork(variables: (directory: string) => Record<string, string>) {
-  const directory = await sharedDirectory();
+/** @param build Creates Muster's executable in a directory, for callers other than the test runner. */
+export async function privateNetwork(
+  variables: (directory: string) => Record<string, string>,
+  build?: (bin: string) => void,
+) {
+  const directory = await sharedDirectory(build);
   const home = join(directory, 'home');
   const env = { PATH: systemPath(), HOME: home, MUSTER_HOME: home, ...variables(directory) };
   const setUp = `ip link set lo up && ip address add ${address}/24 dev lo && ip route add default dev lo src ${address} && echo ready && exec cat`;

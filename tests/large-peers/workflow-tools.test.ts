@@ -1,0 +1,118 @@
+/** Runs unchanged workflow tools through Slurm's commands, on machines without a common file system. */
+import assert from 'node:assert/strict';
+import { mkdir, readdir, realpath, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import type { MusterNode } from '../e2e/support/muster-node.ts';
+import { type TestBed, untilOnline, useTestBed } from '../e2e/support/test-bed.ts';
+import { condaPrefix } from '../setup/system-packages.js';
+import { until } from '../support/until.ts';
+
+const tools = {
+  submitit: 'python use_submitit.py',
+  'dask-jobqueue': 'python use_dask.py',
+  Parsl: 'python use_parsl.py',
+  Snakemake: 'snakemake --slurm --jobs 2 --retries 1 --default-resources >&2 && cat squares',
+};
+const start = { env: { MUSTER_WORKER_CPUS: '4' } };
+const user = ['--reuid=4800', '--regid=4800', '--clear-groups'];
+
+describe('workflow tools', () => {
+  let bed: TestBed;
+  let login: MusterNode;
+  let home: string;
+  let env: Record<string, string>;
+
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    home = join(bed.directory, 'lab');
+    await mkdir(home);
+    [login] = await bed.cluster(['login', 'first', 'second'], start, async ({ name, machine }) => {
+      // Only this machine has the files.
+      if (name === 'login')
+        await machine.expect(
+          'mount',
+          '-t',
+          'tmpfs',
+          '-o',
+          'uid=4800,gid=4800,mode=755',
+          'tmpfs',
+          home,
+        );
+    });
+    const [bin, conda] = [join(bed.directory, 'bin'), await realpath(condaPrefix)];
+    await login.expect('nodes', 'drain', 'login');
+    await login.expect('slurm', 'install', bin);
+    await login.expect(
+      'shares',
+      'create',
+      home,
+      '--as',
+      'lab',
+      '--serve',
+      '--write',
+      '--no-locks',
+      '--user',
+      'key:lab',
+    );
+    // The tools count as installed on every machine.
+    for (const node of bed.nodes) await node.expect('shares', 'create', conda, '--as', 'tools');
+    const address = (await login.machine.expect('hostname', '-I')).split(' ')[0] ?? '';
+    env = {
+      ...{ HOME: home, USER: 'lab', CONDA_PREFIX: conda, LOGIN_ADDRESS: address, PYTHONPATH: '.' },
+      PATH: `${bin}:${conda}/bin:/usr/bin:/bin`,
+      MUSTER_SERVER: address,
+      MUSTER_API_KEY: (
+        await login.expect('keys', 'create', '--name', 'lab', '--role', 'operator', '--quiet')
+      ).trim(),
+    };
+  });
+
+  async function shell(cwd: string, script: string): Promise<string> {
+    const options = { cwd, env, isLongRunning: true };
+    const { exitCode, stdout, stderr } = await login.machine.execute(
+      'setpriv',
+      [...user, 'sh', '-ec', script],
+      options,
+    );
+    assert.equal(exitCode, 0, stdout + stderr);
+    return stdout;
+  }
+
+  for (const [name, command] of Object.entries(tools)) {
+    test(`${name} finishes although a worker loses power`, { timeout: 600_000 }, async () => {
+      await shell(home, `cp -r '${import.meta.dirname}/support/workflows' ${name}`);
+      const files = `/proc/${login.machine.firstPid}/root${home}/${name}`;
+      const output = shell(join(home, name), command);
+      const victim = await Promise.race([
+        output.then((text) => assert.fail(`${name} ended early: ${text}`)),
+        until('a job works', async () => {
+          const names = await readdir(files);
+          return bed.nodes.find((node) => names.includes(`started.${node.name}`));
+        }),
+      ]);
+      await bed.cutPower(victim);
+      try {
+        await writeFile(join(files, 'continue'), '');
+        assert.equal(await output, '0 1 4 9\n');
+      } finally {
+        await bed.powerOn(victim);
+        await victim.up(start);
+        await untilOnline(login, 3);
+      }
+      await until('the tool has left no job', async () => (await shell(home, 'squeue -h')) === '');
+    });
+  }
+
+  test('a workflow of 2,000 separate jobs completes', { timeout: 1_200_000 }, async () => {
+    const script = `mkdir many; cd many; unset CONDA_PREFIX
+      gate=$(sbatch --parsable --begin tomorrow --wrap true)
+      seq 2000 | xargs -P 2 -I @ sbatch -Q -J part -d afterany:$gate --wrap 'echo @'
+      squeue -h -n part | wc -l
+      scancel $gate
+      while [ -n "$(squeue -h)" ]; do sleep 5; done
+      sacct -nPX --name part -o jobid,state | sort -u | grep -c '^[0-9]*|COMPLETED$'
+      awk '{ sum += $1 } END { print sum }' slurm-*.out`;
+    assert.equal(await shell(home, script), '2000\n2000\n2001000\n');
+  });
+});
