@@ -27,6 +27,7 @@ export interface SandboxedCommand {
   /** Whether the input ends only after the command, because it comes from a peer that reads the output. */
   readonly endsBeforeInput?: boolean;
   readonly hasNetwork?: boolean;
+  readonly hostName?: string;
   readonly env?: Readonly<Record<string, string>>;
   /** Another exit status that counts as success, if every line of the error output matches. */
   readonly tolerated?: { readonly status: number; readonly lines: RegExp };
@@ -151,7 +152,14 @@ async function feed(
   stdin.end();
 }
 
-function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: SandboxedCommand) {
+function sandboxOf({
+  mounts,
+  setsOwners,
+  user,
+  hasNetwork,
+  hostName = 'muster',
+  env = {},
+}: SandboxedCommand) {
   const isRoot = process.getuid?.() === 0;
   const kept = setsOwners
     ? ['dac_override', 'chown', 'fowner', 'fsetid', 'setfcap']
@@ -171,9 +179,7 @@ function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: Sandboxed
       '--unshare-uts',
       ...(hasNetwork ? [] : ['--unshare-net']),
     ],
-    // Use a unique host name. restic considers a lock stale if it has the local host name and its pid
-    // does not exist, and each job has its own PID namespace.
-    ...['--hostname', crypto.randomUUID(), '--die-with-parent'],
+    ...['--hostname', hostName, '--die-with-parent'],
     ...['--dir', '/etc', ...shown.flatMap((it) => ['--ro-bind-try', it, it])],
     // A link in a hostile archive must not let the command change the owner of a device of the host.
     ...(setsOwners ? [] : ['--dev', '/dev']),

@@ -138,6 +138,32 @@ test('disappearing files and the lock of an interrupted run prevent neither a ba
   await run({ action: 'forget', ...common, keep: 1 });
 });
 
+test('in a bucket, only the node of an interrupted backup removes its lock', {
+  skip: noRestic || garageSkipReason,
+}, async (t) => {
+  const [node, other] = [await setUp(t), await setUp(t)];
+  const garage = await startGarage();
+  t.after(() => garage.stop());
+  const repository = {
+    kind: 's3',
+    location: `${garage.endpoint}/files/restic`,
+    password: 'pw',
+    ...{ access_key_id: garage.accessKeyId, secret_access_key: garage.secretAccessKey },
+    region: garage.region,
+  } as const;
+  const common = { name: 'data', repository, host: 'muster' };
+  const input = new PassThrough();
+  const interrupted = await node.jobs.run({ action: 'backup', ...common, has_input: true }, input);
+  // restic has its lock once it reads the input.
+  for (let count = 0; count < 8; count++)
+    if (!input.write(Buffer.alloc(1 << 20))) await once(input, 'drain');
+  interrupted.destroy();
+  await other.run({ action: 'backup', ...common, has_input: false });
+  await assert.rejects(other.run({ action: 'forget', ...common, keep: 1 }), { details: /locked/ });
+  await node.run({ action: 'backup', ...common, has_input: false });
+  await node.run({ action: 'forget', ...common, keep: 1 });
+});
+
 test('only its own node removes the mounts of a job', {
   skip: process.getuid?.() !== 0 && 'requires root',
 }, async (t) => {

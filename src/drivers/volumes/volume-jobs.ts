@@ -1,7 +1,8 @@
 /** Measures, exports, imports and backs up the volumes of this node. */
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import { fstatSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { hostname } from 'node:os';
+import { basename, dirname, join } from 'node:path';
 import { PassThrough, type Readable } from 'node:stream';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { type HostNetworkRule, hostNetworkRefusal } from '../../domain/runtimes/network-mode.ts';
@@ -189,6 +190,8 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     place: string,
     share: string | undefined,
   ): Promise<void> {
+    // The jobs that lock a repository take turns, so any lock of this node is that of an interrupted job.
+    using _ = await this.#deps.volumes.lock('host' in job ? [this.#hostName(job)] : []);
     const restic = await this.#openRepository(job, place, share);
     const { input, output, warn, signal } = streams;
     if (job.action === 'dump') {
@@ -210,11 +213,14 @@ export class SandboxedVolumeJobs implements VolumeJobs {
       if (!toMusterError(error).details?.includes('unable to open config file')) throw error;
       await restic(['init'], { signal });
     });
-    // Remove the locks of interrupted runs. Other programs may use any but a managed repository, so there
-    // a lock must be stale, which takes 30 minutes.
-    await restic(['unlock', ...(job.repository.kind === 'managed' ? ['--remove-all'] : [])], {
-      signal,
-    });
+    // restic removes a lock that has the local host name and a free pid. Every job has pid 2, which this
+    // one leaves free. Other machines may use any but a managed repository, so their locks must expire.
+    const unlock = `(:); exec restic --no-cache --quiet unlock ${job.repository.kind === 'managed' ? '--remove-all' : ''}`;
+    await restic(
+      [],
+      { signal },
+      { command: ['sh', '-c', unlock], program: 'restic', mounts: ['--as-pid-1'] },
+    );
     if (job.has_input) {
       const stdin = ['--stdin', '--stdin-filename', snapshotPaths.archive];
       return await restic(['backup', ...own, ...stdin], { input, signal });
@@ -316,6 +322,13 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     });
   }
 
+  /** Identifies this node in the locks of a repository, also after a reboot. */
+  #hostName({ repository }: ResticJob): string {
+    using attempts = Directory.open(dirname(this.#deps.volumes.path));
+    const { ino, birthtimeMs } = fstatSync(attempts.fd);
+    return hash('sha1', [hostname(), ino, birthtimeMs, repository.location].join());
+  }
+
   /** Returns a function that runs restic on the repository. */
   async #openRepository(job: ResticJob, place: string, share: string | undefined): Promise<Restic> {
     const { kind, location, password } = job.repository;
@@ -339,7 +352,14 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     return (args, streams, { mounts = [], ...options } = {}) => {
       const command = ['restic', '--no-cache', '--quiet', ...args] as const;
       return runSandboxed(
-        { ...access, command, env, ...options, mounts: [...access.mounts, ...mounts] },
+        {
+          ...access,
+          command,
+          env,
+          hostName: this.#hostName(job),
+          ...options,
+          mounts: [...access.mounts, ...mounts],
+        },
         streams,
       );
     };
