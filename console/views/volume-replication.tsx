@@ -125,8 +125,10 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
 function Promote({ replication, onClose }: DialogProps) {
   const { name: id, is_source_online: isOnline } = replication;
   const skipsFinalCopy = useSignal(false);
+  const isForced = useSignal(false);
   const usesLastCopy = skipsFinalCopy.value || !isOnline;
-  const send = () => request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy });
+  const send = () =>
+    request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy, force: isForced.value });
   return (
     <Confirm
       title={`Promote the copy of ${id}?`}
@@ -135,7 +137,14 @@ function Promote({ replication, onClose }: DialogProps) {
       onClose={onClose}
       onConfirm={send}
     >
-      <p>{sanitise(promotionText(replication, usesLastCopy))}</p>
+      <p>{sanitise(promotionText(replication, usesLastCopy, isForced.value))}</p>
+      {!isOnline && (
+        <Checkbox
+          label="Force: the node is switched off"
+          isOn={isForced.value}
+          onChange={(isOn) => (isForced.value = isOn)}
+        />
+      )}
       {isOnline && (
         <Checkbox
           label="Take no final copy"

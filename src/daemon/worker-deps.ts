@@ -38,6 +38,7 @@ import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
 import { stateFileIn } from '../services/recovery/state-file.ts';
+import { writerLeaseAdapters } from '../services/volumes/lease-adapters.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
 import { BlobPeers } from '../storage/blob-peers.ts';
@@ -109,6 +110,7 @@ export async function createWorkerDeps(
     serviceKeys: serviceKeysIn(join(home, 'services')),
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
+    ...writerLeaseAdapters(home, context.membership().cluster.id),
     stateFile: stateFileIn(home, context.membership().cluster.id),
     archives: workerArchives(home, context.membership().cluster.id, context.config),
     watcher: createWatcherAdapters(home, clock),

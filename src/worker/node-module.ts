@@ -18,6 +18,7 @@ import type { AttemptDirectories, ReadLog } from '../storage/ports/attempt-direc
 import type { BlobSender, Blobs } from '../storage/ports/blobs.ts';
 import type { WorkFiles } from '../storage/ports/work-files.ts';
 import type { CurrentLending } from './model/executor.ts';
+import type { FrozenAttempts } from './model/frozen-attempts.ts';
 import { allowedLevels } from './model/isolation-settings.ts';
 import type { AttemptHook } from './node/attempt-hook.ts';
 import { needsInput } from './node/hooks/inputs.ts';
@@ -48,6 +49,7 @@ const ephemeralFailureDelayMs = 250;
 
 interface TasksDeps extends Pick<WorkerDeps, 'sharedDirectory'> {
   readonly hooks: readonly AttemptHook[];
+  readonly frozen: FrozenAttempts;
   readonly link: LinkClient;
   readonly client: ControllerClient;
   readonly lending: Lending;
@@ -59,11 +61,21 @@ interface TasksDeps extends Pick<WorkerDeps, 'sharedDirectory'> {
 export function tasksModule(
   { config, clock, log, membership, ports }: NodeContext,
   adapters: WorkerModuleAdapters,
-  { hooks, link, client, lending, metricsSampler, onServingChanged, sharedDirectory }: TasksDeps,
+  {
+    hooks,
+    frozen,
+    link,
+    client,
+    lending,
+    metricsSampler,
+    onServingChanged,
+    sharedDirectory,
+  }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, blobSender, workFiles } = adapters;
   const worker = new Worker({
     hooks,
+    frozen,
     driver,
     gpus,
     directories,

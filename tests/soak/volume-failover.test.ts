@@ -76,18 +76,22 @@ describe('automatic failover', () => {
     return acknowledged;
   }
 
-  test('a disconnected source stops writing before the other node starts', async () => {
-    const acknowledged = await prepare(third);
-    const [old, next] = [watch(source, 'max_wal_size'), watch(standby, 'max_wal_size')];
-    assert.ok(old());
-    await bed.lan.cut(source.machine);
-    await until('the standby starts', async () => next());
-    assert.ok(!old(), 'there are two writers');
-    assert.ok((await untilShop(standby)).found >= acknowledged);
-    await bed.cutPower(source);
-    await restart(source);
-    [source, standby] = [standby, source];
-  });
+  for (const victim of ['source', 'source and leader']) {
+    test(`a disconnected ${victim} stops writing before the other node starts`, async (t) => {
+      const acknowledged = await prepare(victim === 'source' ? third : source);
+      const [old, next] = [watch(source, 'max_wal_size'), watch(standby, 'max_wal_size')];
+      assert.ok(old());
+      const cutMs = performance.now();
+      await bed.lan.separate([source.machine]);
+      await until('the standby starts', async () => next());
+      assert.ok(!old(), 'there are two writers');
+      assert.ok((await untilShop(standby, virtualIp)).found >= acknowledged);
+      const elapsedMs = performance.now() - cutMs;
+      await bed.lan.healSeparation([source.machine]);
+      [source, standby] = [standby, source];
+      checkRecovery(t, 'volume failover', elapsedMs);
+    });
+  }
 
   for (const [step, text] of Object.entries(steps)) {
     for (const victim of victims) {

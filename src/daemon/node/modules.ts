@@ -131,6 +131,7 @@ export function createNodeModules(
       const adapters = await deps.workerDeps();
       worker = createWorkerModules(context, adapters, {
         controllers,
+        gossip: gossip.gossip,
         nodeModules: () => list,
         leave,
       });

@@ -13,6 +13,7 @@ import type { DiskAdapters } from '../../observability/disks/node-module.ts';
 import type { LinkAdapters } from '../../platform/link/node-module.ts';
 import type { StateFileAdapters } from '../../services/recovery/node-module.ts';
 import type { ShareAdapters } from '../../services/shares/node-module.ts';
+import type { WriterLeaseAdapters } from '../../services/volumes/ports.ts';
 import type { VolumeAdapters } from '../../services/volumes/node-module.ts';
 import type { SleepModuleAdapters } from '../../sleep/node-module.ts';
 import type { ImageIds } from '../../tasks/receipts/ports.ts';
@@ -34,6 +35,7 @@ export interface NodeWorkerDeps
     LinkAdapters,
     StateFileAdapters,
     ShareAdapters,
+    WriterLeaseAdapters,
     VolumeAdapters,
     SleepModuleAdapters,
     WorkerModuleAdapters,

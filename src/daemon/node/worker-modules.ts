@@ -1,5 +1,6 @@
 /** The ordered list of modules that run only on workers. See ../README.md. */
 
+import type { Gossip } from '../../cluster/gossip/node/gossip.ts';
 import { httpsAddressesOf } from '../../cluster/identity/node/membership.ts';
 import { backupsModule } from '../../controllers/backups/node-module.ts';
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
@@ -20,6 +21,7 @@ import { providersModule } from '../../pools/node/providers.ts';
 import type { Providers } from '../../pools/ports.ts';
 import { recoveryModule } from '../../services/recovery/node-module.ts';
 import { sharesModule } from '../../services/shares/node-module.ts';
+import { writerLeasesModule } from '../../services/volumes/node/writer-leases.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
@@ -32,6 +34,7 @@ import type { NodeWorkerDeps } from './worker-adapters.ts';
 export type WorkerAdapters = NodeWorkerDeps & { readonly providers: Providers };
 
 interface WorkerModulesDeps {
+  readonly gossip: Gossip;
   /** The current addresses of the controllers, in the order in which to try them. */
   controllers(): readonly ControllerAddress[];
   /**
@@ -53,7 +56,7 @@ export type WorkerModules = ReturnType<typeof createWorkerModules>;
 export function createWorkerModules(
   context: NodeContext,
   adapters: WorkerAdapters,
-  { controllers, nodeModules, leave }: WorkerModulesDeps,
+  { gossip, controllers, nodeModules, leave }: WorkerModulesDeps,
 ) {
   const controlLink = linkModule(context, adapters, {
     controllers,
@@ -63,11 +66,15 @@ export function createWorkerModules(
       register: () => ({
         ...status.register(),
         ...ephemeral.registration(),
+        ...writerLeases.registration(),
         ...recovery.registration(),
       }),
       heartbeat: status.heartbeat,
       message: (message) => worker.message(message),
-      lease: (sentMs) => worker.lease(sentMs),
+      lease(sentMs) {
+        worker.lease(sentMs);
+        writerLeases.acknowledged(sentMs);
+      },
     }),
   });
   const { link } = controlLink;
@@ -99,6 +106,7 @@ export function createWorkerModules(
   });
   const tasks = tasksModule(context, adapters, {
     hooks,
+    frozen,
     link,
     client,
     metricsSampler: measuring,
@@ -128,6 +136,7 @@ export function createWorkerModules(
     lendingState: lending.stateForRegistration,
   });
 
+  const writerLeases = writerLeasesModule(context, adapters, { gossip, link, worker });
   const recovery = recoveryModule(context, adapters, { link });
   const ephemeral = ephemeralModule(context, { link, worker, leave });
 
@@ -136,6 +145,8 @@ export function createWorkerModules(
     controllerClient,
     probes: probesModule(adapters),
     lending,
+    // `writerLeases` starts before `tasks`, which would otherwise resume the writers that are paused.
+    writerLeases,
     tasks,
     drivers: driversModule(context, adapters, { client }),
     volumeJobs: volumeJobsModule(context, adapters, {

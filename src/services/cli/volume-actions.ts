@@ -351,13 +351,21 @@ export async function replicateVolume(
 export async function promoteVolume(
   cli: Cli,
   [id = '']: Arguments,
-  { yes, lastCopy }: { readonly yes?: boolean; readonly lastCopy?: boolean },
+  {
+    yes,
+    lastCopy,
+    force,
+  }: { readonly force?: boolean; readonly yes?: boolean; readonly lastCopy?: boolean },
 ): Promise<number> {
   const before = await cli.request('GET /volumes/:id/replication', { id });
   const usesLastCopy = lastCopy === true || !before.is_source_online;
-  await cli.note(promotionText(before, usesLastCopy));
+  await cli.note(promotionText(before, usesLastCopy, force));
   if (!yes && !(await requireConfirmation(cli, 'a promotion needs confirmation'))) return 1;
-  const started = await cli.request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy });
+  const started = await cli.request('POST /volumes/:id/promote', {
+    id,
+    last_copy: usesLastCopy,
+    ...(force && { force }),
+  });
   await untilEnded(
     cli,
     started,

@@ -91,6 +91,7 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
     ['muster volumes promote shop_data', 'shows the age of the copy, and asks'],
   ])
     .option('--last-copy', 'take no final copy, even if the current node is online')
+    .option('--force', 'the current node is switched off: do not wait for its lease')
     .option('-y, --yes', 'skip the confirmation')
     .remoteAction(run(async () => (await actions()).promoteVolume));
 

@@ -317,6 +317,12 @@ export const volumes = defineEndpoints('services', {
     role: 'owner',
     input: {
       id: application,
+      force: Type.Optional(
+        Type.Boolean({
+          description:
+            'the source is switched off, so do not wait for its lease; if it is running, there are two writers',
+        }),
+      ),
       last_copy: Type.Optional(
         Type.Boolean({
           description:

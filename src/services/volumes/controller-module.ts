@@ -96,6 +96,10 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
       backups.stop();
       stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
     },
+    onRegister(_nodeId, { writer_leases: count }) {
+      if (count) replications.wake();
+      return [];
+    },
     addEndpoints(endpoints) {
       endpoints.add(
         volumeEndpoints,
@@ -175,7 +179,8 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       await replications.turnOff(id, call);
       return {};
     },
-    promote: ({ id, last_copy }, { caller }) => replications.promote(caller, id, last_copy).view,
+    promote: ({ id, last_copy, force }, { caller }) =>
+      replications.promote(caller, id, last_copy, force).view,
     operation: ({ id }) => transfers.operation(id),
     remove: async ({ id: name }, call) => {
       const { caller, commit } = call;

@@ -58,6 +58,7 @@ import {
   type LocalReplicaStatus,
   offlineMsMin,
 } from './local-restart.ts';
+import { type FenceOf, fenceReason } from './fence.ts';
 import { nextToStop, staysDuringReboot } from './stop-order.ts';
 
 const shutdownReason = 'the node is shutting down';
@@ -144,6 +145,7 @@ export class Executor {
   #offlineSinceMs = Number.POSITIVE_INFINITY;
   #commands: ExecutorCommand[] = [];
   #isStoppingAll = false;
+  #fenceOf: FenceOf = () => null;
 
   constructor(lending: Lending, timing: Timing = defaultTiming) {
     this.#lending = lending;
@@ -300,6 +302,10 @@ export class Executor {
         return;
       case 'stop_all':
         return this.#stopAll(nowMs, input.isOrdered);
+      case 'fences':
+        this.#fenceOf = input.fenceOf;
+        for (const tracked of this.#tracked.values()) this.#applyLending(nowMs, tracked);
+        return;
       case 'lent':
         return this.#onLendingChanged(nowMs, input.lent);
       case 'tick':
@@ -523,6 +529,7 @@ export class Executor {
     const { capacity, closedReason, drivers, isolationLevels, policy } = this.#lending;
     if (this.#isStoppingAll) return shutdownReason;
     if (closedReason !== null) return closedReason;
+    if (Number.isFinite(this.#offlineSinceMs) && this.#fenceOf(spec) !== null) return fenceReason;
     const total = addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
     if (total.memoryBytes > capacity.memoryBytes) return 'not enough free memory';
@@ -574,6 +581,8 @@ export class Executor {
    */
   #applyLending(nowMs: number, tracked: TrackedAttempt): void {
     const { closedReason, whenClosed } = this.#lending;
+    const fence = this.#fenceOf(tracked.assignment.spec);
+    if (fence === 'superseded') return this.#abandon(nowMs, tracked, 'SIGKILL');
     if (tracked.ending || !mayRun(tracked)) return;
     // Stop and requeue a service instead of pausing it, because its clients could otherwise hang
     // for hours.
@@ -581,7 +590,8 @@ export class Executor {
     if (closedReason !== null && (whenClosed === 'return' || (isService && this.#shouldPause))) {
       return this.#end(nowMs, tracked, 'returned', closedReason, 'SIGTERM');
     }
-    if (!this.#shouldPause) return this.#resume(nowMs, tracked);
+    if (!this.#shouldPause && fence === null) return this.#resume(nowMs, tracked);
+    if (!this.#shouldPause && fence === 'unconfirmed') return;
     if (tracked.phase === 'running') this.#pause(nowMs, tracked);
   }
 
@@ -652,7 +662,9 @@ export class Executor {
     // that `#applyLending` resumes it. If it should stay paused, record it as running, so that
     // `#applyLending` pauses it again: the previous daemon may have died before it finished pausing
     // it.
-    if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
+    if (input.isPaused && !tracked.ending && this.#fenceOf(tracked.assignment.spec) !== null)
+      this.#pause(nowMs, tracked);
+    else if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
     // The attempt's supervisor process was given the lease deadline at launch. The lease may have
     // been renewed since then, so send it the current deadline.
     this.#renewOne(nowMs, tracked);
@@ -775,14 +787,15 @@ export class Executor {
 
   /**
    * Stops an attempt that the controller has superseded, without reporting a result. An `exclusive`
-   * attempt gets no grace period, because its successor may already be running.
+   * or fenced attempt gets no grace period, because its successor may already be running.
    */
   #abandon(nowMs: number, tracked: TrackedAttempt, requested: Signal): void {
     tracked.stale = true;
     this.#keepStopped(tracked);
     tracked.acceptAtMs = Number.POSITIVE_INFINITY;
     if (tracked.phase === 'ended') return this.#retire(nowMs, tracked);
-    const signal = isExclusive(tracked) ? 'SIGKILL' : requested;
+    const isFenced = this.#fenceOf(tracked.assignment.spec) !== null;
+    const signal = isExclusive(tracked) || isFenced ? 'SIGKILL' : requested;
     // Many programs treat a second SIGTERM as a request to skip their cleanup.
     if (!mayRun(tracked) || (tracked.ending && signal !== 'SIGKILL')) return;
     this.#end(nowMs, tracked, 'lost', 'replaced by a newer attempt', signal);
@@ -874,7 +887,7 @@ function replicaStatus(tracked: TrackedAttempt): LocalReplicaStatus {
       assignment,
       restarts,
       state: isUp ? phase : 'stopping',
-      reason: ending?.reason ?? null,
+      reason: ending?.reason ?? (tracked.timeoutLeftMs === null ? null : `paused: ${fenceReason}`),
     };
   }
   const reason = restartBlocker ?? result.result.reason ?? describeExit(result.result);
@@ -976,6 +989,7 @@ export type ExecutorInput =
   /** Stops the next attempts before the machine shuts down. Repeat it until `awaited` is null. */
   | { readonly type: 'stop_all'; readonly isOrdered: boolean }
   | { readonly type: 'lent'; readonly lent: CurrentLending }
+  | { readonly type: 'fences'; readonly fenceOf: FenceOf }
   | { readonly type: 'tick' };
 
 /** Commands for the worker. Those for one attempt must be executed in order. */

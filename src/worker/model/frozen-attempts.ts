@@ -1,4 +1,4 @@
-/** Tracks the attempts that a consistent copy has frozen, so that their health checks do not fail. */
+/** Tracks the attempts that are frozen or paused, so that their health checks do not fail. */
 
 export class FrozenAttempts {
   readonly #freezes = new Set<readonly string[]>();

@@ -10,6 +10,7 @@ import type { ControllerFiles } from '../../platform/link/ports.ts';
 import type { AttemptDirectories, ReadLog } from '../../storage/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../storage/ports/work-files.ts';
 import type { Lending } from '../model/executor.ts';
+import type { FrozenAttempts } from '../model/frozen-attempts.ts';
 import type { ReplicaStore } from '../ports.ts';
 import type { AttemptHook } from './attempt-hook.ts';
 
@@ -20,6 +21,7 @@ export interface WorkerDeps {
    */
   readonly failureDelayMs?: number;
   readonly hooks: readonly AttemptHook[];
+  readonly frozen?: FrozenAttempts;
   readonly driver: WorkerDriver;
   readonly gpus: Pick<GpuProbe, 'access' | 'tests'>;
   readonly directories: AttemptDirectories;

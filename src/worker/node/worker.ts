@@ -34,6 +34,7 @@ import type {
   UnfinishedAttempt,
 } from '../../storage/ports/attempt-directories.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
+import type { FenceOf } from '../model/fence.ts';
 import {
   canRestartLocally,
   fetchedValues,
@@ -78,6 +79,7 @@ interface ActiveAttempt {
   pauses: Pauses;
   /** Serialises pause and resume operations. */
   pausing: Promise<void>;
+  resumeHealthChecks?: (() => void) | undefined;
   /** Receives the exit of an init command. Null unless such a command is the attempt's process. */
   onInitExit: ((exit: DriverExit) => void) | null;
 }
@@ -116,6 +118,7 @@ export class Worker {
   #lastActivityAt: number | null = null;
   #isStopped = true;
   #isHandingBack = false;
+  #fenceOf: FenceOf = () => null;
   /** See `setIdleServices`. */
   #idleServices: ReadonlyMap<string, readonly string[]> = new Map();
   /** Aborted by `stop`. */
@@ -147,6 +150,7 @@ export class Worker {
     for (const note of this.#capabilities.notes)
       log.warn('driver capabilities are limited', { note });
     this.#executor = new Executor(this.#deps.lend(this.#capabilities));
+    this.setFences(this.#fenceOf);
     await this.#saved.load();
     for (const unfinished of await directories.unfinished()) {
       await this.#logErrors(unfinished.assignment, this.#adopt(unfinished));
@@ -341,6 +345,12 @@ export class Worker {
   /** Applies a change in the resources that the owner lends. */
   updateLending(lent: CurrentLending): void {
     if (!this.#isHandingBack) this.#handle({ type: 'lent', lent });
+  }
+
+  /** May be called before `start`. */
+  setFences(fenceOf: FenceOf): void {
+    this.#fenceOf = fenceOf;
+    this.#handle({ type: 'fences', fenceOf });
   }
 
   lease(sentMs: number): void {
@@ -695,9 +705,12 @@ export class Worker {
     const totalMs = pauses.ranMs === null ? pauses.totalMs : Math.max(0, ageMs - pauses.ranMs);
     const next = { ...pauses, totalMs, ranMs: isPaused ? Math.max(0, ageMs - totalMs) : null };
     attempt.pauses = next;
+    attempt.resumeHealthChecks?.();
+    if (isPaused)
+      attempt.resumeHealthChecks = this.#deps.frozen?.add([`${key.taskId}.${key.attempt}`]);
     // Persist first, because a daemon that adopts a stopped process must know that it is paused.
     attempt.pausing = attempt.pausing
-      .then(() => directories.savePauses(directory, next))
+      .then(() => directories.savePauses(directory, next).catch(report))
       .then(() => driver.setPaused(key, isPaused))
       .catch(report);
   }
@@ -779,6 +792,7 @@ export class Worker {
     const attempt = this.#find(key);
     if (attempt?.onInitExit) return attempt.onInitExit(exit);
     attempt?.finished.abort();
+    attempt?.resumeHealthChecks?.();
     if (!attempt || attempt.directory === null || this.#isStopped) return;
     const { assignment, directory, timer } = attempt;
     this.#setServing(attempt, false);

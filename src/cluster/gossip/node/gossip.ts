@@ -61,6 +61,8 @@ interface GossipDeps {
 
 /** This node's membership in the cluster's gossip pool. */
 export class Gossip {
+  /** By the name of a query, the function that returns the response to its payload, if there is one. */
+  readonly responders = new Map<string, (payload: Uint8Array) => Uint8Array | undefined>();
   readonly #context: ClusterContext;
   #keyRing: KeyRing | null = null;
   #isStarted = false;
@@ -70,6 +72,12 @@ export class Gossip {
   constructor(context: ClusterContext, callbacks: GossipDeps) {
     const { clock, log, localAddresses } = context;
     this.#context = context;
+    // The response to `muster doctor` states how the requester's beacons arrive here.
+    this.responders.set(doctorQuery, (payload) => {
+      const requester = parseDoctorQuery(payload);
+      const channel = requester === undefined ? undefined : callbacks.beaconChannelOf(requester);
+      return channel === undefined ? undefined : encodeDoctorResponse(channel);
+    });
     this.#supervisor = new GossipSupervisor({
       clock,
       log,
@@ -79,7 +87,7 @@ export class Gossip {
       create: (host, own) =>
         this.#create(host, {
           ...own,
-          query: (query) => this.#respondToDoctor(query, callbacks.beaconChannelOf),
+          query: (query) => this.#respond(query),
         }),
       seeds: () => [...this.#seeds(), ...callbacks.extraSeeds()],
       memberChanged: () => callbacks.changed(),
@@ -194,16 +202,10 @@ export class Gossip {
     if (!keys.includes(previous)) this.#supervisor.restart();
   }
 
-  /**
-   * Responds to a `muster doctor` query from another node. The response states how that node's
-   * beacons arrive here: by multicast, by unicast or not at all.
-   */
-  #respondToDoctor(query: IncomingQuery, beaconChannelOf: GossipDeps['beaconChannelOf']): void {
-    const requester = query.name === doctorQuery ? parseDoctorQuery(query.payload) : undefined;
-    const channel = requester === undefined ? undefined : beaconChannelOf(requester);
-    if (channel === undefined) return;
+  #respond(query: IncomingQuery): void {
+    const response = this.responders.get(query.name)?.(query.payload);
     try {
-      this.serf?.respond(query, encodeDoctorResponse(channel));
+      if (response) this.serf?.respond(query, response);
     } catch {
       // The query's deadline has passed.
     }

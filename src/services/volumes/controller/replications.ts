@@ -5,8 +5,8 @@
  * new node turn its copy into volumes. That last step is repeated until it succeeds, also by another leader.
  *
  * Invariants: a replication has at most one activity at a time. Its record names a copy only after that copy
- * is on disk. No replica starts between the stop and the activation. An automatic failover begins only after
- * the lease of every replica has expired.
+ * is on disk. No replica starts between the stop and the activation. Unless it is forced, a promotion without
+ * the source takes effect only after the lease of every replica has expired.
  */
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
@@ -42,9 +42,10 @@ import {
   withMovedPaths,
   stopOrder,
 } from '../model/replication.ts';
-import { roundedDuration } from '../model/replication-text.ts';
+import { roundedDuration, witnessWarning } from '../model/replication-text.ts';
 import { type ImageDeps, obstaclesTo, prepareImage } from './standby.ts';
 import type { Operation, TransferDeps, VolumeTransfers, Warnings } from './transfers.ts';
+import { WriterLeases } from './writer-leases.ts';
 
 export interface ReplicationDeps extends TransferDeps, Omit<ImageDeps, 'queue'> {
   readonly store: Store;
@@ -55,7 +56,7 @@ export interface ReplicationDeps extends TransferDeps, Omit<ImageDeps, 'queue'> 
 }
 
 /** `complete` takes a final copy. The others use the last one. */
-type PromotionMode = 'complete' | 'last-copy' | 'automatic';
+type PromotionMode = 'complete' | 'last-copy' | 'forced' | 'automatic';
 
 interface Activity {
   readonly isRound: boolean;
@@ -82,16 +83,33 @@ export class VolumeReplications {
     string,
     { round: number; promotion: number; images: number; versions: string }
   >();
+  readonly #leases: WriterLeases;
+  #updates = Promise.resolve();
   #startedMs = 0;
   #loop: Repeater | undefined;
 
   constructor(deps: ReplicationDeps) {
     this.#deps = deps;
+    this.#leases = new WriterLeases({
+      ...deps,
+      records: () => this.#all,
+      applicationOf: (record) => this.#applicationOf(record),
+      update: (id, change) => this.#update(id, change),
+      controllerIds: () =>
+        deps
+          .controllerStates()
+          .controllers.flatMap(({ id, voter, leader }) => (voter || leader ? id : [])),
+    });
+  }
+
+  wake(): void {
+    this.#loop?.wake();
   }
 
   start(): void {
     this.#startedMs = this.#deps.clock.now();
     const step = async () => {
+      await this.#leases.sync();
       // The oldest copy is the first to get a turn.
       for (const { id } of this.#all.toSorted((a, b) => (a.copy?.at ?? 0) - (b.copy?.at ?? 0))) {
         await this.#fence(this.#get(id));
@@ -117,11 +135,16 @@ export class VolumeReplications {
     return record;
   }
 
-  async #update(id: string, change: Partial<ReplicationRecord>): Promise<void> {
+  /** Updates take turns, because each one writes the whole record. */
+  #update(id: string, change: Partial<ReplicationRecord>): Promise<void> {
     const { volumes } = this.#deps;
-    const next = { ...this.#get(id), ...change };
-    if (!isDeepStrictEqual(next, this.#get(id)))
-      await volumes.commit([volumes.replications.put(id, next)]);
+    const updated = this.#updates.then(async () => {
+      const next = { ...this.#get(id), ...change };
+      if (!isDeepStrictEqual(next, this.#get(id)))
+        await volumes.commit([volumes.replications.put(id, next)]);
+    });
+    this.#updates = updated.catch(() => undefined);
+    return updated;
   }
 
   #delaysOf(id: string) {
@@ -402,7 +425,8 @@ export class VolumeReplications {
           signal.throwIfAborted();
           await new Promise<void>((resolve) => clock.after(checkMs / 4, resolve));
         }
-        return omissions;
+        const isAlone = record.failover === 'manual' && this.#leases.dependsOnCopy(this.#get(id));
+        return isAlone ? [...omissions, witnessWarning] : omissions;
       }),
     );
     this.#loop?.wake();
@@ -469,7 +493,12 @@ export class VolumeReplications {
     await this.#unfence(record);
   }
 
-  promote(caller: AuthenticatedCaller, name: string, usesLastCopy = false): Operation {
+  promote(
+    caller: AuthenticatedCaller,
+    name: string,
+    usesLastCopy = false,
+    isForced = false,
+  ): Operation {
     const record = this.#require(name);
     this.#authorise(caller, record);
     this.#assertNotStranded(record);
@@ -483,7 +512,8 @@ export class VolumeReplications {
         },
       );
     }
-    return this.#startPromotion(record, usesLastCopy ? 'last-copy' : 'complete');
+    if (!usesLastCopy) return this.#startPromotion(record, 'complete');
+    return this.#startPromotion(record, isForced ? 'forced' : 'last-copy');
   }
 
   /** Replaces the replicas that need a lease and have none. Resolves with whether none of those is left. */
@@ -647,6 +677,7 @@ export class VolumeReplications {
     const copy = await round.finally(() => {
       for (const name of content.names) transfers.rounds.delete(name);
     });
+    await this.#leases.deliver(record.fromId);
     await this.#update(id, { copy });
     return copy;
   }
@@ -725,7 +756,7 @@ export class VolumeReplications {
     const { anchor, fromId, toId } = this.#get(id);
     copier.assertAble(transfers.storageNode(toId));
     // On request, the last copy is promoted even if a service cannot start, because that recovers the data.
-    if (mode !== 'last-copy') this.#assertMovable(this.#get(id));
+    if (mode === 'complete' || mode === 'automatic') this.#assertMovable(this.#get(id));
     if (mode === 'complete') {
       const to = this.#node(toId);
       if (to?.draining || to?.closedReason)
@@ -736,7 +767,32 @@ export class VolumeReplications {
         if (toMusterError(error).code !== 'TIMEOUT' || this.#get(id).copy === null) throw error;
       });
     }
-    const { moved, names } = this.#planPromotion(id);
+    const { moved, names, record } = this.#planPromotion(id);
+    using _ = this.#leases.revoke(id);
+    const from = this.#node(fromId);
+    const [wasOnline, contactMs] = [mode !== 'automatic' && from?.online, from?.lastContactWallMs];
+    const assertStillAway = () => {
+      if (
+        mode !== 'complete' &&
+        !wasOnline &&
+        (from?.online || from?.lastContactWallMs !== contactMs)
+      )
+        throw new MusterError('CONFLICT', 'the node has returned, so the failover was cancelled');
+    };
+    const awaitLease = async () => {
+      const application = this.#applicationOf(record);
+      if (
+        mode !== 'last-copy' ||
+        record.isFenced ||
+        from?.online ||
+        application.services.length === 0
+      )
+        return;
+      const hasWriters = this.#replicasOf(application).some(({ isPlaced }) => isPlaced);
+      await this.#leases.untilExpired(this.#get(id), hasWriters, signal);
+    };
+    await awaitLease();
+    assertStillAway();
     await jobs.run(
       { nodeId: toId, job: { action: 'activate', id, names, is_check: true } },
       signal,
@@ -765,8 +821,9 @@ export class VolumeReplications {
       }
       await transfers.stopAll(replicas, reason, signal);
       if (mode === 'complete') await this.#copy(id, signal, true);
-      if (mode === 'automatic' && this.#node(fromId)?.online)
-        throw new MusterError('CONFLICT', 'the node has returned, so the failover was cancelled');
+      // The source may have been cut off before it received the cancellations.
+      if (wasOnline) await awaitLease();
+      assertStillAway();
       const warnings = await this.#commitPromotion(id, mode, names);
       await this.#activate(id, signal);
       return warnings;
@@ -804,7 +861,14 @@ export class VolumeReplications {
         : `the writes after ${isoTime(copy.at)} were lost (at most ${roundedDuration(at - copy.at)})`;
     const promotion = `${anchor.name} moved from ${from} to ${to}; ${loss}`;
     const obstacles = obstaclesTo(application, record, queue.dispatcher);
-    const reversed = { fromId: toId, toId: fromId, startedAt: at, copy: null, error: null };
+    const reversed = {
+      fromId: toId,
+      toId: fromId,
+      startedAt: at,
+      copy: null,
+      error: null,
+      witnessIds: undefined,
+    };
     await volumes.commit([
       volumes.replications.put(id, { ...record, ...reversed, activating: names, promotion }),
       ...moved.flatMap((volume) =>

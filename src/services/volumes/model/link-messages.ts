@@ -7,6 +7,7 @@ import { Sha256, VolumeName } from '../../../domain/tasks/spec.ts';
 import { VolumeJob } from '../../../drivers/volumes/model/jobs.ts';
 import { optional, Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
+import { WriterLease } from './writer-leases.ts';
 
 /** The messages by type. */
 export const volumeMessages = defineMessages({
@@ -39,6 +40,27 @@ export const volumeMessages = defineMessages({
       }),
     },
     response: Type.Object({ is_ready: Type.Boolean() }),
+  },
+
+  /** Lists the leases of which the node is the source or a witness. The `ack` follows their save. */
+  writer_leases: {
+    data: { leases: Type.Array(WriterLease) },
+    response: Type.Object({}),
+    isResentOnRegister: true,
+  },
+
+  /** Requests what a witness knows about the source of a lease. */
+  writer_lease_check: {
+    data: {
+      id: Id,
+      hosts: Type.Array(text(64), { maxItems: 64 }),
+      port: Type.Integer({ minimum: 0, maximum: 65_535 }),
+    },
+    response: Type.Object({
+      /** The time since the last renewal. Null if that renewal has no end. */
+      age_ms: Type.Union([Type.Number({ minimum: 0 }), Type.Null()]),
+      connection: Type.Enum(['accepted', 'refused', 'unanswered']),
+    }),
   },
 
   /** Lists every `container_id` whose files the node must keep. It deletes those of all others. */

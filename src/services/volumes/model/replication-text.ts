@@ -23,6 +23,9 @@ export const roundedDuration = (ms: number): string =>
 export const failoverWarning =
   'with automatic failover, the services restart once now. They also stop whenever their node has had no controller for 30 seconds, as during a router restart, and then start again by themselves.';
 
+export const witnessWarning =
+  'the copy is on the only controller, and no third node is online. If that controller fails, the services pause until it returns, so that there are never two writers. Add any third node to avoid this';
+
 const pathsText = ({ paths }: Described) =>
   paths.length > 0
     ? ` A promotion replaces these host paths with volumes: ${paths.join(', ')}.`
@@ -36,7 +39,7 @@ export function lossText(it: Described): string {
   return `If ${it.from} fails, the writes since the last copy are lost: up to ${roundedDuration(it.every_ms)}, plus the time that a copy takes. ${step}${pathsText(it)}`;
 }
 
-export function promotionText(it: Described, usesLastCopy: boolean): string {
+export function promotionText(it: Described, usesLastCopy: boolean, isForced = false): string {
   const from = it.from ?? 'the removed node';
   const age =
     it.age_ms === null
@@ -44,9 +47,9 @@ export function promotionText(it: Described, usesLastCopy: boolean): string {
       : `The copy on ${it.to} is ${roundedDuration(it.age_ms)} old.`;
   if (!usesLastCopy)
     return `${age} The services stop for a final copy, so no writes are lost.${pathsText(it)}`;
-  const fence =
-    it.is_source_online || it.failover === 'auto'
-      ? ''
-      : ` Make sure that ${from} is switched off: if it is only disconnected, its services are still running.`;
+  const wait = isForced
+    ? ` Make sure that ${from} is switched off, or there will be two writers.`
+    : ` The promotion waits about 40 seconds, by which time a disconnected node has paused its services.`;
+  const fence = it.is_source_online || it.failover === 'auto' ? '' : wait;
   return `${age} All later writes are lost, but the files on ${from} are set aside.${fence}${pathsText(it)}`;
 }

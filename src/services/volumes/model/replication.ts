@@ -58,6 +58,10 @@ export interface ReplicationRecord extends Owned {
   readonly isFenced: boolean;
   /** The length of those leases, which a new leader cannot learn from a node that is offline. */
   readonly leaseMs?: number;
+  /** The nodes that may renew the writer lease of the source. Absent until the source has saved it. */
+  readonly witnessIds?: readonly string[] | undefined;
+  /** Where the gateway of the source listens. It outlives the daemon, as the services do. */
+  readonly probe?: { readonly hosts: string[]; readonly port: number };
   /** After a promotion, the volumes that `fromId` has yet to create from its copy. */
   readonly activating: readonly string[] | null;
   /** Describes the last promotion and what it lost. */
