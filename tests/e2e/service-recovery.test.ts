@@ -1,7 +1,7 @@
 /** End-to-end tests of services whose controller is lost, and is replaced from an older backup. */
 import assert from 'node:assert/strict';
-import { randomBytes } from 'node:crypto';
-import { readdir, rename, stat } from 'node:fs/promises';
+import { hash, randomBytes } from 'node:crypto';
+import { readdir, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { until } from '../support/until.ts';
@@ -173,5 +173,60 @@ describe('without automatic backups, and with records that are too large to copy
       await main.expect('services', 'show', 'db'),
       /stopped[^]*changed after the restored backup/,
     );
+  });
+});
+
+describe('a worker that returns after a restore and a CA rotation', () => {
+  let bed: TestBed;
+  let main: MusterNode;
+  let worker: MusterNode;
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [main, worker] = await bed.cluster(['main', 'worker']);
+  });
+
+  const deploy = (name: string, version: string, ...flags: readonly string[]) =>
+    main.expect(
+      ...['deploy', name, '--on=worker', '--cpus=0.05', `--volume=${name}:/data`, ...flags],
+      ...['--', 'sh', '-c', `printf ${version} >>/data/starts; exec sleep 999`],
+    );
+  const starts = (name: string) =>
+    worker.machine.expect('cat', join(worker.home, 'attempts/volumes', name, 'files/starts'));
+
+  test('no old version starts, even if the files of an unfinished update are lost', async () => {
+    const file = join(bed.directory, 'migration');
+    await writeFile(file, 'new');
+    for (const name of ['db', 'app']) await deploy(name, 'v1');
+    await main.expect('backup', `${main.home}.backup`);
+    await deploy('app', 'v2', '--detach', '--health=cmd:false', `--input=${file}`);
+    await until('the update has started', async () => (await starts('app')) === 'v1v2');
+    await deploy('db', 'v2');
+    await deploy('later', 'v1');
+    await main.stop();
+    await worker.powerOff();
+    await rename(main.home, `${main.home}.lost`);
+    await main.expect('restore', `${main.home}.backup`);
+    await main.up();
+    await main.expect('ca', 'regen', '--yes');
+    await bed.powerOn(worker);
+    await worker.machine.expect(
+      'find',
+      worker.home,
+      '-type',
+      'f',
+      '-size',
+      '3c',
+      '-name',
+      `*${hash('sha256', 'new').slice(8)}*`,
+      '-delete',
+    );
+    await worker.up();
+    await until('the database has started', async () => (await starts('db')) !== 'v1v2');
+    assert.match(await starts('db'), /^v1(v2)+$/);
+    const { failure } = await until('the update has failed repeatedly', async () => {
+      const app = await (await main.client()).request('GET /services/:id', { id: 'app' });
+      return (app.failure !== null || app.tasks?.some(({ restarts }) => restarts > 3)) && app;
+    });
+    assert.deepEqual([failure, await starts('app')], [null, 'v1v2']);
   });
 });

@@ -423,7 +423,7 @@ export function createControllerModules(
       nodeDirectory,
       trustedWorkers,
       volumes: volumes.volumes,
-      caFingerprint: () => ca.fingerprint,
+      caState: () => ca.state,
     }),
     accounts,
     // `ownerIds` comes before the modules that load the records that it migrates.

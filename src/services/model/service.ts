@@ -89,6 +89,8 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   readonly isStopped: boolean;
   /** The version that was stopped after a restore, because the service had changed since the backup. */
   readonly outdatedGeneration?: number;
+  /** An update that a recovery has adopted. It may lack its input files, so it is never rolled back. */
+  readonly recoveredGeneration?: number;
   /** The API request that last changed the service. New replicas are logged under this id. */
   readonly requestId?: string;
   /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */

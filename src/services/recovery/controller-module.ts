@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import type { BackupsAdapters } from '../../controllers/backups/controller-module.ts';
+import type { CaState } from '../../domain/cluster/ca-rotation.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { errorText } from '../../lib/errors.ts';
@@ -37,13 +38,14 @@ interface RecoveryDeps {
   readonly nodeDirectory: NodeDirectory;
   readonly volumes: Volumes;
   readonly trustedWorkers: () => readonly { readonly id: string }[];
-  readonly caFingerprint: () => string;
+  readonly caState: () => Pick<CaState, 'caFingerprint' | 'keysVoidBefore'>;
 }
 
 /** The store as the last promotion or restore left it, with the states that were adopted since. */
 interface Baseline {
   readonly version: StateVersion;
   readonly caFingerprint: string;
+  readonly keysVoidBefore?: number | null;
   readonly digests: Readonly<Record<string, string>>;
   readonly outline?: Outline;
 }
@@ -58,6 +60,7 @@ interface Stored {
 const collection = 'service_state';
 /** This many trusted workers keep the state, and all that have a volume or a service's bind mount. */
 const keepersMin = 16;
+const openedBytesMax = 256 << 20;
 const pauseMsMin = 200;
 /** Limits the average rate at which the state is encoded and sent. */
 const bytesPerMs = 1000;
@@ -75,7 +78,7 @@ const nameOf = ({ generation, sequence }: StateVersion) =>
 
 export function recoveryModule(
   context: ControllerContext & BackupsAdapters & RecoveryAdapters,
-  { links, nodeDirectory, volumes, trustedWorkers, caFingerprint }: RecoveryDeps,
+  { links, nodeDirectory, volumes, trustedWorkers, caState }: RecoveryDeps,
 ): ControllerModule {
   const { store, clock, log, secretBox, archiver, backupSettings } = context;
   const { generation } = context.leadership.knownSet();
@@ -107,19 +110,33 @@ export function recoveryModule(
   }
 
   function isWanted(offered: StateVersion): boolean {
-    if (baseline?.caFingerprint !== caFingerprint()) return false;
+    if (!baseline) return false;
     return offered.generation < generation && isNewerState(offered, baseline.version);
   }
 
   function open(offered: SealedState): ServiceState | { readonly outline: Outline } | null {
     const text = isWanted(offered) ? secretBox.open(nameOf(offered), offered.sealed) : null;
     if (text === null) return null;
-    // The decryption proves that `publish` wrote the text.
-    const [documents, replicas, outline] = JSON.parse(
-      String(gunzipSync(Buffer.from(text, 'base64'))),
-    ) as [[string, unknown][], [string, TaskRecord][], Outline?];
-    if (outline) return { outline };
-    return { documents: new Map(documents), replicas: new Map(replicas) };
+    try {
+      // The decryption proves that `publish` wrote the text, unless the key was stolen.
+      const [documents, replicas, outline] = JSON.parse(
+        String(gunzipSync(Buffer.from(text, 'base64'), { maxOutputLength: openedBytesMax })),
+      ) as [[string, unknown][], [string, TaskRecord][], Outline?];
+      if (outline) return { outline };
+      const opened = { documents: new Map(documents), replicas: new Map(replicas) };
+      return isKeyStolen() ? { outline: outlineOf(opened) } : opened;
+    } catch {
+      return null;
+    }
+  }
+
+  /** Whether the CA was replaced as compromised after the recovery. A state can then only stop services. */
+  function isKeyStolen(): boolean {
+    const { caFingerprint, keysVoidBefore } = caState();
+    return (
+      caFingerprint !== baseline?.caFingerprint &&
+      keysVoidBefore !== (baseline?.keysVoidBefore ?? null)
+    );
   }
 
   async function adopt(offered: SealedState): Promise<void> {
@@ -203,7 +220,8 @@ export function recoveryModule(
       if (version.generation < generation) {
         baseline = {
           version,
-          caFingerprint: caFingerprint(),
+          caFingerprint: caState().caFingerprint,
+          keysVoidBefore: caState().keysVoidBefore,
           digests: digestsOf(state),
           outline: outlineOf(state),
         };

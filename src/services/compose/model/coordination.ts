@@ -97,9 +97,10 @@ export const toleratedRestarts = 3;
 
 /** Whether a failure of the service's new replicas should roll an update back now. */
 export function mayRollBack(
-  { member, spec, generation, exits = [] }: ServiceRecord,
+  { member, spec, generation, recoveredGeneration, exits = [] }: ServiceRecord,
   tasks: readonly ReplicaState[],
 ): boolean {
+  if (generation === recoveredGeneration) return false;
   if (member === undefined) return true;
   // Do not roll back a service with data. The new version may already have migrated the data, which the
   // old one could then corrupt.

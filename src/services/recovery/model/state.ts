@@ -3,6 +3,7 @@ import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { publishedPortsOf } from '../../model/published-ports.ts';
 import { gatewaySettingsOf, type ServiceRecord } from '../../model/service.ts';
+import { hasLocalData } from '../../volumes/model/replication.ts';
 
 export interface StateVersion {
   readonly generation: number;
@@ -65,6 +66,8 @@ export function mergeState(
     for (const service of [old, next]) if (service) serviceIds.add(service.id);
     if (old && !next && !claimsOf(old).some((it) => claimed.has(it)))
       documents.set(key, { ...old, isStopped: true });
+    else if (next && !next.isProven && hasLocalData(next.spec))
+      documents.set(key, { ...next, recoveredGeneration: next.generation });
     else if (newer.documents.has(key) || !keptCollections.some((it) => key.startsWith(`${it}/`)))
       documents.set(key, newer.documents.get(key));
   }
