@@ -54,6 +54,7 @@ export class Followers {
       address: report
         ? { ...report.address, other_https: [...(report.address.other_https ?? [])] }
         : null,
+      isDiskUnprotected: report?.isDiskUnprotected ?? false,
       differingSettings: Object.keys(own.settings).filter(isDifferent),
       problem: report?.problem ?? (isStarting ? etcdStartingProblem : null),
     };

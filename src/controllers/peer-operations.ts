@@ -25,6 +25,7 @@ const Report = Type.Object({
   problem: nullable(Type.String({ maxLength: 1024 })),
   /** The cluster-wide settings in this controller's own configuration. */
   sharedSettings: Type.Optional(SettingValues),
+  isDiskUnprotected: Type.Optional(Type.Boolean()),
   diskFault: Type.Optional(Type.Enum([...diskFaults])),
 });
 /** The state of the controller that polls. */

@@ -93,6 +93,8 @@ export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adop
   /** This node's copies of the task files. Must be started. */
   readonly blobs: LocalBlobs;
   readonly leaseMs: number;
+  /** See `SlowDiskGuard`. */
+  isDiskUnprotected(): boolean;
   /** The values of the settings that should be equal on all controllers. */
   readonly settings: Readonly<Record<string, unknown>>;
   readonly localSettings: SettingsSource;
@@ -274,6 +276,7 @@ export class ControllerRole implements Leadership {
       return { ...this.#requireLeader().statusOf(nodeId), settingsProblem };
     return {
       ...leaderStatus,
+      isDiskUnprotected: this.#deps.isDiskUnprotected(),
       settingsProblem,
       lagEntries: this.engine() === 'etcd' ? 0 : null,
       problem: this.#diskProblem(),
@@ -625,6 +628,7 @@ export class ControllerRole implements Leadership {
         hasEtcdMember: Boolean(this.#etcd?.member.record),
         isEtcdReady: this.#etcd?.member.isReady ?? false,
         settings: this.#settings,
+        isDiskUnprotected: this.#deps.isDiskUnprotected(),
         ...(this.#ownSettings && { sharedSettings: this.#ownSettings }),
         ...(this.#fitness?.fault && { diskFault: this.#fitness.fault }),
         problem:

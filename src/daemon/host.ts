@@ -55,7 +55,7 @@ export interface Host {
   suspend(this: void): Promise<void>;
   readonly offerVirtualIp: OfferVirtualIp;
   /** Applies `controllers.write_cache_max`. Rejects if a limit is needed but cannot be set. */
-  limitWriteCache(): Promise<void>;
+  limitWriteCache(this: void, isSlow?: boolean): Promise<void>;
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
@@ -103,7 +103,8 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     approvedLendingRules: () => connection.call('node.approvedLendingRules', {}),
     suspend: async () => await (await connection.channel()).call('node.suspend', {}),
     offerVirtualIp: () => connection.call('node.offerVirtualIp', {}),
-    limitWriteCache: () => connection.call('node.limitWriteCache', {}),
+    limitWriteCache: (isSlow) =>
+      connection.call('node.limitWriteCache', isSlow === undefined ? {} : { isSlow }),
     servers: {
       socketUid: serviceUids.daemon,
       start: async (kind) => await (await connection.channel()).call('server.start', { kind }),
@@ -169,7 +170,7 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
     suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
     offerVirtualIp: () =>
       Promise.reject(new MusterError('UNSATISFIABLE', 'the node must be started as root')),
-    limitWriteCache: () => limitWriteCache(home, writeCacheBytesOf(config)),
+    limitWriteCache: (isSlow) => limitWriteCache(home, writeCacheBytesOf(config), isSlow),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     registries: new RegistryClient(

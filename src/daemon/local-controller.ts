@@ -14,6 +14,7 @@ import type { PromotionRequest, PromotionView } from '../controllers/api.ts';
 import { leaderTag } from '../controllers/model/leader-tag.ts';
 import type { ControllerRequirements } from '../controllers/model/link-messages.ts';
 import type { ControllerRole } from '../controllers/role.ts';
+import type { SlowDiskGuard } from '../controllers/slow-disk.ts';
 import {
   type ControllerSet,
   controllerSetOf,
@@ -69,6 +70,7 @@ export interface LocalControllerDeps {
 export class LocalController {
   readonly #deps: LocalControllerDeps;
   /** Serialises taking up, giving up and promoting the role. */
+  #diskGuard: SlowDiskGuard | undefined;
   readonly #exclusive = new Mutex(Number.POSITIVE_INFINITY, notController);
   #store: ControllerStore | null;
   #role: ControllerRole | null = null;
@@ -130,6 +132,7 @@ export class LocalController {
   async stop(): Promise<void> {
     await this.#watcher?.stop();
     await this.#exclusive.run(() => this.#stopRole());
+    this.#diskGuard?.stop();
   }
 
   /** Serves a connection from another controller. Returns false if it must be closed. */
@@ -306,13 +309,12 @@ export class LocalController {
     const { ControllerRole } = await import('../controllers/role.ts');
     // Load the controller's code now, so that a failover does not wait for it.
     await importController();
-    await this.#deps.host.limitWriteCache().catch((error: unknown) => {
-      context.log.warn('cannot limit the write cache, so large writes can stall this controller', {
-        details: toMusterError(error).details,
-        suggestion:
-          'start the node as root on Linux 6.2 or later, or lower the sysctl vm.dirty_bytes',
-      });
-    });
+    const { SlowDiskGuard } = await import('../controllers/slow-disk.ts');
+    const diskGuard = (this.#diskGuard ??= new SlowDiskGuard({
+      ...{ home, clock: context.clock, log: context.log },
+      isConfigured: config['controllers.write_cache_max'].text !== null,
+      limitWriteCache: this.#deps.host.limitWriteCache,
+    }));
     this.#store ??= await this.#openIntactStore();
     // Stop if the controller set has changed in the meantime. The handler for that change gives up the
     // role.
@@ -327,6 +329,7 @@ export class LocalController {
       identity: context.identity,
       store: this.#store,
       localSettings: this.#deps.host,
+      isDiskUnprotected: () => diskGuard.isUnprotected,
       leaseMs: leaderLeaseMs(config),
       settings: Object.fromEntries(settings.map(([key, { text }]) => [key, text])),
       clock: context.clock,

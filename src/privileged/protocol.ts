@@ -175,7 +175,9 @@ export const privilegedOperations = {
   /** `OfferVirtualIp`. The address comes from root's configuration. */
   'node.offerVirtualIp': operation(Nothing).returns<boolean>(),
   /** Applies root's `controllers.write_cache_max` to the disk of the data directory. */
-  'node.limitWriteCache': operation(Nothing).returns<void>(),
+  'node.limitWriteCache': operation(
+    Type.Object({ isSlow: Type.Optional(Type.Boolean()) }, { additionalProperties: false }),
+  ).returns<void>(),
   /** See `StartRegistryProcess`. */
   'node.startRegistryProcess': operation(
     fields({ name: Text, login: Type.Optional(nullable(Text)), socket }),

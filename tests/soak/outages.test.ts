@@ -1,7 +1,7 @@
 /** Runs the same outages with one controller and with three, on default settings. */
-import { existsSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import { Outages, writeThrottle } from '../e2e/support/outages.ts';
+import { throttleSkipReason } from '../e2e/support/disk.ts';
+import { Outages } from '../e2e/support/outages.ts';
 import { useTestBed } from '../e2e/support/test-bed.ts';
 
 for (const count of [3, 1] as const) {
@@ -28,7 +28,7 @@ for (const count of [3, 1] as const) {
         `for i in $(seq 8); do timeout 30 sh -c 'while :; do :; done' & done; wait`,
       ));
     test('large writes to slow disks cause no election', {
-      skip: !existsSync(writeThrottle) && 'needs the blkio controller of cgroup v1',
+      skip: throttleSkipReason,
     }, async (t) => {
       await outages.useMemoryCards(t);
       await outages.overload(t, 'dd if=/dev/zero of=big bs=1M count=400 conv=fsync');

@@ -26,6 +26,8 @@ export interface ControllerStatus {
   readonly differingSettings: readonly string[];
   /** Why some cluster-wide settings in its configuration are not in effect. */
   readonly settingsProblem?: string | null;
+  /** Its disk is slow, and the write cache cannot be limited. */
+  readonly isDiskUnprotected?: boolean;
   readonly problem: string | null;
 }
 
@@ -81,6 +83,11 @@ export function describeControllers(
     const ignored = statuses[at]?.settingsProblem;
     return [
       ...(ignored ? [`Some settings of ${name} are not in effect: ${ignored}.`] : []),
+      ...(statuses[at]?.isDiskUnprotected
+        ? [
+            `Large writes can stall the slow disk of ${name}. Start it as root on Linux 6.2 or later, or lower the sysctl vm.dirty_bytes and set controllers.write_cache_max to 0.`,
+          ]
+        : []),
       ...(problem === null ? [] : [`Controller ${name}: ${problem}.`]),
       ...(fileProblem === undefined
         ? []

@@ -55,7 +55,8 @@ export function hostHandlers(
       config['gateway.virtual_ip'].text,
       clock,
     )),
-    'node.limitWriteCache': () => limitWriteCache(home, writeCacheBytesOf(config)),
+    'node.limitWriteCache': ({ isSlow }) =>
+      limitWriteCache(home, writeCacheBytesOf(config), isSlow),
     'node.suspend': async () => {
       if (!(await readApprovedRules(home, config)).sleep_after_ms)
         throw new MusterError('PERMISSION_DENIED', 'root has not allowed this machine to sleep');

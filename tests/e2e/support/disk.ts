@@ -1,5 +1,6 @@
 /** A test machine's own disk: an ext4 image that the machine mounts through a loop device. */
-import { mkdir, rm, symlink } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { cutPowerCommand } from '../../../src/platform/store/testing/disk.ts';
 import { until } from '../../support/until.ts';
@@ -11,6 +12,11 @@ import { execute } from './execute.ts';
  */
 const mountOptions = 'loop,commit=600';
 
+/** Only cgroup v1 can throttle all writes to a device. */
+const throttle = '/sys/fs/cgroup/blkio/blkio.throttle';
+export const throttleSkipReason =
+  !existsSync(`${throttle}.write_bps_device`) && 'needs the blkio controller of cgroup v1';
+
 /**
  * The disk is mounted only in the machine's mount namespace, so it is released when the machine
  * dies. On the host, `directory` is a symbolic link into that namespace.
@@ -20,6 +26,9 @@ export class Disk {
   readonly directory: string;
   readonly #image: string;
   readonly #mountPoint: string;
+  /** The loop device as `MAJOR:MINOR`. */
+  #device = '';
+  #isSlow = false;
 
   private constructor(parent: string) {
     this.#image = join(parent, 'disk.img');
@@ -42,6 +51,33 @@ export class Disk {
     await run('nsenter', `--target=${firstPid}`, '--mount', 'sh', '-c', script, 'sh', ...args);
     await rm(this.directory, { force: true });
     await symlink(join(`/proc/${firstPid}/root`, this.directory), this.directory);
+    this.#device = (await run('stat', '-Lc', '%Hd:%Ld', this.directory)).trim();
+    await this.resetDevice();
+    await this.setSlow(this.#isSlow);
+  }
+
+  /** A slow disk writes like an SD card of class A1, also after a reboot. See `throttleSkipReason`. */
+  async setSlow(isSlow: boolean): Promise<void> {
+    this.#isSlow = isSlow;
+    await this.#throttle(isSlow);
+  }
+
+  async #throttle(isSlow: boolean): Promise<void> {
+    if (throttleSkipReason) return;
+    for (const [unit, rate] of Object.entries({ bps: 10_000_000, iops: 500 }))
+      await writeFile(
+        `${throttle}.write_${unit}_device`,
+        `${this.#device} ${isSlow ? rate : 0}`,
+      ).catch((error: unknown) => {
+        if (isSlow) throw error;
+      });
+  }
+
+  /** Removes the limits of the loop device, which its next user would inherit. */
+  async resetDevice(): Promise<void> {
+    await this.#throttle(false);
+    for (const [name, value] of Object.entries({ strict_limit: '0', max_ratio: '100' }))
+      await writeFile(`/sys/class/bdi/${this.#device}/${name}`, value).catch(() => undefined);
   }
 
   /** Discards all unsynced data. The disk rejects writes until it is mounted again. */

@@ -103,6 +103,7 @@ export class Machine {
   async powerOff(): Promise<void> {
     const unshareProcess = this.#unshareProcess;
     if (!unshareProcess) return;
+    if (this.disk) await this.disk.resetDevice();
     const ended = once(unshareProcess, 'exit');
     process.kill(this.#firstPid, 'SIGKILL');
     this.#unshareProcess = undefined;

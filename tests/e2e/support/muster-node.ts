@@ -100,6 +100,8 @@ export class MusterNode {
           MUSTER_HOME: this.home,
           MUSTER_READY_FD: String(readyFd),
           ...lightweightEnv,
+          // The disk of the host may seem slow while other tests are running.
+          ...(!this.machine.disk && { MUSTER_CONTROLLERS_WRITE_CACHE_MAX: '0' }),
           // Without root, a node runs work with ports only on the host network.
           ...(uid !== undefined && { MUSTER_WORKER_ALLOW_UNISOLATED: 'on' }),
           ...(target === undefined ? {} : { MUSTER_JOIN: target }),

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { copyFile, open, readdir, readFile, writeFile } from 'node:fs/promises';
+import { copyFile, open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -195,21 +195,17 @@ export class Outages {
     assert.deepEqual(terms(), before, 'there was an election');
   }
 
-  /** Slows the controllers' disks to 10 MB/s, and gives them the write cache that an SD card gets. */
+  /** Restarts the controllers on disks that are as slow as an SD card. */
   async useMemoryCards(t: TestContext): Promise<void> {
     for (const node of this.#controllers) {
-      const device = (
-        await node.machine.expect('mountpoint', '-d', join(node.machine.directory, 'disk'))
-      ).trim();
-      t.after(async () => {
-        await writeFile(writeThrottle, `${device} 0`);
-        await writeFile(`/sys/class/bdi/${device}/strict_limit`, '0');
-        await writeFile(`/sys/class/bdi/${device}/max_ratio`, '100');
-      });
+      const limits = () => node.log(1e6).split('limited the write cache').length;
+      if (node.name !== 'pi') t.after(() => node.machine.disk?.setSlow(false));
       await node.stop();
-      await node.up({ env: { ...this.#env, MUSTER_CONTROLLERS_WRITE_CACHE_MAX: '4m' } });
+      const before = limits();
+      await node.machine.disk?.setSlow(true);
+      await node.up({ env: this.#env });
+      await until(`${node.name} has measured its disk`, () => limits() > before);
       await this.#healthy();
-      await writeFile(writeThrottle, `${device} 10000000`);
     }
   }
 
@@ -405,6 +401,3 @@ export class Outages {
     );
   }
 }
-
-/** Only cgroup v1 can throttle all writes to a device. */
-export const writeThrottle = '/sys/fs/cgroup/blkio/blkio.throttle.write_bps_device';

@@ -279,7 +279,7 @@ const table = [
     kind: 'size-or-none',
     default: null,
     description:
-      'unwritten data that the kernel may cache for the disk of a controller, so that large writes do not delay commits; 0 for no limit; default: 4m on an SD card or eMMC',
+      'unwritten data that the kernel may cache for the disk of a controller, so that large writes do not delay commits; 0 for no limit; default: 4m on an SD card, eMMC or any disk below 30 MB/s',
   },
   {
     key: 'backups.enabled',
