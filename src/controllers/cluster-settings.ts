@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { SecretBox } from '../cluster/identity/ports.ts';
 import { errorText } from '../lib/errors.ts';
 import type { Log } from '../lib/ports/log.ts';
-import { type Config, loadConfig } from '../platform/config/model/config.ts';
+import { type Config, leaderLeaseMs, loadConfig } from '../platform/config/model/config.ts';
 import { type SecretFileSetting, secretFileSettings } from '../platform/config/secret-file.ts';
 import type { Store } from '../platform/store/ports.ts';
 import {
@@ -102,6 +102,11 @@ export class ClusterSettings {
       this.#stored = next;
     }
     return !isDeepStrictEqual(next.values, this.#applied);
+  }
+
+  /** The cluster's `controllers.lease`, or undefined if it stores no settings. */
+  leaseMs(): number | undefined {
+    return this.#stored ? leaderLeaseMs(this.#sourceOf(this.#stored.values).config) : undefined;
   }
 
   /** Describes the part of a controller's configuration that is not in effect, or returns null. */

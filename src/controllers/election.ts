@@ -57,7 +57,7 @@ interface Term {
 }
 
 export class Election {
-  readonly #deps: ElectionDeps;
+  #deps: ElectionDeps;
   #loop: Repeater | null = null;
   #term: Term | null = null;
   #waitUntilMs = 0;
@@ -72,6 +72,18 @@ export class Election {
   constructor(deps: ElectionDeps) {
     this.#deps = deps;
     this.#nextLeaseMs = deps.leaseMs;
+  }
+
+  /** Applies from the next term. */
+  setLease(leaseMs: number): void {
+    if (leaseMs === this.#deps.leaseMs) return;
+    this.#deps = { ...this.#deps, leaseMs };
+    this.#nextLeaseMs = leaseMs;
+  }
+
+  /** Whether the current term began before `setLease` raised the duration. */
+  get isLeaseShort(): boolean {
+    return this.#term !== null && this.#term.leaseMs < this.#deps.leaseMs;
   }
 
   /** When this controller last renewed the lease, on the monotonic clock. */
@@ -224,7 +236,7 @@ export class Election {
     }
     if (term.leaseMs > leaseMs && term.ending === null && this.#isCalm())
       void this.resignFor(this.#deps.nodeId);
-    const intervalMs = leaseMs / renewalsPerLease;
+    const intervalMs = Math.min(leaseMs, term.leaseMs) / renewalsPerLease;
     const dueMs = clock.now() + intervalMs;
     const { promise, resolve } = Promise.withResolvers<boolean | null>();
     const cancel = clock.after(intervalMs, () => resolve(null));

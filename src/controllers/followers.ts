@@ -41,7 +41,8 @@ export class Followers {
   statusOf(nodeId: string, own: Pick<Report, 'keysDigest' | 'settings'>): ControllerStatus {
     const { report = null } = this.#latest.get(nodeId) ?? {};
     const isDifferent = (key: string) =>
-      report !== null &&
+      // An older version reports fewer settings.
+      report?.settings[key] !== undefined &&
       !(report.sharedSettings && isShared(key)) &&
       report.settings[key] !== own.settings[key];
     const isStarting = this.#etcd?.isVoter(nodeId) && report?.isEtcdReady === false;

@@ -55,6 +55,8 @@ export interface PollResponse {
   readonly update: LeaderUpdate | null;
   /** The controller for which the responding one has just resigned, or null. */
   readonly successorId: string | null;
+  /** The cluster's `controllers.lease`. Absent in older versions. */
+  readonly leaseMs?: number;
 }
 
 /** The longest time for which a poll waits for news. */

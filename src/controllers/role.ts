@@ -146,6 +146,8 @@ export class ControllerRole implements Leadership {
   #stallHandoverMs = Number.NEGATIVE_INFINITY;
   #grownMs = Number.NEGATIVE_INFINITY;
   #ownSettings: SettingValues | undefined;
+  /** The cluster's `controllers.lease`, once the store or a leader has provided it. */
+  #sharedLeaseMs: number | undefined;
   #clusterSettings: ClusterSettings | null = null;
   #settingsLoop: Repeater | null = null;
 
@@ -416,7 +418,11 @@ export class ControllerRole implements Leadership {
     // This loop is separate, because its commit may hang on a faulty disk.
     const applySettings = async () => {
       const isChanged = this.#isOpen && (await this.#clusterSettings?.update());
-      if (isChanged && clock.now() > this.#grownMs + joinMs)
+      if (this.#isOpen) this.#useLease(this.#clusterSettings?.leaseMs());
+      if (
+        (isChanged || (this.#isOpen && this.#election?.isLeaseShort)) &&
+        clock.now() > this.#grownMs + joinMs
+      )
         await this.#election?.resignFor(this.#deps.nodeId);
       return superviseMs;
     };
@@ -505,10 +511,17 @@ export class ControllerRole implements Leadership {
     return this.#leader;
   }
 
+  #useLease(leaseMs: number | undefined): void {
+    if (leaseMs === undefined) return;
+    this.#sharedLeaseMs = leaseMs;
+    this.#election?.setLease(leaseMs);
+  }
+
   #newElection(): Election {
     const { clock, closeController } = this.#deps;
     this.#election = new Election({
       ...this.#deps,
+      leaseMs: this.#sharedLeaseMs ?? this.#deps.leaseMs,
       lease: this.#lease,
       mayCampaign: () =>
         this.#etcd?.member.record !== null &&
@@ -611,7 +624,11 @@ export class ControllerRole implements Leadership {
     for (const end of [cancel, unsubscribe, unsubscribeLeader]) end?.();
     if (leader()) this.#etcd?.noteReport(peerId, report);
     const update = await leader()?.updateFor(peerId, report);
-    return { update: update ?? null, successorId: this.#election?.successorId ?? null };
+    return {
+      update: update ?? null,
+      successorId: this.#election?.successorId ?? null,
+      ...(this.#sharedLeaseMs && { leaseMs: this.#sharedLeaseMs }),
+    };
   }
 
   #newPoller(peerId: string): Poller {
@@ -637,8 +654,9 @@ export class ControllerRole implements Leadership {
             1024,
           ) ?? null,
       }),
-      onResponse: async (report, { update, successorId }, snapshot) => {
+      onResponse: async (report, { update, successorId, leaseMs }, snapshot) => {
         if (update) {
+          this.#useLease(leaseMs);
           this.#election?.endTransfer();
           this.#lastUpdateMs = clock.now();
           this.#leaderContact = { peerId, atMs: this.#lastUpdateMs };
@@ -648,7 +666,7 @@ export class ControllerRole implements Leadership {
         if (hasResigned) this.#leaderContact = null;
         // Every response extends the wait, because the old leader may take long to release the lease.
         if (successorId !== null && successorId !== nodeId)
-          this.#election?.campaignAfter(this.#deps.leaseMs);
+          this.#election?.campaignAfter(this.#sharedLeaseMs ?? this.#deps.leaseMs);
         else if (hasResigned) this.#election?.campaignAfter(0);
         return 0;
       },

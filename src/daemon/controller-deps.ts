@@ -22,9 +22,11 @@ import { RelayServer } from '../gateway/relay-server.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { parseDuration } from '../lib/duration.ts';
+import { errorText } from '../lib/errors.ts';
 import { NodeProcess } from '../lib/system/process-monitor.ts';
 import { version } from '../lib/version.ts';
 import { alertChannels } from '../observability/alerts/channels.ts';
+import { withClusterTraces } from '../observability/export/telemetry.ts';
 import { type Config, gossipKeys, isKeyPinned, textOf } from '../platform/config/model/config.ts';
 import { isNodeAt } from '../platform/link/tls/connection.ts';
 import { TlsListener } from '../platform/link/tls/listener.ts';
@@ -77,6 +79,20 @@ export async function openControllerDeps(
     },
   });
   const { config, readSecretSetting } = settings;
+  const isLocal = config === context.config;
+  const traces = isLocal
+    ? null
+    : await withClusterTraces(context.telemetry, {
+        ...{ config, env, clock, log },
+        sender: () => ({ node: membership().node.name, cluster: membership().cluster.name }),
+        readHeadersFile: () => readSecretSetting('otlp.headers_file'),
+      }).catch((error: unknown) => {
+        // A local fault, such as a missing CA file, must not keep this controller from leading.
+        log.error('cannot export traces with the cluster-wide settings', {
+          problem: errorText(error),
+        });
+        return null;
+      });
   const handover = new HandoverServer(nodeSocketPath(home), clock);
   const ownBlobs = role.newBlobs();
   const s3Blobs = await openS3Blobs(home, context, settings, {
@@ -97,7 +113,7 @@ export async function openControllerDeps(
     log,
     boot,
     nodeLog,
-    telemetry: context.telemetry,
+    telemetry: traces ?? context.telemetry,
     blobs: s3Blobs ?? ownBlobs,
     handover,
     programs,
@@ -173,6 +189,8 @@ export async function openControllerDeps(
     config,
     listener: () => listener,
     async release() {
+      // The next leader must not wait for a slow receiver.
+      void traces?.stop();
       ownProcess.stop();
       handover.stop();
       s3Blobs?.stop();

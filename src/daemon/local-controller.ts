@@ -52,7 +52,7 @@ const retryMs = 2000;
 const checkMs = 3_600_000;
 /** The settings that only the leader applies, and that should therefore be equal on all controllers. */
 const leaderSettings =
-  /^(alerts|pam|oidc|files|controllers|console|gateway|acme)\.(?!write_cache)|^backups\.directory/;
+  /^(alerts|pam|oidc|files|controllers|console|gateway|acme)\.(?!write_cache)|^backups\.directory|^otlp\.ca_file/;
 
 export interface LocalControllerDeps {
   readonly home: string;

@@ -16,12 +16,12 @@ export interface SharedSettings {
 
 /** Programs, directories and host accounts exist on one machine, so the settings for them stay local. */
 const sharedKeys =
-  /^(oidc\.|alerts\.(?!command)|acme\.(enabled|directory|email)|files\.(s3|account_max)|backups\.(enabled|interval|node|files_max)|console\.url|gateway\.domain|controllers\.nodes_max)/;
+  /^(oidc\.|alerts\.(?!command)|acme\.(enabled|directory|email)|files\.(s3|account_max)|backups\.(enabled|interval|node|files_max)|console\.url|gateway\.domain|controllers\.(nodes_max|lease)|otlp\.(endpoint|traces|headers_file))/;
 
 export const isShared = (key: string) => sharedKeys.test(key);
 
 const meaningOf = (value: SettingValues[string] | undefined) => value?.secret ?? value?.text;
-const sectionOf = (key: string) => key.split('.')[0];
+const sectionOf = (key: string) => (key.startsWith('controllers.') ? key : key.split('.')[0]);
 
 /**
  * Applies the changes in one controller's configuration. A setting is unset once no controller has its value.

@@ -91,6 +91,17 @@ export async function openTelemetry(deps: TelemetryDeps): Promise<Telemetry> {
   };
 }
 
+/**
+ * Exports the spans of a leader with the cluster-wide settings. Logs keep the settings of their node.
+ * `stop` ends only the export of spans. Rejects with INVALID_CONFIG.
+ */
+export async function withClusterTraces(own: Telemetry, deps: TelemetryDeps): Promise<Telemetry> {
+  const off = { ...deps.config['log.forward'], text: 'off' };
+  const config = { ...deps.config, 'log.forward': off, 'log.forward_services': off };
+  const traces = await openTelemetry({ ...deps, config });
+  return { ...traces, dropped: () => ({ ...own.dropped(), ...traces.dropped() }) };
+}
+
 async function loadOtlp({ config, env, log, sender, readHeadersFile }: TelemetryDeps) {
   checkOtlpProtocol(env);
   const headers = otlpHeaders(env, await readHeadersFile());

@@ -154,7 +154,17 @@ export class Outages {
   async shareSettings(): Promise<void> {
     const { leader, follower } = await this.#healthy();
     await follower.stop();
-    await follower.up({ env: { ...this.#env, MUSTER_BACKUPS_NODE: 'worker' } });
+    const { machine } = this.#worker;
+    const requests = join(machine.directory, 'requests');
+    machine
+      .start('sh', ['-c', 'exec python3 -m http.server 4318 2>"$0"', requests])
+      .ended.catch(() => {});
+    const edits = {
+      MUSTER_BACKUPS_NODE: 'worker',
+      MUSTER_CONTROLLERS_LEASE: '6s',
+      OTEL_EXPORTER_OTLP_ENDPOINT: `http://${this.#bed.lan.addressOf(machine)}:4318`,
+    };
+    await follower.up({ env: { ...this.#env, ...edits } });
     const untilBackup = () =>
       until('the worker has a new backup', async () => {
         await this.#worker.expect('auto-backup', 'run');
@@ -162,10 +172,16 @@ export class Outages {
       });
     await untilBackup();
     await follower.stop();
-    await this.#transferTo(
-      this.#controllers.find((node) => node !== leader && node !== follower) ?? leader,
-    );
+    const third = this.#controllers.find((node) => node !== leader && node !== follower) ?? leader;
+    await this.#transferTo(third);
     await untilBackup();
+    assert.match(third.log(1e6), /"leaseMs":6000/);
+    await this.#timeToWork(this.#worker);
+    await until('the leader exports spans', async () =>
+      new RegExp(`${this.#bed.lan.addressOf(third.machine)} .*POST /v1/traces`).test(
+        await readFile(requests, 'utf8'),
+      ),
+    );
     await follower.up({ env: { ...this.#env, MUSTER_ALERTS_EMAIL_TO: 'ada@example.org' } });
     await until('the incomplete edit is rejected', async () =>
       /not in effect: no SMTP server/.test(String((await controllersOf(this.#worker))?.warnings)),
