@@ -1,8 +1,9 @@
 /** End-to-end tests of the `--on-disconnect` policies during network partitions. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { test } from 'node:test';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
+import { addFollowers, describeForControllers } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { useTestBed } from './support/test-bed.ts';
 import { secondsSinceBoot, Witness } from './support/witness.ts';
@@ -33,7 +34,7 @@ const hasEnded = ({ ended_at }: TaskView) => ended_at !== null;
  * the controller to "deaf". The node "bystander" runs nothing, but its heartbeats show the controller
  * that its own network works.
  */
-describe('network partitions', () => {
+describeForControllers('network partitions', (controllerCount) => {
   let controller: MusterNode;
   /** Start of the partition, in seconds since boot. */
   let cutAt: number;
@@ -74,6 +75,7 @@ describe('network partitions', () => {
     });
     await controller.expect('nodes', 'drain', 'bystander');
     await controller.expect('nodes', 'drain', 'controller');
+    await addFollowers(bed, controller, controllerCount);
     const [cut, mute, deaf] = await Promise.all(
       ['cut', 'mute', 'deaf'].map(async (name) => {
         const { code } = await (await controller.client()).request('POST /join/codes');

@@ -10,6 +10,7 @@ import { beforeEach, describe, test } from 'node:test';
 import type { NodeState } from '../../src/domain/nodes/liveness.ts';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
+import { addFollowers, describeForControllers } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 import { Witness } from './support/witness.ts';
@@ -17,7 +18,7 @@ import { Witness } from './support/witness.ts';
 const isRunning = ({ state }: TaskView) => state === 'running';
 const hasEnded = ({ ended_at }: TaskView) => ended_at !== null;
 
-describe('process and machine failures', () => {
+describeForControllers('process and machine failures', (controllerCount) => {
   let bed: TestBed;
   let directory: string;
   let controller: MusterNode;
@@ -51,6 +52,7 @@ describe('process and machine failures', () => {
     bed = testBed;
     directory = await bed.sharedDirectory('traces');
     [controller, worker, spare] = await bed.cluster(['controller', 'worker', 'spare']);
+    await addFollowers(bed, controller, controllerCount);
   });
   // A failed test may have left a node down.
   beforeEach(async () => {

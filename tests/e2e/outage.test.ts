@@ -3,22 +3,25 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { rename } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, test } from 'node:test';
+import { test } from 'node:test';
 import type { OrphanView } from '../../src/tasks/api/orphans.ts';
 import { checkRecovery } from '../support/recovery-times.ts';
 import { until } from '../support/until.ts';
+import { addFollowers, describeForControllers } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
-describe('outages', () => {
+describeForControllers('outages', (controllerCount) => {
   let bed: TestBed;
   let controller: MusterNode;
   let first: MusterNode;
   let second: MusterNode;
+  let followers: readonly MusterNode[];
 
   useTestBed(async (testBed) => {
     bed = testBed;
     [controller, first, second] = await bed.cluster(['controller', 'first', 'second']);
+    followers = await addFollowers(bed, controller, controllerCount);
   });
 
   const show = async () => (await controller.client()).request('GET /services/:id', { id: 'web' });
@@ -57,7 +60,7 @@ describe('outages', () => {
     const flags = ['--name', 'late', '--on', first.name, '--isolation', 'limits', '--cpus', '0.1'];
     const id = await controller.submit(flags, 'sh', '-c', script, marker);
     await until('the task is running', () => existsSync(marker));
-    await controller.stop();
+    for (const node of [...followers, controller]) await node.stop();
     await rename(controller.home, `${controller.home}.lost`);
     await controller.expect('restore', backup);
     await controller.up();

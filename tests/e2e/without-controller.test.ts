@@ -3,12 +3,13 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { chown, mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, test } from 'node:test';
+import { test } from 'node:test';
 import type { ServiceRoutes } from '../../src/gateway/model/routes.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
 import type { ServiceView } from '../../src/services/api.ts';
 import { makeImage } from '../support/images.ts';
 import { until } from '../support/until.ts';
+import { addFollowers, describeForControllers } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
@@ -34,9 +35,10 @@ class H(s.BaseHTTPRequestHandler):
         if self.path == "/sick": status = 500
 s.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), H).serve_forever()`;
 
-describe('workers without a controller', () => {
+describeForControllers('workers without a controller', (controllerCount) => {
   let bed: TestBed;
   let controller: MusterNode;
+  let followers: readonly MusterNode[];
   /** Started as root. It runs `db`, which has a volume and a link, and `site`, which runs an image. */
   let server: MusterNode;
   /** Started without root. It runs `api` on the host network. */
@@ -58,6 +60,7 @@ describe('workers without a controller', () => {
       await node.up({ ...optionsOf(node), join: code });
     }
     await untilOnline(controller, 3);
+    followers = await addFollowers(bed, controller, controllerCount);
     await writeFile(
       join(bed.directory, 'ca.pem'),
       await server.machine.expect('curl', '-sk', 'https://localhost:7443/ca.pem'),
@@ -160,7 +163,8 @@ describe('workers without a controller', () => {
 
   test('a node restarts a replica that exits or fails its health checks', async () => {
     await untilServed(laptop, 'api');
-    await controller.powerOff();
+    // One follower remains, without a majority.
+    for (const node of [...followers.slice(1), controller]) await node.powerOff();
     const [db, api] = [await get(server, 'db', '/exit'), await get(laptop, 'api', '/sick')];
     assert.ok(db !== '' && api !== '');
     await untilServed(laptop, 'db', '/', db);

@@ -11,7 +11,8 @@ import { readTotals } from './totals.js';
 
 const minutesMaxDefault = 20;
 /** Matches the imports that mark a test file as randomised. */
-const randomInputs = /^(?:import|\}) .*\/support\/(?:properties|soak)\.ts';$/m;
+const randomInputs =
+  /^(?:import|\}) .*\/support\/(?:properties|soak)\.ts';$|^describeForControllers\(/m;
 /** One seed for the whole run, so that rerunning a failed file reproduces the failure. */
 const soakSeed = String(randomInt(2 ** 31));
 

@@ -413,6 +413,7 @@ export const stages = [
       'e2fsprogs',
       'etcd-server',
       'faketime',
+      'garage',
       'nginx',
       'postgresql',
       'python3',

@@ -1,11 +1,12 @@
 /** Checks the documented recovery times after a worker loses power. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { test } from 'node:test';
+import { addFollowers, describeForControllers } from '../e2e/support/controllers.ts';
 import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
 import { checkRecovery } from '../support/recovery-times.ts';
 import { until } from '../support/until.ts';
 
-describe('the loss of a worker', () => {
+describeForControllers('the loss of a worker', (controllerCount) => {
   let bed: TestBed;
   useTestBed(async (testBed) => {
     bed = testBed;
@@ -13,6 +14,7 @@ describe('the loss of a worker', () => {
 
   test('its replica, task and region recover within the documented times', async (t) => {
     const [controller, spare, lost] = await bed.cluster(['controller', 'spare', 'lost']);
+    await addFollowers(bed, controller, controllerCount);
     for (const { name } of [controller, spare]) await controller.expect('nodes', 'drain', name);
     await controller.expect('deploy', 'web', '--', 'sleep', '10000');
     const id = await controller.submit(['--cpus', '0.1'], 'sleep', '10000');

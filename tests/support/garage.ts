@@ -21,10 +21,16 @@ export interface TestGarage {
   stop(): Promise<void>;
 }
 
-/** The server exits if this process does. */
-export async function startGarage(): Promise<TestGarage> {
+/**
+ * The server exits if this process does.
+ * @param machine The address of a test machine, and a process in its network namespace.
+ */
+export async function startGarage(machine?: {
+  readonly host: string;
+  readonly pid: number;
+}): Promise<TestGarage> {
   // A loopback address that is unique to this process.
-  const host = `127.99.${(process.pid >> 8) % 256}.${process.pid % 256}`;
+  const host = machine?.host ?? `127.99.${(process.pid >> 8) % 256}.${process.pid % 256}`;
   const directory = await mkdtemp(join(tmpdir(), 'muster-garage-'));
   const hex = (bytes: number) => randomBytes(bytes).toString('hex');
   const [region, accessKeyId, secretAccessKey] = ['garage', `GK${hex(12)}`, hex(32)];
@@ -41,9 +47,10 @@ export async function startGarage(): Promise<TestGarage> {
   const path = join(directory, 'garage.toml');
   await writeFile(path, config.join('\n'), { mode: 0o600 });
   const env = { PATH: systemPath(), GARAGE_CONFIG_FILE: path };
+  const command = [...(machine ? ['nsenter', `--target=${machine.pid}`, '--net'] : []), 'garage'];
   const garage = async (...args: string[]) =>
-    (await promisify(execFile)('garage', args, { env })).stdout;
-  const server = spawn('setpriv', ['--pdeathsig=KILL', '--', 'garage', 'server'], {
+    (await promisify(execFile)('env', [...command, ...args], { env })).stdout;
+  const server = spawn('setpriv', ['--pdeathsig=KILL', '--', ...command, 'server'], {
     env,
     stdio: 'ignore',
   });

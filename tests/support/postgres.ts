@@ -26,6 +26,8 @@ export interface PostgresOptions {
   readonly port?: number;
   /** A command that runs the server, such as `nsenter` to enter a network namespace. */
   readonly wrapper?: readonly string[];
+  /** A directory of the server's user, as `wrapper` sees it. Default: a temporary one. */
+  readonly data?: string;
   /** Keeps fsync enabled. Default: false. */
   readonly isDurable?: boolean;
   /** Enables TLS with this certificate. */
@@ -52,6 +54,8 @@ export interface TestPostgres extends PostgresEndpoint {
   sql(database: string, statements: string): Promise<string>;
   /** Starts PgBouncer in transaction mode, on the next port. It stops together with the server. */
   startPgBouncer(): Promise<PostgresEndpoint>;
+  /** Ends the server without a checkpoint, and starts it again after `repair`. */
+  restart(repair: () => Promise<unknown>): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -81,15 +85,12 @@ export async function startPostgres(options: PostgresOptions = {}): Promise<Test
       ssl_cert_file: await write('certificate.pem', options.tls.certificatePem),
     }),
   };
-  const data = join(directory, 'data');
+  const { data = join(directory, 'data') } = options;
   const program = (name: string) => join(dirname(initdb), name);
-  const [first = '', ...rest] = asServerUser([
-    initdb,
-    '--pgdata',
-    data,
-    '--no-sync',
-    '--auth=trust',
-  ]);
+  const [first = '', ...rest] = [
+    ...wrapper,
+    ...asServerUser([initdb, '--pgdata', data, '--no-sync', '--auth=trust']),
+  ];
   await run(first, [...rest, '--username=postgres', '--encoding=UTF8', '--locale=C'], {
     cwd: directory,
   });
@@ -107,6 +108,11 @@ export async function startPostgres(options: PostgresOptions = {}): Promise<Test
     );
     if (server.exitCode !== null)
       throw new Error(`${command[0]} did not start on ${host}:${ownPort}`);
+  };
+  const quit = async () => {
+    for (const server of servers.splice(0).toReversed()) {
+      if (server.kill('SIGQUIT')) await once(server, 'exit');
+    }
   };
   const sql = async (database: string, statements: string) => {
     const login = ['--host', directory, '--port', String(port), '--username=postgres'];
@@ -144,10 +150,13 @@ export async function startPostgres(options: PostgresOptions = {}): Promise<Test
       );
       return endpoint(host, port + 1);
     },
+    async restart(repair) {
+      await quit();
+      await repair();
+      await launch([program('postgres'), '-D', data, ...flags], port);
+    },
     async stop() {
-      for (const server of servers.toReversed()) {
-        if (server.kill('SIGQUIT')) await once(server, 'exit');
-      }
+      await quit();
       await rm(directory, { recursive: true, force: true });
     },
   };

@@ -42,6 +42,8 @@ export class Machine {
   /** Directory that holds the machine's files. */
   readonly directory: string;
   readonly disk: Disk | undefined;
+  /** Programs that start from now on get one CPU, and yield it to those of other machines. */
+  hasSlowCpu = false;
   #unshareProcess: ChildProcess | undefined;
   #firstPid = 0;
   /** Host PIDs of the processes that `freeze` has stopped. */
@@ -148,7 +150,11 @@ export class Machine {
   /** Returns the `nsenter` command that runs a program on this machine. */
   command(program: string, args: readonly string[], cwd = '/'): [string, string[]] {
     const namespaces = ['--net', '--pid', '--mount', '--uts', '--ipc', `--wdns=${cwd}`];
-    return ['nsenter', [`--target=${this.firstPid}`, ...namespaces, '--', program, ...args]];
+    const slow = this.hasSlowCpu ? ['nice', '-n', '2', 'taskset', '-c', '0'] : [];
+    return [
+      'nsenter',
+      [`--target=${this.firstPid}`, ...namespaces, '--', ...slow, program, ...args],
+    ];
   }
 
   /** Starts a program on this machine in its own process group. */

@@ -7,8 +7,9 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { checkRecovery } from '../../support/recovery-times.ts';
+import { isSoak } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
-import { controllersOf, untilLeader, untilRedundant } from './controllers.ts';
+import { controllersOf, slowDown, untilLeader, untilRedundant } from './controllers.ts';
 import { fakeClock } from './fake-clock.ts';
 import type { MusterNode } from './muster-node.ts';
 import { type TestBed, untilOnline } from './test-bed.ts';
@@ -36,7 +37,13 @@ export class Outages {
 
   static async start(bed: TestBed, controllerCount: 1 | 3, env: Env = {}): Promise<Outages> {
     const options = { env, hasDisk: true, diskSizes: { nas: '4G', pi: '1500M' } };
-    const [nas, , , worker] = await bed.cluster(['nas', 'desktop', 'pi', 'worker'], options);
+    const [nas, , , worker] = await bed.cluster(
+      ['nas', 'desktop', 'pi', 'worker'],
+      options,
+      async (node) => {
+        if (isSoak && node.name === 'pi') await slowDown(node);
+      },
+    );
     await nas.expect('nodes', 'local-role', 'worker', 'admin');
     if (controllerCount === 3) await nas.expect('controllers', 'add', 'desktop', 'pi');
     return new Outages(bed, worker, controllerCount, env);
