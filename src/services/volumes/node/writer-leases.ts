@@ -31,6 +31,7 @@ export function writerLeasesModule(
   let cancelCheck = () => {};
   /** The link on which `saved` arrived. Any other may lead to a controller that has promoted a copy. */
   let listedOn = -1;
+  let acknowledgedOn = -1;
   let acknowledgedMs = Number.NEGATIVE_INFINITY;
   let fences = new Map<string, Fence>();
   /** By id, the last renewal that this node has received as a source, and sent as a witness. */
@@ -91,6 +92,9 @@ export function writerLeasesModule(
   /** The controller has acknowledged a message that was sent at this time. */
   function acknowledged(sentMs: number): void {
     acknowledgedMs = sentMs;
+    // An older controller sends no list. By the first heartbeat, it has cancelled all superseded writers.
+    if (link.generation === acknowledgedOn) listedOn = acknowledgedOn;
+    acknowledgedOn = link.generation;
     if (link.generation === listedOn) for (const { id } of own()) renew(id, sentMs);
   }
 
