@@ -97,12 +97,15 @@ test('an overloaded controller settles on a longer lease, and shortens it after 
   assert.deepEqual([durations, election.holdsLease], [[3000, 9000, 3000], true]);
 });
 
-test('a sudden loss does not lengthen the lease', async () => {
+test('a sudden loss lengthens the lease only if it is repeated', async () => {
   const { state, durations, advance } = startElection();
   await advance(10_000);
   state.untilMs = 0;
   await advance(10_000);
   assert.deepEqual(durations, [3000, 3000]);
+  state.untilMs = 0;
+  await advance(10_000);
+  assert.deepEqual(durations, [3000, 3000, 9000]);
 });
 
 test('an urgent handover frees the lease although the controller never closes', async () => {

@@ -66,6 +66,7 @@ export class Election {
   #nextLeaseMs: number;
   #lastSlowMs = Number.NEGATIVE_INFINITY;
   #lastHeldMs = Number.NEGATIVE_INFINITY;
+  #lastLossMs = Number.NEGATIVE_INFINITY;
   #isStopping = false;
   #failure: MusterError | null = null;
 
@@ -193,7 +194,10 @@ export class Election {
   #adaptToLoss({ leaseMs, startMs }: Term): void {
     const nowMs = this.#deps.clock.now();
     const wasShort = this.#lastHeldMs < startMs + leaseMs;
-    if (!wasShort && nowMs - this.#lastSlowMs > overloadMs) return;
+    // Renewals that time out are never slow. A lease that was regained at once was not lost to an outage.
+    const isRepeated = startMs - this.#lastLossMs < leaseMs && nowMs - startMs < calmMs;
+    this.#lastLossMs = nowMs;
+    if (!wasShort && !isRepeated && nowMs - this.#lastSlowMs > overloadMs) return;
     this.#lastSlowMs = nowMs;
     this.#nextLeaseMs = Math.max(leaseMs, Math.min(leaseGrowth * leaseMs, grownLeaseMsMax));
   }
