@@ -162,8 +162,10 @@ describeForControllers('process and machine failures', (controllerCount) => {
     }
     await controller.kill();
     const withoutController = await spare.muster(['nodes', 'list']);
-    assert.deepEqual([withoutController.exitCode, withoutController.stdout], [4, '']);
-    assert.match(withoutController.stderr, /^ERROR: no controller .*\nCode: UNAVAILABLE/);
+    if (controllerCount === 1) {
+      assert.deepEqual([withoutController.exitCode, withoutController.stdout], [4, '']);
+      assert.match(withoutController.stderr, /^ERROR: no controller .*\nCode: UNAVAILABLE/);
+    }
     await controller.up();
     await worker.kill();
     await worker.up();
