@@ -45,7 +45,8 @@ describeForControllers('workers without a controller', (controllerCount) => {
   let laptop: MusterNode;
 
   const optionsOf = (node: MusterNode) => ({
-    env: { MUSTER_GATEWAY_PORT: '8443' },
+    // The state of a container engine is on the host, where a simulated reboot does not reset it.
+    env: { MUSTER_GATEWAY_PORT: '8443', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' },
     ...(node === laptop && { uid: nobody }),
   });
 
