@@ -208,7 +208,7 @@ describeForControllers('workers without a controller', (controllerCount) => {
     assert.match(all.stderr, /no controller is reachable; showing only the replicas on this node/);
     assert.equal(last.stdout, `started ${await get(server, 'db')}\n`);
     assert.equal(doctor.exitCode, 1);
-    assert.match(doctor.stdout, /^BLOCKER +no controller is reachable/m);
+    assert.match(doctor.stdout, /^BLOCKER +no (controller|leader) is reachable/m);
     assert.match(doctor.stdout, /replica \w+ of api is running \(restarts: 2\)/);
   });
 
