@@ -107,7 +107,7 @@ describe('workflow tools', () => {
   test('a workflow of 2,000 separate jobs completes', { timeout: 1_200_000 }, async () => {
     const script = `mkdir many; cd many; unset CONDA_PREFIX
       gate=$(sbatch --parsable --begin tomorrow --wrap true)
-      seq 2000 | xargs -P 2 -I @ sbatch -Q -J part -d afterany:$gate --wrap 'echo @'
+      seq 2000 | xargs -P 4 -I @ sbatch -Q -J part -d afterany:$gate --wrap 'echo @'
       squeue -h -n part | wc -l
       scancel $gate
       while [ -n "$(squeue -h)" ]; do sleep 5; done

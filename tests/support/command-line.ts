@@ -19,6 +19,7 @@ const machineCommands = [
   'shares',
   'lend',
   'pools',
+  'slurm',
 ];
 
 /** Returns whether a command only calls the API and prints, and can therefore run in-process. */
