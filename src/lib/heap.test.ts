@@ -92,3 +92,9 @@ test('live items are never dropped', () => {
     [...even].sort((a, b) => a - b),
   );
 });
+
+test('pop removes the item that peek returned, also among many equal ones', () => {
+  const heap = new Heap<number>(() => false);
+  for (let item = 0; item < 2000; item++) heap.push(item);
+  while (heap.size > 0) assert.equal(heap.peek(), heap.pop());
+});

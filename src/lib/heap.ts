@@ -71,11 +71,12 @@ export class Heap<Item> {
   }
 
   pop(): Item | undefined {
-    if (this.#sorted.length === 0 && this.#items.length >= sortSizeMin) this.#sort();
     if (this.#isSortedNext()) return this.#sorted.pop();
     const first = this.#items[0];
     const last = this.#items.pop();
     if (last !== undefined && this.#items.length > 0) this.#sink(last);
+    // Sorting reorders equal items, so it must not come between `peek` and the removal.
+    if (this.#sorted.length === 0 && this.#items.length >= sortSizeMin) this.#sort();
     return first;
   }
 
