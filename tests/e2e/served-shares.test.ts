@@ -1,7 +1,7 @@
 /** End-to-end tests of shares that one node serves to the others. */
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync } from 'node:fs';
-import { readFile, stat, symlink, writeFile } from 'node:fs/promises';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { lstat, readFile, rename, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { tunnelProtocol } from '../../src/gateway/proxy/tunnels.ts';
@@ -67,6 +67,44 @@ describe('served shares', { skip: skipReason }, () => {
       /nas\s+\S+\s+write\s+lab\s+write/,
     );
     await untilUnmounted();
+  });
+
+  test('cp -a and tar -x set the time of a symbolic link, and not of its target', async () => {
+    const script = `mkdir d /lab/tar; touch -d @1000 d/file; ln -s file d/link; ln -s missing d/dangling
+      touch -h -d @2000 d/link; cp -a d /lab/cp; tar -cC d . | tar -xC /lab/tar`;
+    await run('lab:/lab:rw', script);
+    for (const copy of ['cp', 'tar']) {
+      assert.equal((await lstat(lab.at(`${copy}/file`))).mtimeMs, 1_000_000);
+      assert.equal((await lstat(lab.at(`${copy}/link`))).mtimeMs, 2_000_000);
+    }
+  });
+
+  test('a file that another node replaces is read in full, and is current when it is opened', async () => {
+    const replace = async (files: Record<string, string>) => {
+      for (const [name, content] of Object.entries(files)) {
+        await writeFile(lab.at('next'), content, { mode: 0o644 });
+        await utimes(lab.at('next'), 1000, 1000);
+        await rename(lab.at('next'), lab.at(name));
+      }
+    };
+    await replace({ held: 'x'.repeat(1_000_000), grown: 'a\n', same: 'old\n' });
+    const script = `cd /lab; exec <held; cat grown same; touch /rw/opened
+      until [ -e replaced ]; do sleep 0.05; done; cat grown same; stat -c %s held; cat | wc -c`;
+    const output = run('lab:/lab', script, '--mount', 'lab:/rw:rw');
+    await until('the task has opened the files', () => existsSync(lab.at('opened')));
+    await replace({ held: 'x', grown: 'longer\n', same: 'new\n', replaced: '' });
+    assert.equal(await output, 'a\nold\nlonger\nnew\n1\n1000000\n');
+  });
+
+  test('an open directory can be listed repeatedly', async () => {
+    const program = `import os
+for name in range(150): os.mkdir(str(name))
+for names in "012", "345":
+  fd = os.open(".", os.O_RDONLY)
+  for name in names: print(len(os.listdir(fd)), end=" "); os.rmdir(name)
+  os.close(fd)`;
+    const script = `mkdir /lab/list; cd /lab/list; /usr/bin/python3 -c '${program}'; rm -r /lab/list`;
+    assert.equal(await run('lab:/lab:rw', script), '150 149 148 147 146 145 ');
   });
 
   test('a symbolic link does not lead out of a served share', async () => {

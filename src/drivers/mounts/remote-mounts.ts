@@ -80,9 +80,12 @@ export async function mountRemoteShares(launch: Launch, id: number, pid?: number
   for (const { socket, title, target, isFile, isReadOnly } of remoteMountsOf(launch)) {
     const options = [
       ...[help.includes('-o passive') ? 'passive' : 'slave', 'no_check_root', 'idmap=user'],
-      ...[requestSize, 'max_write=65536', 'dcache_timeout=1'],
+      // A size that is cached by path would cut short the reads of a file that another node replaces.
+      ...[requestSize, 'max_write=65536', 'dir_cache=no', 'attr_timeout=0'],
       // Without `sshfs_sync`, only close(2) reports a failed write, and many programs ignore its result.
-      isReadOnly ? 'auto_cache' : 'sshfs_sync',
+      'sshfs_sync',
+      // Lets the gateway recognise rewinddir(3).
+      'sync_readdir',
       // Links resolve in the attempt's sandbox. A virtual environment needs absolute ones.
       ...(help.includes('no_contain_symlinks') ? ['no_contain_symlinks'] : []),
     ];

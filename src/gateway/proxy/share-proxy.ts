@@ -2,9 +2,10 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { succeeds } from '../../lib/errors.ts';
-import { splice } from '../../lib/net/splice.ts';
+import { spliceThrough } from '../../lib/net/splice.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
+import { SftpRelay } from '../model/sftp-relay.ts';
 import {
   isRevoked,
   type ShareExport,
@@ -16,6 +17,7 @@ import { shareTunnelKind, type Tunnels } from './tunnels.ts';
 /** How long a ticket is valid. The launch may first have to copy an image. */
 const ticketMs = 300_000;
 const dialMsMax = 10_000;
+const unreadBytesMax = 1 << 20;
 /** Keep-alive probes would close a tunnel in a short outage, so they begin only after this silence. */
 const silenceMsMax = 600_000;
 
@@ -81,7 +83,26 @@ export class ShareProxy {
       const target = { id: `${shareTunnelKind} ${ticket}`, node_id: nodeId, gateway };
       const tunnel = await this.#deps.tunnels.open(target, dialMsMax);
       if (client.destroyed) return void tunnel.destroy();
-      splice(client, tunnel.setKeepAlive(true, silenceMsMax));
+      const relay = new SftpRelay();
+      const answer = (response: Buffer) => {
+        const hasRoom = client.writable && client.writableLength < unreadBytesMax;
+        if (hasRoom) client.write(response);
+        return hasRoom;
+      };
+      spliceThrough(
+        client,
+        tunnel.setKeepAlive(true, silenceMsMax),
+        (bytes) => relay.fromClient(bytes, this.#deps.clock.now(), answer),
+        (bytes) => {
+          try {
+            return relay.fromServer(bytes, (request) => void tunnel.write(request));
+          } catch {
+            // The other node has sent a malformed packet.
+            tunnel.destroy();
+            return [];
+          }
+        },
+      );
     } catch {
       client.destroy();
     }
