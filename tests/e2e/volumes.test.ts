@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ServiceView } from '../../src/services/api.ts';
 import type { VolumeView } from '../../src/services/volumes/api.ts';
+import { makeImage } from '../support/images.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
+import { runtimeSkipReason } from './support/runtimes.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
 const volume = ['--volume', 'data:/var/lib/data'];
@@ -69,6 +71,38 @@ describe('volumes', () => {
     assert.match(misspelt.stderr, /the volume dataa does not exist/);
     const directory = await controller.muster(['volumes', 'import', 'new', '/usr']);
     assert.match(directory.stderr, /tar -C \/usr -c \. \| muster volumes import new -/);
+  });
+
+  test('containers use a cache beside other tasks, and leave the modes of their files alone', {
+    skip: runtimeSkipReason('runc'),
+  }, async (t) => {
+    const flags = ['--cache', 'mixed', '--on', 'other', '--cpus', '0.1'];
+    const withImage = [...flags, '--image', await makeImage(t)];
+    const inCache = (script: string) => ['sh', '-ec', `cd /work/.cache/mixed; ${script}`];
+    const ids = [];
+    for (const [name, kind] of Object.entries({ sandbox: flags, container: withImage })) {
+      const id = await controller.submit(
+        kind,
+        ...inCache(`umask 77; echo ${name} >${name}; echo ready; sleep 600`),
+      );
+      ids.push(id);
+      await until(`the ${name} has written`, async () =>
+        (await controller.muster(['logs', id])).stdout.includes('ready'),
+      );
+      assert.equal(
+        await controller.expect('run', ...withImage, '--', ...inCache(`cat ${name}`)),
+        `${name}\n`,
+      );
+      assert.equal(
+        await controller.expect('run', ...kind, '--', ...inCache(`stat -c %a ${name}`)),
+        '600\n',
+      );
+    }
+    for (const id of ids) {
+      await controller.expect('tasks', 'cancel', id);
+      await controller.untilTask(id, 'is cancelled', ({ state }) => state === 'cancelled');
+    }
+    await controller.expect('volumes', 'remove', 'local/mixed@other', '--yes');
   });
 
   test('a cache is listed, reused by later tasks and can be removed', async () => {

@@ -8,6 +8,7 @@ import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { cloneMount, openUserNamespace, setMountAttributes } from '../../lib/linux/mount-api.ts';
+import { isContainerImage } from '../images/image-store.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import type { Launch } from '../ports.ts';
 import { runSandboxed } from '../volumes/job-sandbox.ts';
@@ -60,8 +61,8 @@ export class CacheClaims {
     });
     this.#claims.set(attempt, { group, names: chosen.map(({ name }) => name) });
     // If the copy fails, the attempt only has to download more.
-    for (const { name, first } of chosen)
-      for (let tries = 0; name !== first && tries < copyTriesMax; tries++)
+    for (const { name, first } of chosen.filter((it) => it.name !== it.first))
+      for (let tries = 0; tries < copyTriesMax; tries++)
         if (await succeeds(this.#copy(first, name))) break;
     return Object.fromEntries(chosen.map(({ path, name }) => [path, name]));
   }
@@ -82,7 +83,7 @@ export class CacheClaims {
     container,
     ...launch
   }: CacheUser): Promise<string | undefined> {
-    const { guest, hasOwnUsers, isEngine } = runtimeFor(isolationLevel);
+    const { guest, hasOwnUsers, isEngine } = runtimeFor(isolationLevel, isContainerImage(image));
     const targets = [
       ...Object.keys({ ...launch.volumes, ...launch.mounts }),
       ...(launch.files ?? []),

@@ -259,6 +259,8 @@ export class VolumeDirectories {
 
   /** Makes a volume's files world-writable. Their private parent directory restricts access. */
   async makeWorldWritable(name: string): Promise<void> {
+    // The other attempts have the same user, and may rely on the modes that they have set.
+    if (this.isShared(name)) return;
     using volumes = Directory.open(this.path);
     await volumes.changeTree(join(name, filesDirectory), (stats) => {
       const isExecutable = stats.isDirectory() || (stats.mode & 0o111) !== 0;
