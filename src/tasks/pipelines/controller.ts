@@ -124,6 +124,9 @@ export class Pipelines {
         task,
         ...(directory && { path: joinPaths(path, directory, source) }),
       });
+      // A result that is computed from only some of the elements would look complete.
+      const isExpected = array && filesBy(array) === 'index' && state === 'completed';
+      if (isExpected && source !== '.' && files.length === 0) throw notProduced(task, source, task);
       merged.add(files, task);
       found.tasks += 1;
       found.completed += state === 'completed' ? 1 : 0;
@@ -134,9 +137,7 @@ export class Pipelines {
       : found.tasks === 0 || isArrayId(input.task);
     if (isMissing) throw gone(`a result of ${input.task}`);
     if (found.files > 0 || source === '.') return;
-    throw new MusterError('CONFLICT', `${found.name} did not produce ${source}`, {
-      details: `see its outputs with: muster tasks show ${input.task}`,
-    });
+    throw notProduced(found.name, source, input.task);
   }
 
   /** Yields a stored task, or the latest task of each element of a job array. */
@@ -166,6 +167,12 @@ function firstPage(inputs: readonly ReceivedInput[]): ReceivedInput[] {
     return bytes > taskLimits.outputListBytesMax;
   });
   return inputs.slice(0, end < 0 ? undefined : Math.max(1, end));
+}
+
+function notProduced(name: string, source: string, id: string): MusterError {
+  return new MusterError('CONFLICT', `${name} did not produce ${source}`, {
+    details: `see its outputs with: muster tasks show ${id}`,
+  });
 }
 
 function gone(subject: string): MusterError {

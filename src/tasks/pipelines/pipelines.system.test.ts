@@ -96,6 +96,13 @@ test('job arrays read and provide outputs', async () => {
   assert.match(escaping.stderr, /task_inputs/);
 });
 
+test('a file that one element of a job array lacks fails the reader', async () => {
+  const flags = '--detach --name uneven -o out'.split(' ');
+  await succeed(empty, 'map', ...flags, 'mkdir out; touch out/{}', ':::', 'score', 'log');
+  await assertFails('--input uneven:out/score', /g\d+\.2 did not produce out\/score/);
+  assert.equal(await run('--input uneven:out', 'echo */out/*'), '1/out/score 2/out/log');
+});
+
 test('outputs that are stored as an archive can be selected, and may not overlap', async () => {
   const count = taskLimits.outputsListedMax + 1;
   await start(
