@@ -146,7 +146,9 @@ export async function openControllerDeps(
       domain: localAddresses.domain,
       isNodeAt: async (nodeId, to) =>
         isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),
-      resolveName: (name) => lookUpHost(name, clock),
+      // The holder of the virtual IP also responds from that address, which is not another device.
+      resolveName: async (name) =>
+        (await lookUpHost(name, clock)).filter((it) => it !== config['gateway.virtual_ip'].text),
     },
     createRelay: (deps) => new RelayServer(clock, deps),
     nodesMax: Number(textOf(config, 'controllers.nodes_max')),

@@ -86,3 +86,25 @@ describe('a virtual IP', () => {
     await until('the address is released', async () => !(await holds(two)));
   });
 });
+
+describe('a leader that holds the virtual IP', () => {
+  let bed: TestBed;
+  useTestBed(async (testBed) => {
+    bed = testBed;
+  });
+
+  test('it certifies the name that the controllers share', async () => {
+    const env = { MUSTER_GATEWAY_VIRTUAL_IP: address };
+    const [one, two] = await bed.cluster(['one', 'two', 'three'], { env });
+    await one.expect('deploy', 'echo', '--publish=7000:7000', '--', 'python3', '-c', server);
+    await until('the leader holds the address', async () =>
+      (await one.machine.expect('ip', 'address')).includes(address),
+    );
+    await one.expect('controllers', 'add', 'two', 'three');
+    const show = 'openssl s_client -connect 127.0.0.1:7443 </dev/null | openssl x509 -noout -text';
+    for (const { name, machine } of [one, two])
+      await until(`${name} has a certificate for home.local`, async () =>
+        (await machine.expect('sh', '-c', show)).includes('DNS:home.local'),
+      );
+  });
+});
