@@ -58,8 +58,15 @@ describe('a service whose copy is on the only controller', () => {
   test('a promotion is refused while the service outlives its daemon', async () => {
     await source.stop();
     const { stderr } = await promote();
+    await bed.lan.separate([source.machine]);
+    await main.expect('restart');
+    await untilOnline(main, 2);
+    const isolated = await promote();
+    await bed.lan.healSeparation([source.machine]);
     await source.up();
+    await untilOnline(main, 3);
     assert.match(stderr, /main still reaches that machine/);
+    assert.match(isolated.stderr, /its daemon was stopped while work was running/);
   });
 
   test('without a third node, it keeps running while the controller is shut down', async () => {
@@ -79,10 +86,23 @@ describe('a service whose copy is on the only controller', () => {
     await delay(5000);
     await bed.lan.cut(source.machine);
     await until('the service is paused', async () => !(await isWriting(source)));
+    const { stderr } = await source.muster(['status']);
     await bed.lan.heal(source.machine);
+    assert.match(stderr, /db on this node: paused/);
     await until('the service continues', () => isWriting(source));
     assert.equal((await logOf(source)).match(/start/g)?.length, 1);
     await untilOnline(main, 2);
+  });
+
+  test('it does not pause if the network fails just after replication was turned off', async () => {
+    await main.expect('volumes', 'replicate', 'data', '--off');
+    await bed.lan.cut(source.machine);
+    await outlastLease();
+    const wasWriting = await isWriting(source);
+    await bed.lan.heal(source.machine);
+    await untilOnline(main, 2);
+    await main.expect('volumes', 'replicate', 'data', '--to=main');
+    assert.ok(wasWriting);
   });
 
   test('after a promotion, the isolated source never writes again', async () => {

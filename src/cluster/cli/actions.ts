@@ -322,8 +322,19 @@ const statusView: View<StatusView> = {
   ],
 };
 
+/** Without a controller, only this node knows why one of its services does not respond. */
+async function warnOfLocalReplicas(cli: Cli): Promise<void> {
+  if (!(await cli.isLocal())) return;
+  const local = await cli.request('GET /node/replicas').catch(() => null);
+  for (const { service, task_id: id, reason } of local?.replicas ?? [])
+    if (reason !== null) await cli.note(printable(`${service ?? id} on this node: ${reason}`));
+}
+
 export async function showStatus(cli: Cli): Promise<void> {
-  const status = await cli.request('GET /status');
+  const status = await cli.request('GET /status').catch(async (error: unknown) => {
+    if (toMusterError(error).code === 'UNAVAILABLE') await warnOfLocalReplicas(cli);
+    throw error;
+  });
   // An earlier controller lacks the endpoint, and a key's scopes may exclude it.
   const applications = await cli.request('GET /survival').catch((error: unknown) => {
     if (!['NOT_FOUND', 'PERMISSION_DENIED'].includes(toMusterError(error).code)) throw error;

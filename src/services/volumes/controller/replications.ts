@@ -490,7 +490,10 @@ export class VolumeReplications {
     await commit.commit(store, [], [volumes.replications.delete(id), ...disposals]);
     this.#delays.delete(id);
     staleCopies.wake();
+    this.wake();
     await this.#unfence(record);
+    // A source that still had the lease would pause the services in the next outage.
+    await this.#leases.deliver(fromId);
   }
 
   promote(

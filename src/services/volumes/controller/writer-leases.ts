@@ -103,6 +103,8 @@ export class WriterLeases {
     const current = new Set(this.#deps.links.nodeIds.filter((id) => this.#send(id, all)?.wasSaved));
     const updates = this.#deps.records().map(async (record) => {
       const from = this.#node(record.fromId);
+      if (from?.hasRegistered && from.isUnattended !== (record.isUnattended ?? false))
+        await this.#deps.update(record.id, { isUnattended: from.isUnattended });
       if (!from?.online || !current.has(from.id) || this.#revoked.has(record.id)) return;
       const { gateway_port: gatewayPort, https_port: httpsPort = 0 } = from.registration ?? {};
       const address = this.#deps.links.get(from.id)?.address ?? '';
@@ -166,6 +168,8 @@ export class WriterLeases {
       if (ageMs === null) throw refusal(`it has not connected since ${witness} was shut down`);
       renewedMs = Math.max(renewedMs, clock.now() - ageMs);
     }
+    if (from?.isUnattended || record.isUnattended)
+      throw refusal('its daemon was stopped while work was running, and cannot pause that work');
     while (clock.now() < renewedMs + leaseMs + defaultTiming.exclusiveMarginMs) {
       if (from?.online) return;
       signal.throwIfAborted();

@@ -35,7 +35,7 @@ export function lossText(it: Described): string {
   const step =
     it.failover === 'auto'
       ? `${it.name} then starts on ${it.to}, unless the copy is more than ${roundedDuration(it.age_ms_max)} old.`
-      : `To continue on ${it.to}, run \`muster volumes promote ${it.name}\`.`;
+      : `To continue on ${it.to}, run \`muster volumes promote ${it.name}\`. If ${it.from} is cut off from the cluster for 30 seconds, its replicated services pause until it reconnects.`;
   return `If ${it.from} fails, the writes since the last copy are lost: up to ${roundedDuration(it.every_ms)}, plus the time that a copy takes. ${step}${pathsText(it)}`;
 }
 
@@ -49,7 +49,7 @@ export function promotionText(it: Described, usesLastCopy: boolean, isForced = f
     return `${age} The services stop for a final copy, so no writes are lost.${pathsText(it)}`;
   const wait = isForced
     ? ` Make sure that ${from} is switched off, or there will be two writers.`
-    : ` The promotion waits about 40 seconds, by which time a disconnected node has paused its services.`;
+    : ` The promotion waits about 40 seconds, by which time a disconnected node has paused its services. If Muster has crashed or hangs on ${from}, switch that machine off first.`;
   const fence = it.is_source_online || it.failover === 'auto' ? '' : wait;
   return `${age} All later writes are lost, but the files on ${from} are set aside.${fence}${pathsText(it)}`;
 }

@@ -37,6 +37,8 @@ export function writerLeasesModule(
   /** By id, the last renewal that this node has received as a source, and sent as a witness. */
   const [received, sent] = [new Map<string, number>(), new Map<string, number>()];
   const querying = new Set<string>();
+  /** By id, whether the witness was last seen to shut down. Gossip forgets such a member after a day. */
+  const hasLeft = new Map<string, boolean>();
 
   const own = () => saved.leases.filter((lease) => lease.source_id === nodeId);
   const renew = (id: string, atMs: number) =>
@@ -53,8 +55,8 @@ export function writerLeasesModule(
   /** Never rejects. */
   async function requestRenewal(lease: WriterLease): Promise<void> {
     const [{ id }, sentMs, witnesses] = [lease, clock.now(), witnessesOf(lease)];
-    if (lease.outlasts_witness && fences.get(id) === null && witnesses.at(-1)?.status === 'left')
-      renew(id, sentMs);
+    if (witnesses.length > 0) hasLeft.set(id, witnesses.at(-1)?.status === 'left');
+    if (lease.outlasts_witness && fences.get(id) === null && hasLeft.get(id)) renew(id, sentMs);
     if (querying.has(id) || witnesses.length === 0) return;
     const nodes = witnesses.map(({ name }) => name);
     querying.add(id);
@@ -92,6 +94,7 @@ export function writerLeasesModule(
   /** The controller has acknowledged a message that was sent at this time. */
   function acknowledged(sentMs: number): void {
     acknowledgedMs = sentMs;
+    hasLeft.clear();
     // An older controller sends no list. By the first heartbeat, it has cancelled all superseded writers.
     if (link.generation === acknowledgedOn) listedOn = acknowledgedOn;
     acknowledgedOn = link.generation;

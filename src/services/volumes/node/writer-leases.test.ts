@@ -1,0 +1,54 @@
+/** Tests of the lease of a source whose only witness is the only controller. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
+import type { FenceOf } from '../../../worker/model/fence.ts';
+import type { WriterLease } from '../model/writer-leases.ts';
+import { writerLeasesModule } from './writer-leases.ts';
+
+const lease: WriterLease = {
+  id: 'data',
+  source_id: 'source',
+  is_source_online: true,
+  witness_ids: ['main'],
+  is_revoked: false,
+  outlasts_witness: true,
+  lease_ms: 30_000,
+  services: ['db'],
+  volumes: [],
+};
+
+test('a lease outlasts a controller that is shut down until gossip forgets it, but not its return', async () => {
+  const clock = new ManualClock();
+  let members = [{ node_id: 'main', name: 'main', status: 'left' }];
+  let fenceOf: FenceOf = () => null;
+  const module = writerLeasesModule(
+    { clock, log: { warn() {} }, identity: { nodeId: 'source' } } as never,
+    {
+      leaseFile: { read: async () => ({ leases: [lease], open_ended: [] }), write: async () => {} },
+      probeHosts: async () => 'unanswered',
+    },
+    {
+      gossip: { serf: null, views: () => members as never, responders: new Map() },
+      link: { generation: 1 },
+      worker: {
+        setFences(next) {
+          fenceOf = next;
+        },
+      },
+    },
+  );
+  const fenceAfterMinute = () => {
+    for (let seconds = 0; seconds < 60; seconds++) clock.advance(1000);
+    return fenceOf({ lifetime: 'service', name: 'db' } as never);
+  };
+  await module.start?.();
+  // The registration, and the first heartbeat.
+  module.acknowledged(0);
+  module.acknowledged(0);
+  assert.equal(fenceAfterMinute(), null);
+  members = [];
+  assert.equal(fenceAfterMinute(), null);
+  module.acknowledged(clock.now());
+  assert.equal(fenceAfterMinute(), 'expired');
+});
