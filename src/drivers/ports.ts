@@ -31,6 +31,13 @@ export interface DriverCapabilities {
   readonly isolationLevels: readonly IsolationLevel[];
   /** Whether each concurrent attempt runs under its own unprivileged uid. */
   readonly ownUid: boolean;
+  /** The host's directories and links that a sandbox sees. */
+  readonly systemView?:
+    | {
+        readonly directories: readonly string[];
+        readonly links: readonly { readonly path: string }[];
+      }
+    | undefined;
   /** The mechanism that enforces memory, CPU and process limits. */
   readonly limits: 'cgroup-v2' | 'cgroup-v1' | 'rlimit' | 'none';
   /**

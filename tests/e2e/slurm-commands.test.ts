@@ -64,9 +64,25 @@ describe('Slurm’s commands', () => {
 
   test('a write outside the shares fails instead of being lost', async () => {
     assert.match(
-      await shell('HOME=/home/ann srun mkdir -p /home/ann/results'),
+      await shell('HOME=/home/ann MUSTER_SLURM_IGNORE=/home srun mkdir -p /home/ann/results'),
       /Read-only file system/,
     );
+  });
+
+  test('a job that would complete without its software, data or output is rejected', async () => {
+    for (const [script, expected] of [
+      ["HOME=/home/ann sbatch --wrap '. ~/venv/bin/activate; true'", /uses \/home\/ann\/venv/],
+      ['srun mkdir -p /work/ann/results', /uses \/work\/ann\/results/],
+      ["ln -s /home sets; sbatch --wrap 'cat sets/a | wc'", /uses \/home\/a,/],
+      ['ln -s /tmp/lost link; sbatch -o link --wrap true', /could not write to \/tmp$/m],
+      ['sbatch -J ../lost -o %x.out --wrap true', /could not write to/],
+      [
+        'VIRTUAL_ENV=/opt/lab/venv sbatch --wrap true',
+        /error: install \/opt\/lab .*opt_directories/,
+      ],
+      ["MODULESHOME=/usr/share/modules sbatch --wrap 'module load R'", /no module command/],
+    ] as const)
+      assert.match(await shell(script), expected, script);
   });
 
   test('another account neither reads nor cancels a job, and its own job gets no API key', async () => {

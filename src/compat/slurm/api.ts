@@ -61,10 +61,10 @@ export const slurm = defineEndpoints('tasks', {
       }),
       paths: Type.Array(
         Type.Object(
-          { path: Path, real_path: Path, need: Type.Enum(['write', 'read', 'optional']) },
+          { path: Path, real_path: Path, need: Type.Enum(['write', 'read', 'optional', 'named']) },
           closed,
         ),
-        { maxItems: taskLimits.mountsPerTaskMax },
+        { maxItems: slurmLimits.slurmPathsMax },
       ),
       idempotency_key: Type.String({ minLength: 1, maxLength: taskLimits.idempotencyKeyLengthMax }),
       ...optional({

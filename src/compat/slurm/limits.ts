@@ -9,4 +9,6 @@ export const slurmLimits = {
   slurmJobsMax: 20_000,
   /** Elements of a job array from `sbatch`. */
   slurmArrayElementsMax: 100_000,
+  /** Paths of one job that `sbatch` and `srun` check against the shares. */
+  slurmPathsMax: 256,
 } as const;

@@ -7,6 +7,8 @@ import { hostNetworkRules, networkFeatures } from '../runtimes/network-mode.ts';
 import { ociFeatures } from '../runtimes/oci-features.ts';
 import { transferBytesPerSecondMin } from './lending-rules.ts';
 
+export const optDirectoriesMax = 64;
+
 export const NodePolicy = Type.Object({
   /** The lowest role whose tasks the node runs. */
   min_role: Type.Enum([...apiRoles]),
@@ -15,6 +17,12 @@ export const NodePolicy = Type.Object({
   allow_unisolated: Type.Optional(Type.Boolean()),
   /** Set if `worker.private_images` is `everyone`. */
   shares_private_images: Type.Optional(Type.Boolean()),
+  /** Set if attempts run as the user who started the node. */
+  is_rootless: Type.Optional(Type.Boolean()),
+  /** The entries of /opt that sandboxes see. Absent: unknown. */
+  opt_directories: Type.Optional(
+    Type.Array(Type.String({ maxLength: 260 }), { maxItems: optDirectoriesMax }),
+  ),
   /** Without one of these, a task that needs it could run only on the host network. */
   network_features: Type.Array(Type.Enum([...networkFeatures]), {
     maxItems: networkFeatures.length,

@@ -284,7 +284,8 @@ export class ExecDriver implements Driver {
   #capabilitiesOf(support: ReadonlyMap<Runtime, Support>): DriverCapabilities {
     const { host } = this.#parts;
     const merged = mergeSupport([...support.values()], host, this.#levelMax);
-    return { driver: this.name, ownUid: host.uids !== undefined, ...merged };
+    const systemView = host.sandbox?.system;
+    return { driver: this.name, ownUid: host.uids !== undefined, systemView, ...merged };
   }
 
   get #levelMax(): IsolationLevel {

@@ -7,7 +7,7 @@ import { canonicalText } from '../../cluster/identity/model/restricted-nodes.ts'
 import { joinAddressOf } from '../../cluster/identity/node/membership.ts';
 import type { Gpu, MachineProfile } from '../../domain/nodes/inventory.ts';
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
-import type { NodePolicy } from '../../domain/nodes/policy.ts';
+import { type NodePolicy, optDirectoriesMax } from '../../domain/nodes/policy.ts';
 import { remoteMountsFeature } from '../../domain/nodes/served-shares.ts';
 import { apiRoles } from '../../domain/roles.ts';
 import { type IsolationLevel, levelNumber } from '../../domain/runtimes/isolation.ts';
@@ -152,21 +152,21 @@ export function registration(
  */
 export function policyOf(
   config: Config,
-  {
-    ownUid,
-    networkFeatures = [],
-    ociFeatures,
-    microvm,
-  }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures' | 'ociFeatures' | 'microvm'>,
+  { ownUid, networkFeatures = [], ociFeatures, microvm, systemView }: DriverCapabilities,
   roles: readonly string[],
 ): NodePolicy {
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
   const transferRate = transferRateOf(config);
+  const inOpt = systemView?.directories
+    .concat(systemView.links.map(({ path }) => path))
+    .filter((path) => path.startsWith('/opt/'));
   return {
     min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     allow_unisolated: allowsUnisolated(config),
     ...(textOf(config, 'worker.private_images') === 'everyone' && { shares_private_images: true }),
+    ...(!ownUid && { is_rootless: true }),
+    ...(inOpt && inOpt.length <= optDirectoriesMax && { opt_directories: inOpt }),
     network_features: [...networkFeatures],
     ...(ociFeatures && { oci_features: [...ociFeatures] }),
     ...(microvm && { microvm }),

@@ -1,17 +1,20 @@
 /** Builds and submits the job of `sbatch` or `srun`. */
 import { existsSync, readlinkSync, realpathSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { basename, dirname, join, resolve } from 'node:path';
+import { dirname, join, normalize, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { printable } from '../../../lib/printable.ts';
+import { slurmLimits } from '../limits.ts';
 import { allocationOf, definedVariables, exportedVariables } from '../model/allocation.ts';
 import type { JobPath } from '../model/mounts.ts';
 import type { Options } from '../model/options.ts';
+import { commandsOf } from '../model/script-paths.ts';
 import { invalid } from '../model/values.ts';
 import { defaultAccount, loginName, usage } from './command.ts';
 import jobScript from './job.sh' with { type: 'text' };
+import { linkTargetOf, namedPaths, realPathOf } from './named-paths.ts';
 import redirectScript from './redirect.sh' with { type: 'text' };
 import signalScript from './signal.sh' with { type: 'text' };
 import srunScript from './srun.sh' with { type: 'text' };
@@ -68,6 +71,12 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
   const python = exported['PATH']
     ?.split(':')
     .find((entry) => entry.startsWith('/') && existsSync(join(entry, 'python3')));
+  const commands = commandsOf(job.script);
+  rejectModules(commands, cli.env);
+  const ignored = cli.env['MUSTER_SLURM_IGNORE']?.split(':').filter(Boolean) ?? [];
+  const [input, ...outputs] = ['input', 'output', 'error'].map((stream) =>
+    parentsOf(directory, options[stream], { x: name, u: user }),
+  );
   const client = await cli.client();
   const submitted = await client.request('POST /slurm/jobs', {
     spec: {
@@ -79,31 +88,51 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
       env,
     },
     paths: [
-      ...jobPaths('write', [
-        directory,
-        ...[options['output'], options['error']].map((file) => parentOf(directory, file)),
-      ]),
+      ...jobPaths('write', [directory, ...outputs.flat()]),
       ...jobPaths('read', [
-        parentOf(directory, options['input']),
+        ...(input ?? []),
         ...environmentsOf(exported),
         ...(cli.env['MUSTER_SLURM_PATHS']?.split(':') ?? []),
       ]),
       ...jobPaths('optional', [exported['HOME'], process.cwd(), python]),
-    ],
+      ...namedPaths({ commands, args: job.args, directory }, exported, ignored),
+    ].slice(0, slurmLimits.slurmPathsMax),
     ...{ user, host, array, dependency, exclusive: 'exclusive' in options },
     idempotency_key: crypto.randomUUID(),
   });
   const warnings = [...submitted.warnings];
   if (python && submitted.invisible_paths.includes(resolve(python)))
     warnings.push(`${python} is not shared, so python3 in the job is that of the node`);
+  if (/(^|[;&|(`]|\bthen|\bdo)[ \t]*(sbatch|scancel|scontrol requeue) /m.test(commands))
+    warnings.push('the script submits or changes jobs, which fails inside a job; use --dependency');
   for (const warning of warnings) await cli.note(`${program}: warning: ${printable(warning)}`);
   return submitted;
 }
 
-/** Returns the directory of a file name pattern, up to its first placeholder. */
-function parentOf(directory: string, pattern: string | undefined): string | undefined {
-  if (pattern === undefined || /^\/dev\/(null|stdout|stderr)$/.test(pattern)) return undefined;
-  return dirname(resolve(directory, pattern.replace(/%.*/s, '%')));
+/** Slurm exports the shell function. Without it, the script would continue with other software. */
+function rejectModules(commands: string, env: Options): void {
+  const isDefined = /\/init\/(ba|z|k)?sh\b/.test(commands);
+  if (env['MODULESHOME'] && !isDefined && /^[ \t]*(module (load|add)|ml) /m.test(commands))
+    throw invalid(
+      'the script loads a module, but a job has no module command',
+      'remove the line, load the module before you submit, and list its directory in MUSTER_SLURM_PATHS',
+    );
+}
+
+/** Returns the directory of a file name pattern up to its first unknown placeholder, and that of its link. */
+function parentsOf(
+  directory: string,
+  pattern: string | undefined,
+  known: Options,
+): readonly string[] {
+  if (pattern === undefined) return [];
+  const name = pattern.includes('\\')
+    ? pattern.replaceAll('\\', '')
+    : pattern.replace(/%\d*(.)/g, (text, letter: string) => known[letter] ?? text);
+  const file = resolve(directory, normalize(name).replace(/%.*/s, '%'));
+  const isDevice = (path: string) => /^\/dev\/(null|stdout|stderr)$/.test(path);
+  if (isDevice(file)) return [];
+  return [file, linkTargetOf(file)].filter((path) => !isDevice(path)).map((path) => dirname(path));
 }
 
 /** Returns the active environments, and the installation to which a virtual environment links. */
@@ -122,7 +151,7 @@ function environmentsOf({ VIRTUAL_ENV: virtual, CONDA_PREFIX: conda }: Options) 
 }
 
 /** A job takes these from its node. job.sh checks that an environment in them exists. */
-const installedSoftware = /^\/(usr|bin|opt|nix|gnu|run\/current-system|)(\/|$)/;
+const installedSoftware = /^\/(usr|bin|nix|gnu|run\/current-system|)(\/|$)/;
 
 function jobPaths(
   need: JobPath['need'],
@@ -131,9 +160,4 @@ function jobPaths(
   return [...new Set(paths.flatMap((path) => (path ? resolve(path) : [])))]
     .filter((path) => need === 'write' || !installedSoftware.test(path))
     .map((path) => ({ path, real_path: realPathOf(path), need }));
-}
-
-/** The path need not exist, because an earlier job may create it. */
-function realPathOf(path: string): string {
-  return existsSync(path) ? realpathSync(path) : join(realPathOf(dirname(path)), basename(path));
 }

@@ -12,7 +12,7 @@ import { indexesOf, parseArraySelection } from '../../../tasks/arrays/model/inde
 import type { slurm } from '../api.ts';
 import { slurmLimits } from '../limits.ts';
 import { definedVariables } from '../model/allocation.ts';
-import { planMounts } from '../model/mounts.ts';
+import { ignoreAdvice, type JobPath, planMounts } from '../model/mounts.ts';
 import { invalid, parseDependency, parseJobId } from '../model/values.ts';
 import type { SlurmDeps } from './deps.ts';
 
@@ -28,8 +28,9 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
   const origin = submittingNode(deps, caller, input.host);
   const { mounts, invisible, isLocal } = planMounts(
     origin.shares,
-    input.paths,
+    input.paths.filter((path) => !optDirectoryOf(path)),
     caller.principal.actor,
+    origin.policy.is_rootless !== true,
   );
   // The request type is a read-only TaskSpec, and it is not modified.
   const requested = input.spec as TaskSpec;
@@ -39,7 +40,8 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     ...(isLocal && { requirements: pinned(requested, origin.id) }),
     ...(await dependenciesOf(deps, caller, input)),
   });
-  const placed = input.exclusive ? onWholeNode(deps, caller, connected) : connected;
+  const { equipped, missing } = withSoftware(deps, caller, connected, input.paths);
+  const placed = input.exclusive ? onWholeNode(deps, caller, equipped) : equipped;
   const job = await numbers.assign({
     ...ownedBy(caller.principal),
     createdAt: context.clock.wallNow(),
@@ -68,7 +70,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     warnings.push(
       'the job cannot accept connections, as Dask workers must; that requires the operator role, or worker.host_network = "everyone" on the nodes',
     );
-  return { id: job.id, work_id: work.id, invisible_paths: invisible, warnings };
+  return { id: job.id, work_id: work.id, invisible_paths: [...invisible, ...missing], warnings };
 }
 
 function elementsOf(text: string) {
@@ -118,6 +120,39 @@ function submittingNode(
       ? 'give each machine its own host name'
       : 'submit on a node, or add this machine with: muster join',
   });
+}
+
+const optDirectoryOf = ({ path, need }: JobPath) =>
+  need === 'write' ? undefined : /^\/opt\/[^/]+/.exec(path)?.[0];
+
+/** Excludes the nodes whose sandboxes lack a required directory of /opt. Throws if no node remains. */
+function withSoftware(
+  { queue }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+  paths: readonly JobPath[],
+) {
+  const wanted = paths.filter(optDirectoryOf);
+  const nodes = wanted.length > 0 ? queue.dispatcher.nodesFor(spec, caller.principal.actor) : [];
+  const excluded = new Set<string>();
+  const missing: string[] = [];
+  for (const one of wanted) {
+    const directory = optDirectoryOf(one) ?? '';
+    const lacking = nodes.filter(
+      ({ policy }) => policy.opt_directories?.includes(directory) === false,
+    );
+    if (lacking.length === 0) continue;
+    if (one.need === 'optional') missing.push(one.path);
+    else for (const { name } of lacking) excluded.add(`-${name}`);
+    if (excluded.size < nodes.length) continue;
+    const advice = `install ${directory} on the nodes, add it to their worker.opt_directories, and run there: muster restart`;
+    throw new MusterError('UNSATISFIABLE', `the job could not read ${one.path} on any node`, {
+      suggestion: one.need === 'named' ? `${advice}\n${ignoreAdvice(one.path)}` : advice,
+    });
+  }
+  const node = [spec.requirements?.node ?? '', ...excluded].join(' ').trim();
+  const requirements = { ...spec.requirements, node };
+  return { equipped: excluded.size > 0 ? { ...spec, requirements } : spec, missing };
 }
 
 /** Selects the host network, unless that leaves the caller fewer nodes. */

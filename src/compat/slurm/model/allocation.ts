@@ -181,8 +181,12 @@ export function exportedVariables(list: string, env: Options): Record<string, st
   const entries = list.match(/(?:"[^"]*"|'[^']*'|[^,])+/g) ?? [];
   const isAll = entries.some((entry) => /^all$/i.test(entry));
   const names = isAll ? Object.keys(env) : ['HOME', 'USER', 'LOGNAME', 'SHELL'];
+  const key = env['MUSTER_API_KEY'];
   const inherited = names.filter(
-    (name) => /^[A-Za-z_]\w*$/.test(name) && !localVariable.test(name),
+    (name) =>
+      /^[A-Za-z_]\w*$/.test(name) &&
+      !localVariable.test(name) &&
+      !(key && env[name]?.includes(key)),
   );
   const variables = [...inherited, ...entries.filter((entry) => !/^(all|none)$/i.test(entry))].map(
     (entry) => {

@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { allocationOf, exportedVariables } from './allocation.ts';
 import { type JobPath, planMounts } from './mounts.ts';
 import { directivesOf, type Options, parseOptions } from './options.ts';
+import { commandsOf, pathsIn } from './script-paths.ts';
 import { expandHosts, formatHosts, parseDependency, parseTimeLimit } from './values.ts';
 
 test('options can be abbreviated and bundled, and unknown ones are rejected', () => {
@@ -76,6 +77,7 @@ test('credentials and the GPUs of the submitting machine are not exported', () =
   const env = {
     A: '1',
     MUSTER_API_KEY: 'k',
+    HEADER: 'Bearer k',
     CUDA_VISIBLE_DEVICES: '0',
     TMPDIR: '/x',
     SLURM_JOB_ID: '1',
@@ -117,4 +119,40 @@ test('a symbolic link into a share becomes a mount', () => {
 test('a share without a name is local, and a read-only share is no working directory', () => {
   assert.equal(plan(at('read', '/srv/data')).isLocal, true);
   assert.throws(() => plan(at('write', '/srv/data')), /could not write to \/srv\/data/);
+});
+
+test('a node without root is not advised to serve a share', () => {
+  assert.throws(() => planMounts({}, [at('write', '/home/ann/p')], 'local', false), {
+    suggestion: 'share it: muster shares create /home/ann/p --write',
+  });
+});
+
+test('the paths of a script are found, but not those in comments, messages and patterns', () => {
+  const script = `#!/bin/bash
+    source ~/venv/bin/activate # /comment
+    OUT=/srv/out; train --data="$DATA"/a/*.csv "/srv/a b" $OUT/x $(pwd)/y >/scratch/$USER/$SLURM_JOB_ID
+    echo "done in $HOME"; awk '/data/' https://host/data host:/data`;
+  const env = { HOME: '/home/ann', USER: 'ann', DATA: '/mnt', OUT: '/old' };
+  assert.deepEqual(
+    pathsIn(commandsOf(script), env).filter((word) => word.startsWith('/')),
+    [
+      '/bin/bash',
+      '/home/ann/venv/bin/activate',
+      '/srv/out',
+      '/mnt/a/',
+      '/srv/a b',
+      '/scratch/ann/',
+    ],
+  );
+});
+
+test('a path in the script mounts its share, and a link to it as a directory', () => {
+  assert.deepEqual(plan(at('named', '/sets/new/file', '/srv/data/new/file')).mounts, [
+    { source: '/srv/data', target: '/sets', writable: false },
+    { source: '/srv/data', target: '/srv/data', writable: false },
+  ]);
+  assert.equal(
+    plan(at('read', '/home/ann'), at('named', '/home/ann/a')).mounts[0]?.writable,
+    false,
+  );
 });

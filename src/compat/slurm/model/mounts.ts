@@ -8,10 +8,11 @@ import { quoteWord } from '../../../tasks/arrays/model/placeholders.ts';
 export interface JobPath {
   readonly path: string;
   readonly real_path: string;
-  readonly need: 'write' | 'read' | 'optional';
+  /** A `named` path appears in the script, which may read or write it. */
+  readonly need: 'write' | 'read' | 'optional' | 'named';
 }
 
-const isMountPoint = (path: string) =>
+export const isMountPoint = (path: string) =>
   !checkMountPoints({ volumes: [], mounts: [path], hasImage: false });
 
 const outermostFirst = (a: HostMount, b: HostMount) =>
@@ -39,23 +40,35 @@ function mountAround(shares: Shares, path: string): HostMount | undefined {
 /**
  * Throws UNSATISFIABLE if a required path is not shared.
  * @param owner The submitter, for the suggested command.
+ * @param canServe Whether the submitting node runs as root.
  */
-export function planMounts(shares: Shares, paths: readonly JobPath[], owner: string) {
+export function planMounts(
+  shares: Shares,
+  paths: readonly JobPath[],
+  owner: string,
+  canServe = true,
+) {
   const invisible: string[] = [];
+  // The submitter may have a grant only for reading these shares.
+  const readOnly = paths
+    .filter(({ need }) => need === 'read')
+    .map(({ real_path: real }) => mountAround(shares, real)?.target);
   const all = paths.flatMap((wanted) => {
     const { path, real_path: real, need } = wanted;
     const around = mountAround(shares, real);
-    const mount = around && need === 'read' ? { ...around, writable: false } : around;
+    const isRead = need === 'read' || (need === 'named' && readOnly.includes(around?.target));
+    const mount = around && isRead ? { ...around, writable: false } : around;
     if (mount && (mount.writable || need !== 'write')) {
       // A symbolic link outside the shares does not exist in the sandbox, so a mount takes its place.
+      const [from, to] = need === 'named' ? linkOf(path, real, mount.target) : [path, real];
       const link = {
         ...mount,
-        source: mount.source + real.slice(mount.target.length),
-        target: path,
+        source: mount.source + to.slice(mount.target.length),
+        target: from,
       };
       return path === real ? [mount] : [mount, link];
     }
-    if (need !== 'optional') throw notShared(wanted, owner);
+    if (need !== 'optional') throw notShared(wanted, owner, canServe);
     invisible.push(path);
     return [];
   });
@@ -69,22 +82,47 @@ export function planMounts(shares: Shares, paths: readonly JobPath[], owner: str
   return { mounts, invisible, isLocal: mounts.some(({ source }) => source.startsWith('/')) };
 }
 
-function notShared({ real_path: path, need }: JobPath, owner: string): MusterError {
+const basename = (path: string) => path.slice(path.lastIndexOf('/') + 1);
+const dirname = (path: string) => path.slice(0, path.lastIndexOf('/'));
+
+/** Removes the common end of a path and its real path, which may be a file or may not exist. */
+function linkOf(path: string, real: string, share: string): readonly [string, string] {
+  return real !== share && basename(path) === basename(real) && isMountPoint(dirname(path))
+    ? linkOf(dirname(path), dirname(real), share)
+    : [path, real];
+}
+
+export const ignoreAdvice = (path: string) =>
+  `if the job does not need it: export MUSTER_SLURM_IGNORE=${quoteWord(path)}`;
+
+function notShared(
+  { path: given, real_path: path, need }: JobPath,
+  owner: string,
+  canServe: boolean,
+): MusterError {
   const name =
-    path
-      .slice(path.lastIndexOf('/') + 1)
+    basename(path)
       .replace(/[^\w.-]/g, '-')
       .replace(/^[._-]+/, '') || 'files';
   const user = /^(user|key):/.test(owner)
     ? ` --user ${quoteWord(owner.replace(/^user:/, ''))}`
     : '';
-  const flags = `--as ${name} --serve${need === 'write' ? ' --write --no-locks' : ''}${user}`;
+  const write = canServe ? ' --write --no-locks' : ' --write';
+  const access = { write, named: ` [${write.trim()}]`, read: '', optional: '' }[need];
+  const command = (directory: string, as: string) =>
+    canServe
+      ? `sudo muster shares create ${directory} --as ${as} --serve${access}${user}`
+      : `muster shares create ${directory}${access}`;
+  if (need === 'named')
+    return new MusterError('UNSATISFIABLE', `the job uses ${path}, which is not shared`, {
+      suggestion: `use a path in the working directory, or share a directory that contains it: ${command('DIR', 'NAME')}\n${ignoreAdvice(given)}`,
+    });
   return new MusterError(
     'UNSATISFIABLE',
     `the job could not ${need === 'write' ? 'write to' : 'read'} ${path}`,
     {
       suggestion: isMountPoint(path)
-        ? `share it: sudo muster shares create ${quoteWord(path)} ${flags}`
+        ? `share it: ${command(quoteWord(path), name)}`
         : 'a job has its own system directories; use a directory in /home or /srv',
     },
   );
