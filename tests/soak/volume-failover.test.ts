@@ -28,7 +28,8 @@ const victims = [
 ] as const;
 
 const virtualIp = '10.77.0.250';
-const env = { MUSTER_GATEWAY_VIRTUAL_IP: virtualIp };
+/** The machines would share the state of the host's Podman. In engine-failover.test.ts, each has its own. */
+const env = { MUSTER_GATEWAY_VIRTUAL_IP: virtualIp, MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
 
 describe('automatic failover', () => {
   let bed: TestBed;
