@@ -13,7 +13,12 @@ const pollMs = 5000;
 /** A wide graph shrinks to this scale, and then scrolls. */
 const scaleMin = 0.7;
 
-const conditionTexts = { ok: 'succeeds', any: 'ends', failed: 'fails' } as const;
+const conditionTexts = {
+  ok: 'succeeds',
+  any: 'ends',
+  failed: 'fails',
+  not_ok: 'does not succeed',
+} as const;
 
 export function TaskGraph({ task }: { readonly task: TaskView }) {
   const { data, error } = useEndpoint('GET /tasks/:id/graph', { id: task.id }, pollMs);
