@@ -226,7 +226,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a superseded attempt gets no grace period',
     file: executor,
-    from: "isExclusive(tracked) ? 'SIGKILL' : requested",
+    from: "isExclusive(tracked) || isFenced ? 'SIGKILL' : requested",
     to: "'SIGKILL'",
   },
   // Registration
