@@ -5,7 +5,10 @@ import { mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { adoptionObstacle, restrictModes } from './adoptable.ts';
+import { readConfigFile } from '../platform/config/config-file.ts';
+import { loadConfig } from '../platform/config/model/config.ts';
+import { readSecretSetting } from '../platform/config/secret-file.ts';
+import { adoptionObstacle, copySecretFiles, restrictModes } from './adoptable.ts';
 
 const uid = process.getuid?.() || 1000;
 
@@ -22,6 +25,8 @@ for (const [script, expected] of [
   ['cd attempts/volumes/data; rmdir files; ln -s /etc files', /files is a symbolic link/],
   [`echo 'worker.suspend_command = ["/bin/id"]' >muster.toml`, /would run as root/],
   [`echo 'otlp.headers_file = "/etc/shadow"' >muster.toml`, /file of another user/],
+  [`echo 'otlp.headers_file = "/tmp/created/later"' >muster.toml`, /missing file/],
+  [`echo 'worker.microvm_kernel = "/tmp/vmlinuz-1"' >muster.toml`, /root would read/],
   [`echo 'store = "sqlite:../../../etc/passwd"' >muster.toml`, /outside the data directory/],
   [`echo '{"privileged":true}' >lending.json`, /privileged containers/],
   [`echo '{"directories":["/usr"],"writable_directories":["/usr"]}' >lending.json`, /write \/usr/],
@@ -45,4 +50,15 @@ test('only its owner’s node is adopted, and only the files of workloads keep l
     [files]: 0o777,
   }))
     assert.equal((await stat(join(home, path))).mode & 0o777, mode, path);
+});
+
+test('a secret file that becomes a link during or after the adoption is not followed', async (t) => {
+  const cwd = await homeWith(t, `echo own >secret; chown ${uid} secret`);
+  const script = `echo 'otlp.headers_file = "${cwd}/secret"' >muster.toml`;
+  const [early, late] = [await homeWith(t, script), await homeWith(t, script)];
+  await copySecretFiles(early, early, uid);
+  execSync('ln -sf /etc/passwd secret', { cwd });
+  const config = loadConfig({ flags: {}, env: {}, file: await readConfigFile(early, null) });
+  assert.equal(await readSecretSetting(config, 'otlp.headers_file'), 'own');
+  await assert.rejects(copySecretFiles(late, late, uid), /not a regular file of the node's user/);
 });

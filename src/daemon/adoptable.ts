@@ -1,9 +1,22 @@
 /** Checks a user's data directory before root trusts it. Any program of that user could have written it. */
-import { chmod, lstat, readdir, readFile, stat } from 'node:fs/promises';
+import { constants } from 'node:fs';
+import {
+  chmod,
+  lstat,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { join } from 'node:path';
+import { MusterError, succeeds } from '../lib/errors.ts';
 import { lendingFileName, parseRules } from '../nodes/lending/rules-file.ts';
-import { readConfigFile } from '../platform/config/config-file.ts';
+import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { loadConfig, textOf } from '../platform/config/model/config.ts';
+import { withSetting } from '../platform/config/model/edit.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
 
 /** Caches and records of processes, whose owners and formats differ on a node that is started as root. */
@@ -50,16 +63,48 @@ async function settingObstacle(home: string, uid: number): Promise<Obstacle | un
       return [`${key} = "on" would let cluster admins run code as root`, remedy];
   if (config['worker.suspend_command'].origin !== 'default')
     return ['worker.suspend_command would run as root', remedy];
+  if (config['worker.microvm_kernel'].text !== null)
+    return ['worker.microvm_kernel names files that root would read', remedy];
   for (const key of secretFileSettings) {
     const { text: path } = config[key];
-    if (path !== null && !(await mayAccess(uid, path, 'read')))
-      return [`${key} would let the node read a file of another user`, remedy];
+    if (path !== null && !(await succeeds(readOwnFile(uid, path))))
+      return [`${key} names a missing file, or a file of another user`, remedy];
   }
   if (!/^sqlite:(\/|.*\.\.)/.test(textOf(config, 'store'))) return undefined;
   return [
     'its store may be outside the data directory',
     'stop the node, move the store to store.sqlite in that directory, and remove the setting',
   ];
+}
+
+/** Checks the open file, because the user can replace any part of the path at any time. */
+async function readOwnFile(uid: number, path: string): Promise<Buffer> {
+  await using file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  const found = await file.stat();
+  if (found.isFile() && found.uid === uid) return await file.readFile();
+  throw new MusterError('CONFLICT', `${path} is not a regular file of the node's user`);
+}
+
+const secretsName = 'secret-files';
+
+/**
+ * Copies the secret files into a checked copy that will become `home`, and updates their settings.
+ * Otherwise, the user could later replace such a file with a link to one that only root can read.
+ */
+export async function copySecretFiles(copy: string, home: string, uid: number): Promise<void> {
+  const file = await readConfigFile(copy, null);
+  if (file === null) return;
+  const config = loadConfig({ flags: {}, env: {}, file });
+  let { text } = file;
+  await rm(join(copy, secretsName), { recursive: true, force: true });
+  for (const key of secretFileSettings) {
+    const { text: path } = config[key];
+    if (path === null) continue;
+    await mkdir(join(copy, secretsName), { recursive: true, mode: 0o700 });
+    await writeFile(join(copy, secretsName, key), await readOwnFile(uid, path), { mode: 0o600 });
+    text = withSetting(text, key, join(home, secretsName, key));
+  }
+  await replaceConfigFile(file.path, text);
 }
 
 async function lendingObstacle(home: string, uid: number): Promise<Obstacle | undefined> {

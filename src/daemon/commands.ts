@@ -216,5 +216,5 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
 
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 export { readProvider, saveProvider } from '../pools/provider-files.ts';
-export { adoptionObstacle, discarded, restrictModes } from './adoptable.ts';
+export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

@@ -66,6 +66,7 @@ interface CommandsModule {
   /** The entries that an adoption omits. */
   readonly discarded: readonly string[];
   restrictModes(home: string): Promise<void>;
+  copySecretFiles(copy: string, home: string, uid: number): Promise<void>;
   externalAttemptsDirectory(home: string): string;
   /** Whether root has already run this command, and has recorded the owner's decisions. */
   hasDroppedRoot(): boolean;

@@ -276,6 +276,13 @@ async function daemonOf(lockPath: string): Promise<DaemonProcess | undefined> {
   return (await isRunning(daemon)) ? daemon : undefined;
 }
 
+/** Waits for a daemon that is shutting down, if there is one. Rejects with TIMEOUT. */
+export async function untilDaemonExits(home: string): Promise<void> {
+  const lockPath = joinPath(home, lockName);
+  const daemon = await daemonOf(lockPath).catch(() => undefined);
+  if (daemon !== undefined) await waitForExit(lockPath, daemon, downTimeoutMs);
+}
+
 /** Names the flags and environment variables that configure the running daemon, apart from its saved name. */
 export async function unsavedSettings(home: string): Promise<readonly string[]> {
   const daemon = await daemonOf(joinPath(home, lockName));

@@ -1,6 +1,6 @@
 /** Plans the changes of `muster setup` to the operating system: packages, AppArmor and the firewall. */
 import { existsSync, realpathSync } from 'node:fs';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { networkInterfaces } from 'node:os';
 import { basename, dirname } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
@@ -18,7 +18,7 @@ import {
 import { type Config, configuredReach, textOf } from '../../platform/config/model/config.ts';
 import { inboundPorts } from '../../platform/config/model/inbound-ports.ts';
 import { firewalldRules, localNetwork, type Reversible, ufwRules } from '../model/firewall.ts';
-import { missingPackages, packageManagers, nixosModule } from '../model/packages.ts';
+import { aptInstall, missingPackages, packageManagers, nixosModule } from '../model/packages.ts';
 import { recordedUndos, recordUndo, runUndo } from './setup-record.ts';
 
 /** One step of the plan. Planning changes nothing, and every step can be repeated. */
@@ -42,6 +42,25 @@ function hasProgram(program: string, directories: string): boolean {
   const path =
     program === 'sftp-server' ? findSftpServer(directories) : findProgram(program, directories);
   return path !== undefined && basename(realpathSync(path)) !== 'busybox';
+}
+
+/** After dpkg was killed, apt refuses to run, and programs may exist whose packages are not configured. */
+export async function packageRepairs({ env }: Cli): Promise<readonly Change[]> {
+  if ((await readdir('/var/lib/dpkg/updates').catch(() => [])).every((name) => /\D/.test(name)))
+    return [];
+  const options = installerOptions(env, helperEnvironment.PATH);
+  const apply = async () => {
+    // This fails if a dependency was not unpacked yet, which apt then installs.
+    await succeeds(runProgram('dpkg', ['--configure', '--pending'], options));
+    await runProgram('apt-get', [...aptInstall, '--fix-broken'], options);
+  };
+  return [{ description: 'finish an interrupted installation of packages', apply }];
+}
+
+/** Keeps the proxy settings, and keeps needrestart from restarting the owner's services. */
+function installerOptions(given: Cli['env'], PATH: string) {
+  const env = { ...given, PATH, DEBIAN_FRONTEND: 'noninteractive', NEEDRESTART_MODE: 'l' };
+  return { env, timeoutMs: null, outputBytesMax: 64 << 20 };
 }
 
 export async function packageChanges(
@@ -68,15 +87,7 @@ export async function packageChanges(
     return [];
   }
   const { program, install, refresh } = manager;
-  // Keep the proxy settings, and keep needrestart from restarting the owner's services.
-  const env = {
-    ...cli.env,
-    PATH,
-    DEBIAN_FRONTEND: 'noninteractive',
-    NEEDRESTART_MODE: 'l',
-  };
-  const run = (...args: string[]) =>
-    runProgram(program, args, { env, timeoutMs: null, outputBytesMax: 64 << 20 });
+  const run = (...args: string[]) => runProgram(program, args, installerOptions(cli.env, PATH));
   const apply = async () => {
     if (await succeeds(run(...install, ...packages))) return;
     if (refresh) await succeeds(run(...refresh));

@@ -10,15 +10,23 @@ import { needsLinux, portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { runDoctorCommand } from '../../observability/doctor/cli.ts';
 import { hasTaskUids, tooFewUids } from '../model/uid-map.ts';
+import { interruptedAdoption, preparedPath } from './adoption-record.ts';
 import {
   appArmorChanges,
   type Change,
   firewallChanges,
   installOpenRc,
   packageChanges,
+  packageRepairs,
   refuseNixos,
 } from './setup-machine.ts';
-import { accessChanges, adoption, invokingUser, isNodeRunning } from './setup-user.ts';
+import {
+  accessChanges,
+  adoption,
+  invokingUser,
+  isNodeRunning,
+  resumedAdoption,
+} from './setup-user.ts';
 import { installService, restartService, serviceRemovals, serviceState } from './system-service.ts';
 import { createSystemctl, unitName } from './systemd.ts';
 
@@ -42,7 +50,9 @@ export async function setup(
     });
   const user = await invokingUser(cli);
   const isMember = existsSync(membershipPath(cli.home));
-  const adopted = isMember ? undefined : user?.nodeHome;
+  const interrupted = isMember ? undefined : await interruptedAdoption(cli.home);
+  const candidate = interrupted ? preparedPath(cli.home) : user?.nodeHome;
+  const adopted = isMember ? undefined : candidate;
   const config = await readConfig(adopted ?? cli.home, { configPath: null });
   // During a package installation, apt is locked and the user cannot confirm that workloads restart.
   const isInPackage = cli.env['DPKG_MAINTSCRIPT_PACKAGE'] !== undefined;
@@ -52,6 +62,7 @@ export async function setup(
   if (start && existsSync('/etc/NIXOS')) return await refuseNixos(cli, config);
   const hasVirtualIp = config['gateway.virtual_ip'].text !== null;
   const machine = [
+    ...(isInPackage ? [] : await packageRepairs(cli)),
     ...(isInPackage ? [] : await packageChanges(cli, { hasVirtualIp })),
     ...(await appArmorChanges()),
     ...(await firewallChanges(cli, config)),
@@ -59,10 +70,11 @@ export async function setup(
   const node: Change[] = [];
   if (start) {
     await assertCanStart(cli, adopted ?? cli.home);
-    if (user && adopted) node.push(await adoption(cli, user, adopted));
+    if (interrupted) node.push(await resumedAdoption(cli, interrupted));
+    else if (user && adopted) node.push(await adoption(cli, user, adopted));
     if (user) node.push(...(await accessChanges(cli, user, config)));
     node.push(await startChange(cli, [...machine, ...node], { isNew: !isMember && !adopted }));
-    if (user?.nodeHome && !adopted)
+    if (user?.nodeHome && user.nodeHome !== adopted)
       await cli.note(`root already has a node, so the node in ${user.nodeHome} stays separate`);
   }
   const plan = [...machine, ...node].map(({ description }) => `  ${printable(description)}\n`);

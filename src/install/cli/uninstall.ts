@@ -19,6 +19,7 @@ import { portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
+import { adoptionLeftovers } from './adoption-record.ts';
 import { recordedUndos, runUndo } from './setup-record.ts';
 import { type Removal, serviceRemovals } from './system-service.ts';
 import { removeUpgradeTemporaries } from './upgrade.ts';
@@ -74,6 +75,10 @@ export async function uninstall(
     });
   const stays = [
     ...(hasData && !data ? [`${cli.home} (keys and data; pass --data to delete it too)`] : []),
+    ...(await adoptionLeftovers(cli.home)).map(
+      (path) =>
+        `${path} (keys and data from before muster setup; delete it if you no longer need them)`,
+    ),
     ...program.retained,
   ];
   await printList(

@@ -10,16 +10,18 @@ interface PackageManager {
   readonly packages: Readonly<Record<string, string | null>>;
 }
 
+export const aptInstall = [
+  'install',
+  '-qy',
+  '--no-remove',
+  '--no-install-recommends',
+  '-oDPkg::Lock::Timeout=120',
+];
+
 export const packageManagers: readonly PackageManager[] = [
   {
     program: 'apt-get',
-    install: [
-      'install',
-      '-qy',
-      '--no-remove',
-      '--no-install-recommends',
-      '-oDPkg::Lock::Timeout=120',
-    ],
+    install: aptInstall,
     refresh: ['update', '-q'],
     packages: {},
   },
