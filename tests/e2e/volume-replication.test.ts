@@ -7,6 +7,7 @@ import { after, describe, test } from 'node:test';
 import type { ReplicationView, VolumeView } from '../../src/services/volumes/api.ts';
 import { applicationImage } from '../support/application-image.ts';
 import { until } from '../support/until.ts';
+import { fakeClock } from './support/fake-clock.ts';
 import { serveImage } from './support/image-registry.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { deployShop, untilShop } from './support/replicated-shop.ts';
@@ -185,5 +186,40 @@ describe('a node that is lost just after a promotion to it', () => {
     );
     assert.match(await main.expect('run', `--volume=${name}:/v`, '--', 'ls', '/v'), /precious/);
     assert.match(stderr, /offline before its first copy/);
+  });
+});
+
+const tenMinutesLater = await fakeClock('+10m');
+
+describe('a destination that stays offline', {
+  skip: !tenMinutesLater && 'needs libfaketime',
+}, () => {
+  let main: MusterNode;
+  let nas: MusterNode;
+  useTestBed(async (bed) => {
+    [main, nas] = await bed.cluster(['main', 'nas']);
+  });
+
+  test('the age of the copy raises an alert, and the next copy resolves it', async () => {
+    const env = tenMinutesLater ?? {};
+    const alerts = () => main.expect('alerts', 'list');
+    const isFiring = async () => /firing +volume_replication/.test(await alerts());
+    const states = async () =>
+      (await main.json<ReplicationView[]>('volumes', 'replicate')).map((it) => [
+        it.state,
+        it.error,
+      ]);
+    await main.expect('run', '--on=main', '--volume=notes:/v', '--', 'touch', '/v/file');
+    await main.expect('volumes', 'replicate', 'notes', '--to=nas', '--every=3m');
+    await nas.stop();
+    assert.equal(await isFiring(), false);
+    await main.stop();
+    await main.up({ env });
+    await until('the alert fires', isFiring);
+    assert.deepEqual(await states(), [['late', null]]);
+    assert.match(await alerts(), /the copy of notes is from \d{4}-/);
+    await nas.up({ env });
+    await until('the alert is resolved', async () => !(await isFiring()));
+    assert.deepEqual(await states(), [['ok', null]]);
   });
 });
