@@ -8,7 +8,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { describe, test } from 'node:test';
+import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { MusterClient } from '../../src/client/muster-client.ts';
 import { isTerminal } from '../../src/domain/tasks/states.ts';
@@ -18,17 +18,25 @@ import { isSoak, seed } from '../support/soak.ts';
 import { until } from '../support/until.ts';
 import { Chaos } from './support/chaos.ts';
 import { workloadTask } from './support/chore.ts';
+import {
+  addFollowers,
+  describeForControllers,
+  untilLeader,
+  untilRedundant,
+} from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
-const taskCount = isSoak ? 10_000 : 240;
+/** By the number of controllers. */
+const taskCounts = { 1: isSoak ? 10_000 : 240, 3: 1000 };
 const batchSize = isSoak ? 50 : 24;
 /** Paces the submissions. Faults are injected for about as long as the submissions last. */
 const batchEveryMs = 1500;
 /** Duration of the single network partition that outlasts a lease. */
 const longCutMs = 33_000;
 
-describe(`${taskCount} tasks on three nodes while daemons, supervisors and links fail`, () => {
+describeForControllers('tasks while daemons, supervisors and links fail', (controllerCount) => {
+  const taskCount = taskCounts[controllerCount];
   let bed: TestBed;
   let controller: MusterNode;
   let directory: string;
@@ -114,8 +122,14 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
       keepStoreOn(node, storeDisk),
     );
     controller = first;
+    const followers = await addFollowers(bed, controller, controllerCount);
     const chaos = new Chaos(bed, controller, storeDisk, seed);
-    chaos.injectFaults(controller);
+    // Faults on controllers overlap, but without this wait a majority would almost never be up.
+    const untilServing = (node: MusterNode) => async () => {
+      if (controllerCount === 3)
+        await untilLeader(node, bed.nodes).then(() => delay(2 * batchEveryMs));
+    };
+    for (const node of [controller, ...followers]) chaos.injectFaults(node, untilServing(node));
     chaos.injectFaults(left);
     const longCut = bed.lan
       .cut(right.machine)
@@ -138,7 +152,7 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
   });
 
   test('every acknowledged task ends exactly once with the expected result', async (t) => {
-    await untilOnline(controller, 3);
+    await untilOnline(controller, bed.nodes.length);
     const startedMs = performance.now();
     const tasks = await untilAllHaveEnded();
     t.diagnostic(
@@ -193,6 +207,9 @@ describe(`${taskCount} tasks on three nodes while daemons, supervisors and links
       description,
     );
   };
+
+  if (controllerCount === 3)
+    test('the cluster would survive another failure', () => untilRedundant(controller));
 
   test('no attempt started twice', () => {
     const started = readdirSync(directory);

@@ -1,14 +1,21 @@
-/** End-to-end tests of services whose controller is lost, and is replaced from an older backup. */
+/** End-to-end tests of services whose controllers are lost, and are replaced from an older backup. */
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
 import { readdir, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, test } from 'node:test';
+import { test } from 'node:test';
 import { until } from '../support/until.ts';
+import { addFollowers, describeForControllers } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
-describe('services that are newer than the backup', () => {
+/** The followers never return, because a surviving controller would make the backup unnecessary. */
+async function stopControllers(first: MusterNode, followers: readonly MusterNode[]): Promise<void> {
+  await Promise.all([first.stop(), ...followers.map((node) => node.powerOff())]);
+}
+
+describeForControllers('services that are newer than the backup', (count) => {
+  let followers: readonly MusterNode[];
   let bed: TestBed;
   let old: MusterNode;
   let one: MusterNode;
@@ -65,6 +72,7 @@ describe('services that are newer than the backup', () => {
   useTestBed(async (testBed) => {
     bed = testBed;
     [old, one, two] = await bed.cluster(['old', 'one', 'two']);
+    followers = await addFollowers(bed, old, count);
     await deploy('updated', 'v1', '--on=two');
     await deploy('removed', 'v1', '--on=two');
     await old.expect('run', '--on=one', '--volume=moved:/data', '--', 'true');
@@ -84,7 +92,7 @@ describe('services that are newer than the backup', () => {
   });
 
   test('a restored controller adopts them without a restart', async () => {
-    await old.stop();
+    await stopControllers(old, followers);
     await rename(old.home, `${old.home}.lost`);
     await old.expect('restore', join(bed.directory, 'backup'));
     await old.up();
@@ -131,58 +139,78 @@ describe('services that are newer than the backup', () => {
   });
 });
 
-describe('without automatic backups, and with records that are too large to copy', () => {
-  const env = { MUSTER_BACKUPS_ENABLED: 'off' };
-  let main: MusterNode;
-  let worker: MusterNode;
-  useTestBed(async (bed) => {
-    [main, worker] = await bed.cluster(['main', 'worker'], { env });
-  });
-
-  const deploy = (name: string, version: string, ...padding: readonly string[]) =>
-    main.expect(
-      ...['deploy', name, '--on=worker', '--cpus=0.05', `--volume=${name}:/data`, '--', 'sh', '-c'],
-      ...[`printf ${version} >>/data/starts; exec sleep 999`, ...padding],
-    );
-
-  test('a restore does not start an old version on newer data', async () => {
-    await deploy('db', 'v1');
-    await deploy('large', 'v1', ...[1, 2, 3, 4].map(() => randomBytes(85_000).toString('base64')));
-    await main.expect('backup', `${main.home}.backup`);
-    await deploy('db', 'v2');
-    const deployedMs = Date.now();
-    await deploy('later', 'v1');
-    await until('the worker has the state', async () => {
-      const directory = join(worker.home, 'services');
-      const name = (await readdir(directory)).find((it) => it.startsWith('state-'));
-      return name !== undefined && (await stat(join(directory, name))).mtimeMs > deployedMs;
+describeForControllers(
+  'without automatic backups, and with records that are too large to copy',
+  (count) => {
+    let followers: readonly MusterNode[];
+    const env = { MUSTER_BACKUPS_ENABLED: 'off' };
+    let main: MusterNode;
+    let worker: MusterNode;
+    useTestBed(async (bed) => {
+      [main, worker] = await bed.cluster(['main', 'worker'], { env });
+      followers = await addFollowers(bed, main, count, { env });
     });
-    await main.stop();
-    await worker.stop();
-    await rename(main.home, `${main.home}.lost`);
-    await main.expect('restore', `${main.home}.backup`);
-    await main.up({ env });
-    await worker.up({ env });
-    await untilOnline(main, 2);
-    await until('the unchanged service runs', async () =>
-      /large.*1\/1/.test(await main.expect('services')),
-    );
-    const starts = join(worker.home, 'attempts/volumes/db/files/starts');
-    assert.match(await worker.machine.expect('cat', starts), /^v1(v2)+$/);
-    assert.match(
-      await main.expect('services', 'show', 'db'),
-      /stopped[^]*changed after the restored backup/,
-    );
-  });
-});
 
-describe('a worker that returns after a restore and a CA rotation', () => {
+    const deploy = (name: string, version: string, ...padding: readonly string[]) =>
+      main.expect(
+        ...[
+          'deploy',
+          name,
+          '--on=worker',
+          '--cpus=0.05',
+          `--volume=${name}:/data`,
+          '--',
+          'sh',
+          '-c',
+        ],
+        ...[`printf ${version} >>/data/starts; exec sleep 999`, ...padding],
+      );
+
+    test('a restore does not start an old version on newer data', async () => {
+      await deploy('db', 'v1');
+      await deploy(
+        'large',
+        'v1',
+        ...[1, 2, 3, 4].map(() => randomBytes(85_000).toString('base64')),
+      );
+      await main.expect('backup', `${main.home}.backup`);
+      await deploy('db', 'v2');
+      const deployedMs = Date.now();
+      await deploy('later', 'v1');
+      await until('the worker has the state', async () => {
+        const directory = join(worker.home, 'services');
+        const name = (await readdir(directory)).find((it) => it.startsWith('state-'));
+        return name !== undefined && (await stat(join(directory, name))).mtimeMs > deployedMs;
+      });
+      await stopControllers(main, followers);
+      await worker.stop();
+      await rename(main.home, `${main.home}.lost`);
+      await main.expect('restore', `${main.home}.backup`);
+      await main.up({ env });
+      await worker.up({ env });
+      await untilOnline(main, 2);
+      await until('the unchanged service runs', async () =>
+        /large.*1\/1/.test(await main.expect('services')),
+      );
+      const starts = join(worker.home, 'attempts/volumes/db/files/starts');
+      assert.match(await worker.machine.expect('cat', starts), /^v1(v2)+$/);
+      assert.match(
+        await main.expect('services', 'show', 'db'),
+        /stopped[^]*changed after the restored backup/,
+      );
+    });
+  },
+);
+
+describeForControllers('a worker that returns after a restore and a CA rotation', (count) => {
+  let followers: readonly MusterNode[];
   let bed: TestBed;
   let main: MusterNode;
   let worker: MusterNode;
   useTestBed(async (testBed) => {
     bed = testBed;
     [main, worker] = await bed.cluster(['main', 'worker']);
+    followers = await addFollowers(bed, main, count);
   });
 
   const deploy = (name: string, version: string, ...flags: readonly string[]) =>
@@ -202,7 +230,7 @@ describe('a worker that returns after a restore and a CA rotation', () => {
     await until('the update has started', async () => (await starts('app')) === 'v1v2');
     await deploy('db', 'v2');
     await deploy('later', 'v1');
-    await main.stop();
+    await stopControllers(main, followers);
     await worker.powerOff();
     await rename(main.home, `${main.home}.lost`);
     await main.expect('restore', `${main.home}.backup`);

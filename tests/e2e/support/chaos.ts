@@ -40,12 +40,15 @@ export class Chaos {
     this.#seed = seed;
   }
 
-  /** Starts injecting faults on a node. The faults and their timing depend only on the seed. */
-  injectFaults(node: MusterNode): void {
+  /**
+   * Starts injecting faults on a node. The faults and their durations depend only on the seed.
+   * @param untilReady Awaited before the pause that precedes each fault.
+   */
+  injectFaults(node: MusterNode, untilReady?: () => Promise<unknown>): void {
     const random = new Random(this.#seed * 100 + this.#bed.nodes.indexOf(node));
-    const running = this.#injectFaults(node, random);
+    const running = this.#injectFaults(node, random, untilReady);
     // `stop` also reports this failure, but log it now because it may cause later failures.
-    running.catch((error: unknown) => console.log(`chaos: ${this.history.at(-1)} failed:`, error));
+    running.catch((error: unknown) => console.log(`chaos: a fault on ${node.name} failed:`, error));
     this.#loops.push(running);
   }
 
@@ -55,7 +58,11 @@ export class Chaos {
     await Promise.all(this.#loops);
   }
 
-  async #injectFaults(node: MusterNode, random: Random): Promise<void> {
+  async #injectFaults(
+    node: MusterNode,
+    random: Random,
+    untilReady?: () => Promise<unknown>,
+  ): Promise<void> {
     const faults = this.#daemonFaults();
     faults.push(...(node === this.#controller ? this.#storeFaults() : this.#machineFaults()));
     // Inject each fault once in random order, then choose by weight.
@@ -63,6 +70,7 @@ export class Chaos {
       .map((fault) => ({ fault, order: random.float() }))
       .toSorted((a, b) => a.order - b.order);
     for (;;) {
+      await untilReady?.();
       await this.#pause(random.exponential(pauseMs));
       if (this.#stopped.signal.aborted) return;
       const fault = first.pop()?.fault ?? pick(faults, random);
@@ -121,7 +129,7 @@ export class Chaos {
         weight: 1,
         run: async (node, random) => {
           await node.stop();
-          await node.up({ env: (await fakeClock(random.pick(wrongClocks))) ?? {} });
+          await node.up({ env: (await fakeClock(random.pick(wrongClocks), node.machine)) ?? {} });
         },
       },
     ];

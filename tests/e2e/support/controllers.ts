@@ -4,7 +4,7 @@ import type { ControllersView } from '../../../src/controllers/api.ts';
 import { isSoak } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
 import { throttleSkipReason } from './disk.ts';
-import type { MusterNode } from './muster-node.ts';
+import type { MusterNode, StartOptions } from './muster-node.ts';
 import type { TestBed } from './test-bed.ts';
 
 /** Returns the controllers as `node` sees them, or null while the cluster has no leader. */
@@ -48,6 +48,7 @@ export async function addFollowers(
   bed: TestBed,
   leader: MusterNode,
   count: 1 | 3,
+  options: StartOptions = {},
 ): Promise<readonly MusterNode[]> {
   if (count === 1) return [];
   const pi = await bed.node('pi', { hasDisk: true });
@@ -55,7 +56,7 @@ export async function addFollowers(
   await slowDown(pi);
   for (const node of followers) {
     const { code } = await (await leader.client()).request('POST /join/codes');
-    await node.up({ join: code });
+    await node.up({ ...options, join: code });
     await leader.expect('nodes', 'drain', node.name);
     await until(
       `${node.name} is online`,

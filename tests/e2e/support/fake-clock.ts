@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process';
 import { glob } from 'node:fs/promises';
 import { promisify } from 'node:util';
+import type { Machine } from './machine.ts';
 
 const semaphore = 'muster-faketime-semaphore';
 const sharedMemory = 'muster-faketime-memory';
@@ -17,14 +18,17 @@ const shareScript = `cd /dev/shm &&
 
 /**
  * Returns the environment variables that shift the clock by `offset`, such as `+70d`, or undefined
- * if libfaketime is not installed.
+ * if libfaketime is not installed. Pass the `machine` if it has its own /dev/shm.
  */
-export async function fakeClock(offset: string): Promise<Record<string, string> | undefined> {
+export async function fakeClock(
+  offset: string,
+  machine?: Machine,
+): Promise<Record<string, string> | undefined> {
   const [library] = await Array.fromAsync(glob('/usr/lib/*/faketime/libfaketime.so.1'));
   if (library === undefined) return undefined;
   const env = { LD_PRELOAD: library, FAKETIME: offset, FAKETIME_DONT_FAKE_MONOTONIC: '1' };
-  await promisify(execFile)('/bin/sh', ['-c', shareScript], {
-    env: { ...env, PATH: '/usr/bin:/bin' },
-  });
+  const variables = Object.entries(env).map((pair) => pair.join('='));
+  const args = ['-i', 'PATH=/usr/bin:/bin', ...variables, '/bin/sh', '-c', shareScript];
+  await (machine?.disk ? machine.expect('env', ...args) : promisify(execFile)('env', args));
   return { ...env, FAKETIME_SHARED: `/${semaphore} /${sharedMemory}` };
 }
