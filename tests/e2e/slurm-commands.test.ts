@@ -67,6 +67,11 @@ describe('Slurm’s commands', () => {
       await shell('HOME=/home/ann MUSTER_SLURM_IGNORE=/home srun mkdir -p /home/ann/results'),
       /Read-only file system/,
     );
+    await writeFile(join(project, 'save'), 'mkdir -p /work/ann/results || touch ~/result');
+    assert.match(
+      await shell('srun --export NONE /bin/sh -c "unset HOME; bash save"; echo $?'),
+      /Permission denied.*Permission denied.*\n1\n$/s,
+    );
   });
 
   test('a job that would complete without its software, data or output is rejected', async () => {

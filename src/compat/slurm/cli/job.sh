@@ -11,6 +11,9 @@ fi
 export SLURM_JOBID="$SLURM_JOB_ID" SLURM_JOB_CPUS_PER_NODE="$SLURM_CPUS_ON_NODE" SLURM_TASK_PID=$$
 export SLURM_JOB_NODELIST="$MUSTER_NODE" SLURM_NODELIST="$MUSTER_NODE" SLURMD_NODENAME="$MUSTER_NODE" HOSTNAME="$MUSTER_NODE"
 export SLURM_JOB_NUM_NODES=1 SLURM_NNODES=1 SLURM_NODEID=0 SLURM_PROCID=0 SLURM_LOCALID=0 SLURM_GTIDS=0
+# /work is deleted with the job, but scripts expect lasting storage there. It is also the account's home.
+true >>"$MUSTER_PROGRESS"
+eval "command -p chmod a-w /work $MUSTER_SLURM_PARENTS" || exit 181
 [ -w "$HOME" ] || export XDG_CACHE_HOME="${XDG_CACHE_HOME:-/tmp/.cache}"
 
 _bin=/tmp/.slurm

@@ -9,10 +9,11 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import { pinned } from '../../../scheduler/placement/selector.ts';
 import { indexesOf, parseArraySelection } from '../../../tasks/arrays/model/index-ranges.ts';
+import { quoteWord } from '../../../tasks/arrays/model/placeholders.ts';
 import type { slurm } from '../api.ts';
 import { slurmLimits } from '../limits.ts';
 import { definedVariables } from '../model/allocation.ts';
-import { ignoreAdvice, type JobPath, planMounts } from '../model/mounts.ts';
+import { ignoreAdvice, type JobPath, planMounts, privateParentsOf } from '../model/mounts.ts';
 import { invalid, parseDependency, parseJobId } from '../model/values.ts';
 import type { SlurmDeps } from './deps.ts';
 
@@ -55,6 +56,9 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     ...array?.variables,
     SLURM_JOB_ID: job.id,
     SLURM_CPUS_ON_NODE: placed.resources?.cpus,
+    MUSTER_SLURM_PARENTS: privateParentsOf(mounts.map(({ target }) => target))
+      .map((path) => quoteWord(path))
+      .join(' '),
   };
   const spec = { ...placed, env: { ...placed.env, ...definedVariables(variables) } };
   const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = array

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { allocationOf, exportedVariables } from './allocation.ts';
-import { type JobPath, planMounts } from './mounts.ts';
+import { type JobPath, planMounts, privateParentsOf } from './mounts.ts';
 import { directivesOf, type Options, parseOptions } from './options.ts';
 import { commandsOf, pathsIn } from './script-paths.ts';
 import { expandHosts, formatHosts, parseDependency, parseTimeLimit } from './values.ts';
@@ -155,4 +155,9 @@ test('a path in the script mounts its share, and a link to it as a directory', (
     plan(at('read', '/home/ann'), at('named', '/home/ann/a')).mounts[0]?.writable,
     false,
   );
+});
+
+test('the parents of mount points in /work are private, unless they are in a share', () => {
+  const targets = ['/work/lab/ann/data', '/work/lab/ann/data/a/out', '/work/sets', '/srv/a/b'];
+  assert.deepEqual(privateParentsOf(targets), ['/work/lab/ann', '/work/lab']);
 });

@@ -85,6 +85,15 @@ export function planMounts(
 const basename = (path: string) => path.slice(path.lastIndexOf('/') + 1);
 const dirname = (path: string) => path.slice(0, path.lastIndexOf('/'));
 
+/** Returns the directories that a sandbox creates in its own /work to hold these mount points. */
+export function privateParentsOf(targets: readonly string[]): readonly string[] {
+  const parentsOf = (path: string): string[] =>
+    dirname(path).startsWith('/work/') ? [dirname(path), ...parentsOf(dirname(path))] : [];
+  return [...new Set(targets.flatMap(parentsOf))].filter(
+    (path) => !targets.some((target) => isInside(path, target)),
+  );
+}
+
 /** Removes the common end of a path and its real path, which may be a file or may not exist. */
 function linkOf(path: string, real: string, share: string): readonly [string, string] {
   return real !== share && basename(path) === basename(real) && isMountPoint(dirname(path))
