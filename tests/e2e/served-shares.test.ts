@@ -1,7 +1,16 @@
 /** End-to-end tests of shares that one node serves to the others. */
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { lstat, readFile, rename, stat, symlink, utimes, writeFile } from 'node:fs/promises';
+import {
+  appendFile,
+  lstat,
+  readFile,
+  rename,
+  stat,
+  symlink,
+  utimes,
+  writeFile,
+} from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { tunnelProtocol } from '../../src/gateway/proxy/tunnels.ts';
@@ -79,21 +88,68 @@ describe('served shares', { skip: skipReason }, () => {
     }
   });
 
+  const replace = async (files: Record<string, string>) => {
+    for (const [name, content] of Object.entries(files)) {
+      await writeFile(lab.at('next'), content, { mode: 0o644 });
+      await utimes(lab.at('next'), 1000, 1000);
+      await rename(lab.at('next'), lab.at(name));
+    }
+  };
+
   test('a file that another node replaces is read in full, and is current when it is opened', async () => {
-    const replace = async (files: Record<string, string>) => {
-      for (const [name, content] of Object.entries(files)) {
-        await writeFile(lab.at('next'), content, { mode: 0o644 });
-        await utimes(lab.at('next'), 1000, 1000);
-        await rename(lab.at('next'), lab.at(name));
-      }
-    };
     await replace({ held: 'x'.repeat(1_000_000), grown: 'a\n', same: 'old\n' });
     const script = `cd /lab; exec <held; cat grown same; touch /rw/opened
       until [ -e replaced ]; do sleep 0.05; done; cat grown same; stat -c %s held; cat | wc -c`;
     const output = run('lab:/lab', script, '--mount', 'lab:/rw:rw');
     await until('the task has opened the files', () => existsSync(lab.at('opened')));
     await replace({ held: 'x', grown: 'longer\n', same: 'new\n', replaced: '' });
-    assert.equal(await output, 'a\nold\nlonger\nnew\n1\n1000000\n');
+    assert.equal(await output, 'a\nold\nlonger\nnew\n1000000\n1000000\n');
+  });
+
+  const python = (program: string) => `/usr/bin/python3 -c 'import mmap, os, time\n${program}'`;
+
+  test('a replaced file cannot be opened until its old version is closed', async () => {
+    const [before, after] = ['a'.repeat(100_000), 'b'.repeat(100_000)];
+    await replace({ equal: before, shorter: before });
+    const program = `maps = {name: mmap.mmap((f := open(name)).fileno(), 0, prot=1) for name in ["equal", "shorter"]}
+f.close(); os.mkdir("mapped")
+while not os.path.exists("swapped"): time.sleep(0.05)
+for name, old in maps.items():
+  try: open(name).read(1)
+  except OSError as error: print(error.strerror)
+  print(old[:].count(b"a"), flush=True); old.close(); print(open(name).read().count("b"))`;
+    const output = run('lab:/lab:rw', `cd /lab; ${python(program)} || echo failed`);
+    await until('the task has mapped the files', () => existsSync(lab.at('mapped')));
+    await replace({ equal: after, shorter: 'b', swapped: '' });
+    const refused = 'Input/output error\n100000';
+    assert.equal(await output, `${refused}\n100000\n${refused}\n1\n`);
+  });
+
+  test('a task replaces its own open files, polls a status file and reads a growing log', async () => {
+    await replace({ status: 'ok\n', log: '' });
+    const script = `cd /lab; mkdir own; echo 1 >own/f; exec 3<own/f 4<log; echo 22 >own/g; mv own/g own/f
+      exec 5<own/f; mv own moved; mkdir own; echo 0 >own/f; exec 6<own/f; echo 333 >own/f; cat - own/f <&3; cat <&5
+      seq 300 | xargs -P 16 -I{} cat status log | grep -c '^o*k$'`;
+    const task = { isRunning: true };
+    const output = run('lab:/lab:rw', script).finally(() => (task.isRunning = false));
+    for (let round = 0; task.isRunning; round++) {
+      await replace({ status: `${'o'.repeat(round % 50)}k\n` });
+      await appendFile(lab.at('log'), '\n');
+    }
+    assert.equal(await output, '1\n333\n22\n300\n');
+  });
+
+  test('lines that several tasks append to one file stay whole', async () => {
+    const script = (name: string) => `cd /lab; touch ready-${name}
+      until [ -e ready-a ] && [ -e ready-b ]; do sleep 0.05; done
+      for i in $(seq 300); do printf '${name}%0700d\\n' $i >>results; done &
+      for i in $(seq 301 600); do printf '${name}%0700d\\n' $i; done >>results; wait`;
+    await Promise.all(['a', 'b'].map((it) => run('lab:/lab:rw', script(it), '--cpus', '0.1')));
+    const text = await readFile(lab.at('results'), 'utf8');
+    assert.deepEqual(
+      [text.length, new Set(text.match(/^[ab]\d{700}$/gm)).size],
+      [1200 * 702, 1200],
+    );
   });
 
   test('an open directory can be listed repeatedly', async () => {

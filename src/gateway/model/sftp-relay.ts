@@ -4,57 +4,25 @@
  * sshfs sets the owner and times of a symbolic link with a request that follows the link. Its attribute
  * cache is keyed by path, so it must be off, which would cost a round trip for each read(2). And after
  * rewinddir(3), it reads on at the end of the directory, which then appears empty.
+ * sftp-open-files.ts and sftp-appends.ts deal with the effects of the kernel's page cache.
  */
+import { Appends } from './sftp-appends.ts';
+import { OpenFiles } from './sftp-open-files.ts';
+import {
+  Packets,
+  packetOf,
+  partsOf,
+  type RelayPorts,
+  Steps,
+  statusOf,
+  types,
+} from './sftp-packets.ts';
 
-/** From version 3 of the protocol. A packet has a length, a type and, after the handshake, a request id. */
-const types = {
-  version: 2,
-  close: 4,
-  read: 5,
-  lstat: 7,
-  fstat: 8,
-  setstat: 9,
-  opendir: 11,
-  readdir: 12,
-  status: 101,
-  handle: 102,
-  attrs: 105,
-  extended: 200,
-};
-const headerBytes = 9;
 const ownerAndTimesFlags = 0x2 | 0x8;
 const lsetstat = Buffer.from('\0\0\0\x14lsetstat@openssh.com');
-/** OpenSSH's limit. */
-const packetBytesMax = 256 * 1024;
 const handleBytesMax = 260;
 const handlesMax = 256;
 const attributesMs = 1000;
-
-/** Splits a stream into packets. */
-class Packets {
-  #chunks: Buffer[] = [];
-  #sizeBytes = 0;
-  #neededBytes = 4;
-
-  add(chunk: Buffer): Buffer[] {
-    this.#chunks.push(chunk);
-    this.#sizeBytes += chunk.length;
-    if (this.#sizeBytes < this.#neededBytes) return [];
-    const packets: Buffer[] = [];
-    let rest = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks);
-    for (;;) {
-      this.#neededBytes = rest.length < 4 ? 4 : 4 + rest.readUInt32BE(0);
-      if (this.#neededBytes > 4 + packetBytesMax)
-        throw new RangeError('an SFTP packet is too long');
-      if (rest.length < this.#neededBytes) break;
-      packets.push(rest.subarray(0, this.#neededBytes));
-      rest = rest.subarray(this.#neededBytes);
-    }
-    this.#chunks = rest.length > 0 ? [rest] : [];
-    this.#sizeBytes = rest.length;
-    return packets;
-  }
-}
 
 interface Listing {
   readonly path: Buffer;
@@ -63,22 +31,22 @@ interface Listing {
   isAtEnd?: boolean;
 }
 
-/** Sends a request to the server. */
-type Send = (request: Buffer) => void;
-/** Returns whether sshfs gets the response. */
-type Step = (type: number, body: Buffer, send: Send) => boolean;
-
 /** Opens a directory again if it is read past its end. With `sync_readdir`, only a rewind does that. */
 class Listings {
   readonly #byHandle = new Map<string, Listing>();
-  /** By request id. Added requests use the id of their cause, because the server responds in order. */
-  readonly #steps = new Map<number, Step[]>();
+  readonly #ports: RelayPorts;
+  readonly #steps: Steps;
+
+  constructor(ports: RelayPorts, steps: Steps) {
+    this.#ports = ports;
+    this.#steps = steps;
+  }
 
   request(packet: Buffer): Buffer[] {
     const [type, id, body] = partsOf(packet);
     if (type === types.opendir) {
       const path = Buffer.from(body);
-      this.#expect(id, (result, handle) => {
+      this.#steps.expect(id, (result, handle) => {
         if (result === types.handle) this.#byHandle.set(handle.toString('latin1'), { path });
         return true;
       });
@@ -89,45 +57,31 @@ class Listings {
     if (type === types.readdir && !listing.isAtEnd)
       return [this.#read(id, listing, listing.reopened ?? body)];
     const closing = listing.reopened ? [packetOf(types.close, id, listing.reopened)] : [];
-    if (listing.reopened) this.#expect(id, () => false);
+    if (listing.reopened) this.#steps.expect(id, () => false);
     listing.reopened = undefined;
     if (type === types.close) {
       this.#byHandle.delete(body.toString('latin1'));
       return [...closing, packet];
     }
-    this.#expect(id, (result, handle, send) => {
+    this.#steps.expect(id, (result, handle) => {
       if (result !== types.handle) return true;
       listing.reopened = Buffer.from(handle);
-      send(this.#read(id, listing, handle));
+      this.#ports.toServer(this.#read(id, listing, handle));
       return false;
     });
     return [...closing, packetOf(types.opendir, id, listing.path)];
   }
 
-  /** Returns whether sshfs gets the response. */
-  respond(packet: Buffer, send: Send): boolean {
-    const [type, id, body] = partsOf(packet);
-    if (type === types.handle && body.length > handleBytesMax)
-      throw new RangeError('an SFTP handle is too long');
-    const step = this.#steps.get(id)?.shift();
-    if (this.#steps.get(id)?.length === 0) this.#steps.delete(id);
-    return step?.(type, body, send) ?? true;
-  }
-
   #read(id: number, listing: Listing, handle: Buffer): Buffer {
-    this.#expect(id, (result) => {
+    this.#steps.expect(id, (result) => {
       listing.isAtEnd = result === types.status;
       return true;
     });
     return packetOf(types.readdir, id, handle);
   }
-
-  #expect(id: number, step: Step): void {
-    this.#steps.set(id, [...(this.#steps.get(id) ?? []), step]);
-  }
 }
 
-/** Both methods return whole packets, and throw a RangeError for a malformed one. */
+/** Both methods return whole packets, and throw a RangeError if the tunnel must close. */
 export class SftpRelay {
   readonly #requests = new Packets();
   readonly #responses = new Packets();
@@ -136,53 +90,66 @@ export class SftpRelay {
     string,
     { readonly id: number; readonly atMs: number; attributes?: Buffer }
   >();
-  readonly #listings = new Listings();
+  readonly #steps = new Steps();
+  readonly #ports: RelayPorts;
+  readonly #listings: Listings;
+  readonly #files: OpenFiles;
+  readonly #appends: Appends;
   #hasLsetstat = false;
 
-  /** @param answer Sends a response to sshfs, or returns false to leave the request to the server. */
-  fromClient(chunk: Buffer, nowMs: number, answer: (response: Buffer) => boolean): Buffer[] {
-    return this.#requests.add(chunk).flatMap((packet) => {
-      const [type, id, body] = partsOf(packet);
-      if (type === types.read || type === types.lstat) return [packet];
-      if (type === types.fstat && body.length <= handleBytesMax) {
-        const handle = body.toString('latin1');
-        const { attributes, atMs = 0 } = this.#stats.get(handle) ?? {};
-        const isFresh = attributes !== undefined && nowMs - atMs < attributesMs;
-        if (isFresh && answer(packetOf(types.attrs, id, attributes))) return [];
-        if (this.#stats.size >= handlesMax) this.#stats.clear();
-        this.#stats.set(handle, { id, atMs: nowMs });
-        return [packet];
-      }
-      // The request may change a file, or the meaning of a handle.
-      this.#stats.clear();
-      if ([types.opendir, types.readdir, types.close].includes(type))
-        return this.#listings.request(packet);
-      if (type !== types.setstat || !this.#hasLsetstat) return [packet];
-      // The kernel has already followed the links that the program wanted followed.
-      const flags = body.readUInt32BE(4 + body.readUInt32BE(0));
-      return [flags & ~ownerAndTimesFlags ? packet : packetOf(types.extended, id, lsetstat, body)];
-    });
+  constructor(ports: RelayPorts) {
+    this.#ports = ports;
+    this.#listings = new Listings(ports, this.#steps);
+    this.#files = new OpenFiles(ports, this.#steps);
+    this.#appends = new Appends(ports, this.#steps, this.#files, (it) => this.#translate(it));
   }
 
-  fromServer(chunk: Buffer, send: Send): Buffer[] {
-    const packets = this.#responses.add(chunk).filter((it) => this.#listings.respond(it, send));
-    for (const [type, id, body] of packets.map(partsOf)) {
+  fromClient(chunk: Buffer): Buffer[] {
+    return this.#requests.add(chunk).flatMap((packet) => this.#appends.request(packet));
+  }
+
+  fromServer(chunk: Buffer): Buffer[] {
+    return this.#responses.add(chunk).filter((packet) => {
+      const [type, id, body] = partsOf(packet);
+      if (type === types.handle && body.length > handleBytesMax)
+        throw new RangeError('an SFTP handle is too long');
       if (type === types.version) this.#hasLsetstat = body.includes(lsetstat);
       const stat = type === types.attrs && this.#stats.values().find((it) => it.id === id);
       if (stat) stat.attributes = Buffer.from(body);
-    }
-    return packets;
+      return this.#steps.respond(type, id, body);
+    });
   }
-}
 
-function partsOf(packet: Buffer): [type: number, id: number, body: Buffer] {
-  return [packet.readUInt8(4), packet.readUInt32BE(5), packet.subarray(headerBytes)];
-}
+  #translate(packet: Buffer): Buffer[] {
+    const [type, id, body] = partsOf(packet);
+    if (type === types.read) return [packet];
+    if (type === types.lstat) return this.#files.stat(packet);
+    if (type === types.fstat && body.length <= handleBytesMax)
+      return this.#answerFromCache(id, body.toString('latin1')) ? [] : [packet];
+    // The request may change a file, or the meaning of a handle.
+    this.#stats.clear();
+    if (type === types.close && !this.#files.close(body)) {
+      this.#ports.toClient(statusOf(id, 'ok'));
+      return [];
+    }
+    this.#files.observe(packet);
+    if ([types.opendir, types.readdir, types.close].includes(type))
+      return this.#listings.request(packet);
+    if (type !== types.setstat || !this.#hasLsetstat) return [packet];
+    // The kernel has already followed the links that the program wanted followed.
+    const flags = body.readUInt32BE(4 + body.readUInt32BE(0));
+    return [flags & ~ownerAndTimesFlags ? packet : packetOf(types.extended, id, lsetstat, body)];
+  }
 
-export function packetOf(type: number, id: number, ...body: readonly Buffer[]): Buffer {
-  const packet = Buffer.concat([Buffer.alloc(headerBytes), ...body]);
-  packet.writeUInt32BE(packet.length - 4, 0);
-  packet.writeUInt8(type, 4);
-  packet.writeUInt32BE(id, 5);
-  return packet;
+  #answerFromCache(id: number, handle: string): boolean {
+    const nowMs = this.#ports.clock.now();
+    const { attributes, atMs = 0 } = this.#stats.get(handle) ?? {};
+    if (attributes !== undefined && nowMs - atMs < attributesMs && this.#ports.hasRoom()) {
+      this.#ports.toClient(packetOf(types.attrs, id, attributes));
+      return true;
+    }
+    if (this.#stats.size >= handlesMax) this.#stats.clear();
+    this.#stats.set(handle, { id, atMs: nowMs });
+    return false;
+  }
 }

@@ -83,21 +83,22 @@ export class ShareProxy {
       const target = { id: `${shareTunnelKind} ${ticket}`, node_id: nodeId, gateway };
       const tunnel = await this.#deps.tunnels.open(target, dialMsMax);
       if (client.destroyed) return void tunnel.destroy();
-      const relay = new SftpRelay();
-      const answer = (response: Buffer) => {
-        const hasRoom = client.writable && client.writableLength < unreadBytesMax;
-        if (hasRoom) client.write(response);
-        return hasRoom;
-      };
+      const relay = new SftpRelay({
+        clock: this.#deps.clock,
+        toServer: (request) => void (tunnel.writable && tunnel.write(request)),
+        toClient: (response) => void (client.writable && client.write(response)),
+        hasRoom: () => client.writable && client.writableLength < unreadBytesMax,
+        abort: () => void tunnel.destroy(),
+      });
       spliceThrough(
         client,
         tunnel.setKeepAlive(true, silenceMsMax),
-        (bytes) => relay.fromClient(bytes, this.#deps.clock.now(), answer),
+        (bytes) => relay.fromClient(bytes),
         (bytes) => {
           try {
-            return relay.fromServer(bytes, (request) => void tunnel.write(request));
+            return relay.fromServer(bytes);
           } catch {
-            // The other node has sent a malformed packet.
+            // The other node has sent a malformed packet, or has failed to write acknowledged data.
             tunnel.destroy();
             return [];
           }
