@@ -53,6 +53,8 @@ interface Spool {
   isRecorded: boolean;
   /** The blob with the complete stream, once it is stored. It replaces the file. */
   sha256: string | null;
+  /** Whether the record names that blob. */
+  isDurable: boolean;
   /** Settles when the sender's request has stopped changing the file, the blob and the record. */
   writing: Promise<unknown>;
 }
@@ -104,7 +106,7 @@ export class StdinSpool {
       // Only this class writes the collection.
       const { sha256 } = body as StdinRecord;
       const spool = await this.#spool(id);
-      Object.assign(spool, { sha256, isRecorded: true });
+      Object.assign(spool, { sha256, isRecorded: true, isDurable: sha256 !== null });
       if (spool.phase === 'ended') await this.#discard(spool);
       else spool.phase = sha256 === null ? partial : 'complete';
       if (spool.phase === 'broken') await this.#cancel(spool, 'the controller restarted');
@@ -132,6 +134,16 @@ export class StdinSpool {
   async write(taskId: string, content: Readable, sender: Sender): Promise<number> {
     const spool = await this.#spool(taskId);
     if (spool.phase === 'ended') throw taskEnded();
+    // The next leader would wait for this stream again, so the client must not give up yet.
+    if (
+      spool.isRecorded &&
+      !spool.isDurable &&
+      this.#deps.hasSeveralControllers() &&
+      spool.phase !== 'awaited'
+    )
+      throw new MusterError('UNAVAILABLE', 'an earlier stream of this stdin is not stored yet', {
+        suggestion: 'try again after that upload has ended',
+      });
     if (spool.phase !== 'awaited') {
       throw new MusterError('CONFLICT', 'the stdin of this task was already sent', {
         details: `the stream is ${spool.phase}`,
@@ -260,6 +272,7 @@ export class StdinSpool {
       .finally(() => content.destroy());
     spool.sha256 = sha256;
     await this.#record(spool, { sha256 });
+    spool.isDurable = true;
     await rm(this.#pathOf(spool), { force: true });
   }
 
@@ -358,6 +371,7 @@ export class StdinSpool {
       consumedBytes: 0,
       changes: new Notifier(),
       isRecorded: false,
+      isDurable: false,
       sha256: null,
       writing: Promise.resolve(),
     };
