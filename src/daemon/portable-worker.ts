@@ -52,7 +52,7 @@ export function portableAdapters(
       shareable: unavailable('sharing a directory'),
       find: unavailable('a mount'),
     },
-    volumeJobs: { run: unavailable('a volume') },
+    volumeJobs: { run: unavailable('a volume'), setGuards: async () => {} },
     consoleRedirect: undefined,
   };
 }

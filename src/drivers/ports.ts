@@ -15,7 +15,7 @@ import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model/image-files.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
-import type { VolumeJob } from './volumes/model/jobs.ts';
+import type { VolumeJob, WriterGuard } from './volumes/model/jobs.ts';
 
 /** An attempt's identity on its node. */
 export interface AttemptKey {
@@ -525,4 +525,9 @@ export interface VolumeJobs {
    *   location must then contain no symbolic link.
    */
   run(job: VolumeJob, input: Readable, share?: string): Promise<Readable>;
+  /**
+   * Sets when the writers of each lease are stopped, even if Muster is dead or hangs by then. They continue
+   * when the lease is renewed, or is no longer listed.
+   */
+  setGuards(guards: readonly WriterGuard[]): Promise<void>;
 }

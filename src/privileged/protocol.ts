@@ -27,7 +27,7 @@ import type {
   Launch,
 } from '../drivers/ports.ts';
 import type { PtyExit } from '../drivers/pty/ports.ts';
-import { VolumeJob } from '../drivers/volumes/model/jobs.ts';
+import { VolumeJob, WriterGuard } from '../drivers/volumes/model/jobs.ts';
 import type { LogFields, LogLevel } from '../lib/ports/log.ts';
 import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
 import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
@@ -232,6 +232,9 @@ export const privilegedOperations = {
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
   /** `VolumeJobs.run`. The privileged process finds the repository's share itself. */
   'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
+  'driver.setWriterGuards': operation(
+    fields({ guards: Type.Array(WriterGuard, { maxItems: 10_000 }) }),
+  ).returns<void>(),
   'driver.containerLevel': operation(fields({ id: Name })).returns<IsolationLevel | null>(),
   'driver.pruneContainers': operation(fields({ kept: Type.Array(Name) })).returns<boolean>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),

@@ -702,7 +702,6 @@ export class Dispatcher {
         node.observations.decay(at.nowMs);
         this.#nodes.measured(node);
         if (message.data.status === 'stopping') node.stopping = true;
-        node.isUnattended = node.stopping && message.data.active_tasks > 0;
         if (at.nowMs - node.lastContactMs > node.silentMs) node.resumedMs = at.nowMs;
         this.#nodes.markSeen(at, node);
         this.#afterContact(at, node, wasOnline);

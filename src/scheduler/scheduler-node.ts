@@ -260,8 +260,6 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
   /** When the node will have been online for long enough that replicas may be moved to it. */
   stableAtMs = Number.NEGATIVE_INFINITY;
   #recentOutages = 0;
-  /** Whether the last heartbeat announced a shutdown that leaves attempts running without a daemon. */
-  isUnattended = false;
   /** Whether the node announced a clean shutdown and is expected to return. */
   stopping = false;
   isAsleep = false;
@@ -420,7 +418,6 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
     const isNewStart = this.registration !== null && this.registration.boot !== data.boot;
     if (isNewStart && !this.stopping) this.#lastSeenBeforeCrashMs = this.lastContactMs;
     this.stopping = false;
-    this.isUnattended = false;
     this.isAsleep = false;
     this.wasActiveAtClose = false;
     this.resumedMs = Number.NEGATIVE_INFINITY;

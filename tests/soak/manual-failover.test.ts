@@ -55,18 +55,16 @@ describe('a service whose copy is on the only controller', () => {
     assert.match(stderr, /may still be running on source.*third can renew/);
   });
 
-  test('a promotion is refused while the service outlives its daemon', async () => {
-    await source.stop();
-    const { stderr } = await promote();
-    await bed.lan.separate([source.machine]);
-    await main.expect('restart');
-    await untilOnline(main, 2);
-    const isolated = await promote();
-    await bed.lan.healSeparation([source.machine]);
+  test('it pauses while its daemon is stopped, and then continues', async () => {
+    const { stdout, stderr } = await source.muster(['down']);
+    assert.match(stdout + stderr, /1 replicated task is paused unless the node is back/);
+    assert.ok(await isWriting(source));
+    await outlastLease();
+    const wasWriting = await isWriting(source);
     await source.up();
     await untilOnline(main, 3);
-    assert.match(stderr, /main still reaches that machine/);
-    assert.match(isolated.stderr, /its daemon was stopped while work was running/);
+    await until('the service continues', () => isWriting(source));
+    assert.ok(!wasWriting);
   });
 
   test('without a third node, it keeps running while the controller is shut down', async () => {
@@ -105,13 +103,16 @@ describe('a service whose copy is on the only controller', () => {
     assert.ok(wasWriting);
   });
 
-  test('after a promotion, the isolated source never writes again', async () => {
+  test('after a promotion, the isolated source never writes again, although its daemon hangs', async () => {
     await bed.lan.separate([source.machine]);
+    await source.pause();
     await untilOnline(main, 1);
     const { exitCode, stderr } = await promote();
     const last = await logOf(source);
     assert.equal(exitCode, 0, stderr);
     assert.ok(await isWriting(main));
+    await source.resume();
+    await delay(3000);
     await source.stop();
     await source.up();
     await delay(3000);

@@ -346,17 +346,20 @@ async function isRunning({ pid, startTicks }: DaemonProcess): Promise<boolean> {
 export function leftRunning({
   tasks_left_running: left,
   exclusive_tasks: exclusive = 0,
+  replicated_tasks: replicated = 0,
 }: ShutdownView): readonly string[] {
   if (left === 0) return [];
   const subject = left === 1 ? '1 task keeps' : `${left} tasks keep`;
   const summary = `${subject} running; reattach with: ${commandName()} up`;
-  if (exclusive === 0) return [summary];
-  const exclusiveSubject =
-    exclusive === 1 ? '1 exclusive task is' : `${exclusive} exclusive tasks are`;
-  const leaseS = defaultTiming.leaseMs / 1000;
+  const unless = `unless the node is back within ${defaultTiming.leaseMs / 1000} s`;
+  const clause = (count: number, kind: string, outcome: string) =>
+    count === 0
+      ? []
+      : [`${count} ${kind} ${count === 1 ? 'task is' : 'tasks are'} ${outcome} ${unless}`];
   return [
     summary,
-    `${exclusiveSubject} stopped and rescheduled unless the node is back within ${leaseS} s`,
+    ...clause(exclusive, 'exclusive', 'stopped and rescheduled'),
+    ...clause(replicated, 'replicated', 'paused'),
   ];
 }
 

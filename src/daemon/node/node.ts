@@ -114,10 +114,15 @@ export class Node implements Host {
 
   #stopSoon(stop: () => void): ShutdownView {
     const { activeCount = 0, exclusiveCount = 0 } = this.worker?.tasks.worker ?? {};
+    const writerCount = this.worker?.writerLeases.writerCount() ?? 0;
     // Defer the stop, so that the response is sent first. The API server waits for the response
     // before it closes.
     setImmediate(stop);
-    return { tasks_left_running: activeCount, exclusive_tasks: exclusiveCount };
+    return {
+      tasks_left_running: activeCount,
+      exclusive_tasks: exclusiveCount,
+      ...(writerCount > 0 && { replicated_tasks: writerCount }),
+    };
   }
 
   async leave({ force }: { readonly force: boolean }): Promise<LeaveView> {

@@ -35,7 +35,8 @@ export interface CopiesDeps {
 type Job<Action> = Extract<CopyJob, { action: Action }>;
 
 /** These entries are next to the volumes. No volume can have such a name. */
-const [copiesDirectory, frozenList] = ['.copies', '.frozen'];
+const copiesDirectory = '.copies';
+export const frozenList = '.frozen';
 /** Some file systems round times to whole seconds. */
 const timeMarginMs = 1100;
 /** A longer pass is repeated before the pause, so that few changes are left. */

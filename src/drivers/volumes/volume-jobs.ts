@@ -1,4 +1,5 @@
 /** Measures, exports, imports and backs up the volumes of this node. */
+
 import { hash, randomUUID } from 'node:crypto';
 import { fstatSync } from 'node:fs';
 import { hostname } from 'node:os';
@@ -27,8 +28,10 @@ import {
   keepAliveMs,
   snapshotPaths,
   type VolumeJob,
+  type WriterGuard,
 } from './model/jobs.ts';
 import restoreScript from './restore.sh' with { type: 'text' };
+import { setGuards } from './writer-guards.ts';
 
 export interface VolumeJobsDeps {
   readonly volumes: VolumeDirectories;
@@ -118,6 +121,10 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         if (!frames.destroyed) frames.end(last);
       });
     return frames;
+  }
+
+  setGuards(guards: readonly WriterGuard[]): Promise<void> {
+    return setGuards(this.#deps, guards);
   }
 
   async #runCounted(job: VolumeJob, streams: JobStreams, share: string | undefined): Promise<void> {

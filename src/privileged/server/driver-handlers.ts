@@ -119,6 +119,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.setProjectRoutes': async (routes) => await driver.setProjectRoutes?.(routes),
     'driver.ownerOf': ({ pid }) => driver.ownerOf(pid),
     'driver.removeVolume': ({ name }) => driver.removeVolume(name),
+    'driver.setWriterGuards': ({ guards }) => workloads.volumeJobs.setGuards(guards),
     async 'driver.runVolumeJob'({ job, body }) {
       const rules = await readApprovedRules(home, config);
       const resolved = await withResolvedPaths(job, (mount) =>

@@ -1,7 +1,7 @@
 /** The jobs that a node runs on the files of its volumes, and the format of their output. */
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
-import { optional, type Static, Type } from '../../../lib/schema.ts';
+import { optional, type Static, Type, type Wire } from '../../../lib/schema.ts';
 
 const closed = { additionalProperties: false } as const;
 const Name = Type.String({ maxLength: 256, pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$' });
@@ -105,6 +105,24 @@ export const VolumeJob = Type.Union([
 ]);
 export type VolumeJob = Static<typeof VolumeJob>;
 export type CopyJob = Extract<VolumeJob, { id: string }>;
+
+/** A writer lease for a guard to enforce. Without `renewal`, the guard keeps its deadline and its writers. */
+export const WriterGuard = Type.Object(
+  {
+    id: Name,
+    renewal: Type.Optional(
+      Type.Object(
+        {
+          remainingMs: Type.Number({ minimum: 0, maximum: 2 ** 40 }),
+          attempts: Type.Array(Type.Object({ taskId: Text, attempt: Type.Integer() }, closed)),
+        },
+        closed,
+      ),
+    ),
+  },
+  closed,
+);
+export type WriterGuard = Wire<typeof WriterGuard>;
 
 /** The feature of a node that runs `find`, `rename` and each `CopyJob`. */
 export const copiesFeature = 'volume_copies';

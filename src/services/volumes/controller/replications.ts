@@ -39,8 +39,8 @@ import {
   ownerKey,
   type ReplicationRecord,
   replicationState,
-  withMovedPaths,
   stopOrder,
+  withMovedPaths,
 } from '../model/replication.ts';
 import { roundedDuration, witnessWarning } from '../model/replication-text.ts';
 import { type ImageDeps, obstaclesTo, prepareImage } from './standby.ts';
@@ -791,8 +791,7 @@ export class VolumeReplications {
         application.services.length === 0
       )
         return;
-      const hasWriters = this.#replicasOf(application).some(({ isPlaced }) => isPlaced);
-      await this.#leases.untilExpired(this.#get(id), hasWriters, signal);
+      await this.#leases.untilExpired(this.#get(id), signal);
     };
     await awaitLease();
     assertStillAway();

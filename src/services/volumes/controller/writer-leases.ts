@@ -1,7 +1,6 @@
 /** Sends writer leases to nodes, and revokes them before a promotion. See ../model/writer-leases.ts. */
 import { defaultTiming } from '../../../domain/tasks/timing.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { splitHostPort } from '../../../lib/ip-address.ts';
 import type { Application, ReplicationRecord } from '../model/replication.ts';
 import type { WriterLease } from '../model/writer-leases.ts';
 import type { TransferDeps } from './transfers.ts';
@@ -103,19 +102,10 @@ export class WriterLeases {
     const current = new Set(this.#deps.links.nodeIds.filter((id) => this.#send(id, all)?.wasSaved));
     const updates = this.#deps.records().map(async (record) => {
       const from = this.#node(record.fromId);
-      if (from?.hasRegistered && from.isUnattended !== (record.isUnattended ?? false))
-        await this.#deps.update(record.id, { isUnattended: from.isUnattended });
       if (!from?.online || !current.has(from.id) || this.#revoked.has(record.id)) return;
-      const { gateway_port: gatewayPort, https_port: httpsPort = 0 } = from.registration ?? {};
-      const address = this.#deps.links.get(from.id)?.address ?? '';
-      const host = splitHostPort(address)?.host ?? address;
       await this.#deps.update(record.id, {
         witnessIds: this.#witnessesOf(record),
         leaseMs: from.leaseMs,
-        probe: {
-          hosts: from.registration?.addresses.includes(host) ? [host] : [],
-          port: gatewayPort ?? httpsPort,
-        },
       });
     });
     await Promise.all(updates);
@@ -134,42 +124,26 @@ export class WriterLeases {
     return { [Symbol.dispose]: () => void this.#revoked.delete(id) };
   }
 
-  /**
-   * Waits until a revoked lease has expired. Rejects with CONFLICT if the source may write even then.
-   * @param hasWriters Whether replicas were running at the last contact with the source.
-   */
-  async untilExpired(
-    record: ReplicationRecord,
-    hasWriters: boolean,
-    signal: AbortSignal,
-  ): Promise<void> {
+  /** Waits until a revoked lease has expired. Rejects with CONFLICT if the source may write even then. */
+  async untilExpired(record: ReplicationRecord, signal: AbortSignal): Promise<void> {
     const { clock, links } = this.#deps;
-    const { id, anchor, fromId, witnessIds, probe, leaseMs = defaultTiming.leaseMs } = record;
+    const { id, anchor, fromId, witnessIds, leaseMs = defaultTiming.leaseMs } = record;
     const from = this.#node(fromId);
     const name = from?.name ?? 'the removed node';
     const refusal = (cause: string) =>
       new MusterError('CONFLICT', `${anchor.name} may still be running on ${name}`, {
         details: `${cause}; reconnect ${name}, or switch it off and pass --force`,
       });
-    if (!witnessIds || !probe)
-      throw refusal('its version of Muster does not pause replicated services');
+    if (!witnessIds) throw refusal('its version of Muster does not pause replicated services');
     let renewedMs = from?.lastContactMs ?? clock.now();
     for (const witnessId of witnessIds) {
       const witness = this.#node(witnessId)?.name ?? 'a removed node';
       if (!(await this.#send(witnessId)?.isSaved))
         throw refusal(`${witness} can renew its lease, and is offline or outdated`);
-      const { age_ms: ageMs, connection } = await links.request(witnessId, 'writer_lease_check', {
-        id,
-        ...probe,
-      });
-      // Workloads outlive their daemon, and only a daemon pauses them.
-      if (connection === 'accepted' || (connection === 'refused' && from?.stopping && hasWriters))
-        throw refusal(`${witness} still reaches that machine`);
+      const { age_ms: ageMs } = await links.request(witnessId, 'writer_lease_check', { id });
       if (ageMs === null) throw refusal(`it has not connected since ${witness} was shut down`);
       renewedMs = Math.max(renewedMs, clock.now() - ageMs);
     }
-    if (from?.isUnattended || record.isUnattended)
-      throw refusal('its daemon was stopped while work was running, and cannot pause that work');
     while (clock.now() < renewedMs + leaseMs + defaultTiming.exclusiveMarginMs) {
       if (from?.online) return;
       signal.throwIfAborted();

@@ -49,17 +49,12 @@ export const volumeMessages = defineMessages({
     isResentOnRegister: true,
   },
 
-  /** Requests what a witness knows about the source of a lease. */
+  /** Requests when a witness last renewed a lease. */
   writer_lease_check: {
-    data: {
-      id: Id,
-      hosts: Type.Array(text(64), { maxItems: 64 }),
-      port: Type.Integer({ minimum: 0, maximum: 65_535 }),
-    },
+    data: { id: Id },
     response: Type.Object({
       /** The time since the last renewal. Null if that renewal has no end. */
       age_ms: Type.Union([Type.Number({ minimum: 0 }), Type.Null()]),
-      connection: Type.Enum(['accepted', 'refused', 'unanswered']),
     }),
   },
 

@@ -49,7 +49,7 @@ export function promotionText(it: Described, usesLastCopy: boolean, isForced = f
     return `${age} The services stop for a final copy, so no writes are lost.${pathsText(it)}`;
   const wait = isForced
     ? ` Make sure that ${from} is switched off, or there will be two writers.`
-    : ` The promotion waits about 40 seconds, by which time a disconnected node has paused its services. If Muster has crashed or hangs on ${from}, switch that machine off first.`;
+    : ' The promotion waits about 40 seconds, by which time a disconnected node has paused its services.';
   const fence = it.is_source_online || it.failover === 'auto' ? '' : wait;
   return `${age} All later writes are lost, but the files on ${from} are set aside.${fence}${pathsText(it)}`;
 }

@@ -60,10 +60,6 @@ export interface ReplicationRecord extends Owned {
   readonly leaseMs?: number;
   /** The nodes that may renew the writer lease of the source. Absent until the source has saved it. */
   readonly witnessIds?: readonly string[] | undefined;
-  /** The daemon of the source has stopped and left work running, which nothing can pause. */
-  readonly isUnattended?: boolean;
-  /** Where the gateway of the source listens. It outlives the daemon, as the services do. */
-  readonly probe?: { readonly hosts: string[]; readonly port: number };
   /** After a promotion, the volumes that `fromId` has yet to create from its copy. */
   readonly activating: readonly string[] | null;
   /** Describes the last promotion and what it lost. */

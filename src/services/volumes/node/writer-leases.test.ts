@@ -26,12 +26,16 @@ test('a lease outlasts a controller that is shut down until gossip forgets it, b
     { clock, log: { warn() {} }, identity: { nodeId: 'source' } } as never,
     {
       leaseFile: { read: async () => ({ leases: [lease], open_ended: [] }), write: async () => {} },
-      probeHosts: async () => 'unanswered',
+      volumeJobs: { setGuards: async () => {} },
     },
     {
       gossip: { serf: null, views: () => members as never, responders: new Map() },
       link: { generation: 1 },
       worker: {
+        running: () => [],
+        replicas: () => [],
+        find: () => undefined,
+        directoryOf: () => undefined,
         setFences(next) {
           fenceOf = next;
         },

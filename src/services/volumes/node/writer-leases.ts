@@ -1,6 +1,8 @@
 /** Node module for the source and the witnesses of a writer lease. See ../model/writer-leases.ts. */
+
 import type { Gossip } from '../../../cluster/gossip/node/gossip.ts';
-import { errorText } from '../../../lib/errors.ts';
+import type { VolumeJobs } from '../../../drivers/ports.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { LinkClient } from '../../../platform/link/node.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { NodeModule } from '../../../platform/node/module.ts';
@@ -8,11 +10,12 @@ import type { Fence } from '../../../worker/model/fence.ts';
 import type { Worker } from '../../../worker/node/worker.ts';
 import { covers, fenceAt, type SavedLeases, type WriterLease } from '../model/writer-leases.ts';
 import type { WriterLeaseAdapters } from '../ports.ts';
+import { writerGuards } from './writer-guards.ts';
 
 interface Deps {
   readonly gossip: Pick<Gossip, 'serf' | 'views' | 'responders'>;
   readonly link: Pick<LinkClient, 'generation'>;
-  readonly worker: Pick<Worker, 'setFences'>;
+  readonly worker: Pick<Worker, 'setFences' | 'running' | 'find' | 'directoryOf' | 'replicas'>;
 }
 
 const queryName = 'muster-writer-lease';
@@ -20,10 +23,19 @@ const checkMs = 1000;
 const payloadOf = ({ id, source_id: sourceId }: WriterLease) => Buffer.from(`${id} ${sourceId}`);
 
 export function writerLeasesModule(
-  { clock, log, identity: { nodeId } }: NodeContext,
-  { leaseFile, probeHosts }: WriterLeaseAdapters,
+  context: NodeContext,
+  {
+    leaseFile,
+    volumeJobs,
+  }: WriterLeaseAdapters & { readonly volumeJobs: Pick<VolumeJobs, 'setGuards'> },
   { gossip, link, worker }: Deps,
 ) {
+  const {
+    clock,
+    log,
+    identity: { nodeId },
+  } = context;
+  const guards = writerGuards(context, volumeJobs, worker);
   let saved: SavedLeases = { leases: [], open_ended: [] };
   let writes = Promise.resolve();
   let startedMs = 0;
@@ -45,6 +57,12 @@ export function writerLeasesModule(
     received.set(id, Math.max(atMs, received.get(id) ?? atMs));
   const witnessesOf = ({ witness_ids: ids }: WriterLease) =>
     gossip.views().filter((member) => ids.includes(member.node_id ?? ''));
+
+  // The guard of a lease that has moved stays in place until its writers are dead.
+  const updateGuards = () =>
+    guards.update(saved.leases, (it) =>
+      it.source_id === nodeId ? received.get(it.id) : undefined,
+    );
 
   function save(next: SavedLeases): Promise<void> {
     saved = next;
@@ -88,6 +106,7 @@ export function writerLeasesModule(
     checkedAt = clock.wallNow();
     const fenced = leases.filter(({ id }) => fences.get(id));
     worker.setFences((spec) => fences.get(fenced.find((it) => covers(it, spec))?.id ?? '') ?? null);
+    void updateGuards();
     if (leases.length > 0) cancelCheck = clock.after(checkMs, check);
   }
 
@@ -143,15 +162,22 @@ export function writerLeasesModule(
         acknowledged(acknowledgedMs);
         check();
         await written;
+        // After an error, the controller sends the list again, and does not rely on it.
+        if (!(await updateGuards()))
+          throw new MusterError('UNAVAILABLE', 'failed to guard the writer leases');
         return {};
       },
-      async writer_lease_check({ id, hosts, port }) {
-        const connection = await probeHosts(hosts, port);
+      async writer_lease_check({ id }) {
         // The previous daemon may have renewed the lease until this one started.
         const ageMs = clock.now() - (sent.get(id) ?? startedMs);
-        return { connection, age_ms: saved.open_ended.includes(id) ? null : ageMs };
+        return { age_ms: saved.open_ended.includes(id) ? null : ageMs };
       },
     },
   };
-  return { ...module, acknowledged, registration: () => ({ writer_leases: saved.leases.length }) };
+  return {
+    ...module,
+    acknowledged,
+    writerCount: () => own().flatMap(guards.writersOf).length,
+    registration: () => ({ writer_leases: saved.leases.length }),
+  };
 }

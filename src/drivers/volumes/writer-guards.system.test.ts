@@ -1,0 +1,76 @@
+/** Tests the guard of a writer lease with real processes. */
+import assert from 'node:assert/strict';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { VolumeDirectories } from '../process/volumes.ts';
+import { setGuards } from './writer-guards.ts';
+
+const isStopped = (pid: number) => /^State:\tT/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'));
+
+/** Starts a shell whose name imitates a zombie, and a child of it. */
+async function startWriter(t: TestContext) {
+  const script = 'printf "a) Z\\n) Z" >/proc/self/comm; sleep 600 & echo $!; wait';
+  const { pid = Number.NaN, stdout } = spawn('sh', ['-c', script], { detached: true });
+  t.after(() => void process.kill(-pid, 'SIGKILL'));
+  return { pid, childPid: Number(String(await once(stdout, 'data'))) };
+}
+
+function newNode(t: TestContext) {
+  const root = mkdtempSync(join(tmpdir(), 'guards-'));
+  t.after(() => rmSync(root, { recursive: true }));
+  const driver = { pidsOf: async (name: string) => [Number.parseInt(name, 10)] };
+  const deps = { volumes: new VolumeDirectories(root), driver, clock: createSystemClock() };
+  const renew = (remainingMs: number, ...writers: { pid: number }[]) => {
+    const attempts = writers.map(({ pid }) => ({ taskId: String(pid), attempt: 1 }));
+    return setGuards(deps, [{ id: 'db', renewal: { remainingMs, attempts } }]);
+  };
+  const directory = join(deps.volumes.path, '.guards', 'db');
+  const guardPid = () => Number(readFileSync(join(directory, 'pid'), 'utf8'));
+  const untilExit = () =>
+    until('the guard exits', () => spawnSync('pgrep', ['-f', root]).status === 1);
+  return { deps, renew, directory, guardPid, untilExit };
+}
+
+test('an expired lease stops a writer and its children until it is renewed or removed', async (t) => {
+  const [node, writer] = [newNode(t), await startWriter(t)];
+  await node.renew(500, writer);
+  const guardPid = node.guardPid();
+  await setGuards(node.deps, [{ id: 'db' }]);
+  await until('the child stops', () => isStopped(writer.childPid));
+  await node.renew(600_000, writer);
+  await until('the writer continues', () => !isStopped(writer.pid));
+  await node.renew(0, writer);
+  await until('the child stops again', () => isStopped(writer.childPid));
+  assert.equal(node.guardPid(), guardPid);
+  await setGuards(node.deps, []);
+  await node.untilExit();
+  assert.ok(!isStopped(writer.pid) && !isStopped(writer.childPid));
+});
+
+test('the successor of a killed guard resumes only the writer that is no longer listed', async (t) => {
+  const [node, kept, released] = [newNode(t), await startWriter(t), await startWriter(t)];
+  await node.renew(0, kept, released);
+  await until('both stop', () => isStopped(kept.childPid) && isStopped(released.childPid));
+  process.kill(node.guardPid(), 'SIGKILL');
+  await node.untilExit();
+  await node.renew(0, kept);
+  await until('the writer continues', () => !isStopped(released.pid));
+  assert.ok(isStopped(kept.pid) && isStopped(kept.childPid));
+  await node.renew(0);
+  await node.untilExit();
+  assert.ok(!isStopped(kept.childPid));
+});
+
+test('a process that has reused the pid of a writer is not stopped', async (t) => {
+  const [node, writer] = [newNode(t), await startWriter(t)];
+  await node.renew(600_000, writer);
+  writeFileSync(join(node.directory, 'lease'), `0 ${writer.pid}:1\n`);
+  await node.untilExit();
+  assert.ok(!isStopped(writer.pid));
+});
