@@ -69,8 +69,8 @@ export interface LocalControllerDeps {
 
 export class LocalController {
   readonly #deps: LocalControllerDeps;
-  /** Serialises taking up, giving up and promoting the role. */
   #diskGuard: SlowDiskGuard | undefined;
+  /** Serialises taking up, giving up and promoting the role. */
   readonly #exclusive = new Mutex(Number.POSITIVE_INFINITY, notController);
   #store: ControllerStore | null;
   #role: ControllerRole | null = null;
@@ -393,6 +393,14 @@ export class LocalController {
     this.#store = null;
   }
 
+  async #restartRole(): Promise<void> {
+    if (!this.#role) return;
+    await this.#deps.later().server.holdRequestsDuring(async () => {
+      await this.#stopRole();
+      await this.#followSet();
+    });
+  }
+
   async #giveUpRole(): Promise<void> {
     const { home, context, storePath } = this.#deps;
     await this.#stopRole();
@@ -438,8 +446,8 @@ export class LocalController {
           return node.modules.pki.certificate.follow(facts, state.caPhase === 'handover');
         },
         restartController: () => {
-          const restart = () => this.onSetChanged();
-          this.#exclusive.run(() => this.#stopRole()).then(restart, restart);
+          // After a failure, the watcher tries again and reports the cause.
+          this.#exclusive.run(() => this.#restartRole()).catch(() => this.onSetChanged());
         },
         prune: (name) => gossip.prune(name),
       },

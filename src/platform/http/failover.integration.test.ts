@@ -1,9 +1,11 @@
 /** Tests a forwarding node and the TypeScript client while the leader changes. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { after, before, beforeEach, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { WebSocket, WebSocketServer } from 'ws';
 import { until } from '../../../tests/support/until.ts';
 import { connect } from '../../client/connect.ts';
@@ -97,6 +99,18 @@ test('a request is held until there is a leader', async () => {
   await untilHeld();
   leader = cluster.controller;
   await created;
+});
+
+test('a request is held while the app is replaced, even if that fails', async () => {
+  leader = cluster.controller;
+  const change = Promise.withResolvers<void>();
+  const failed = assert.rejects(node.apiServer.holdRequestsDuring(() => change.promise));
+  const created = client.request('POST /secrets', { name: 'REPLACED', value: 'x' });
+  await delay(200);
+  const earlyLookups = lookups;
+  change.reject(new Error('the store did not open'));
+  await Promise.all([failed, created]);
+  assert.equal(earlyLookups, 0);
 });
 
 test('without a leader, the client fails after one hold', async () => {

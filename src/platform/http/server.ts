@@ -90,6 +90,7 @@ export class ApiServer {
   #app: Promise<RequestRouter> | null = null;
   /** The app that `serveInstead` has put in place of `#app`. */
   #replacement: { readonly served: ServedApp; readonly router: RequestRouter } | null = null;
+  #held: Promise<void> | null = null;
   /** Passes each connection to `#http1` or `#http2`, depending on ALPN. */
   #tls: TlsServer | null = null;
   /** The SNI names for which a separate certificate has been installed. */
@@ -200,7 +201,20 @@ export class ApiServer {
     await previous?.close();
   }
 
+  /** Makes new requests wait until `change` has ended, because it replaces the app that will serve them. */
+  async holdRequestsDuring(change: () => Promise<void>): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#held = promise;
+    try {
+      await change();
+    } finally {
+      this.#held = null;
+      resolve();
+    }
+  }
+
   #ready(): Promise<RequestRouter> {
+    if (this.#held) return this.#held.then(() => this.#ready());
     if (this.#replacement) return Promise.resolve(this.#replacement.router);
     this.#app ??= this.#deps.makeApp().catch((error: unknown) => {
       // Loading modules fails when file descriptors run out, so retry on the next request.
