@@ -1,6 +1,6 @@
 # Stops writers while their lease is expired, even if the daemon is dead. Exits when none is left.
 #   sh -c '…' sh DIRECTORY FROZEN
-# DIRECTORY/lease holds the expiry time in hundredths of a second since boot, and then PID:START_TICKS for each
+# DIRECTORY/lease holds the expiry time in hundredths of a second since boot, then PID:START_TICKS for each
 # process. DIRECTORY/stopped lists the pids that a guard has stopped. FROZEN exists during a snapshot.
 set -f
 directory=$1 frozen=$2

@@ -1,6 +1,5 @@
-/** Runs writer-guard.sh for each writer lease, so that an expired lease stops its writers without a daemon. */
+/** Runs writer-guard.sh for each writer lease, so that its expiry stops the writers without a daemon. */
 import { once } from 'node:events';
-import { readdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { readControl } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -28,11 +27,13 @@ export async function setGuards(
   using parent = await Directory.create(volumes.path, 0o711);
   await parent.makeDirectory(guardsDirectory, 0o700);
   using all = parent.openDirectory(guardsDirectory);
-  for (const name of await readdir(all.realPath()))
+  for (const name of await all.list())
     if (!guards.some(({ id }) => id === name)) await all.removeTreeSafely(name);
   for (const { id, attempts, end } of renewals) {
-    const pids = attempts.map(async (key) => (await driver.pidsOf?.(attemptName(key))) ?? []);
-    const table = await readProcessTable((await Promise.all(pids)).flat());
+    const pids = await Promise.all(
+      attempts.map(async (key) => (await driver.pidsOf?.(attemptName(key))) ?? []),
+    );
+    const table = await readProcessTable(pids.flat());
     if (table.length === 0 && attempts.length > 0) continue;
     // The guard finds the descendants when it needs them.
     const listed = new Set(table.map(({ pid }) => pid));

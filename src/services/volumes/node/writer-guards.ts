@@ -15,7 +15,7 @@ export function writerGuards(
 ) {
   /** What the guards were last given, or null if that call failed. */
   let applied: string | null = '[]';
-  let pending: Promise<void> | null = null;
+  let lastUpdate = Promise.resolve(true);
 
   const writersOf = (lease: WriterLease) =>
     worker.running().filter((key) => {
@@ -36,38 +36,39 @@ export function writerGuards(
     return { id, endMs, attempts };
   }
 
+  async function apply(wanted: readonly ReturnType<typeof guardOf>[]): Promise<boolean> {
+    const text = JSON.stringify(wanted);
+    if (text === applied) return true;
+    const guards = wanted.map(({ id, endMs, attempts }) =>
+      attempts
+        ? { id, renewal: { remainingMs: Math.max(0, endMs - clock.now()), attempts } }
+        : { id },
+    );
+    try {
+      await volumeJobs.setGuards(guards);
+      applied = text;
+    } catch (error) {
+      if (applied !== null)
+        log.error('failed to record a writer lease, so its services may pause', {
+          problem: errorText(error),
+        });
+      applied = null;
+    }
+    return applied !== null;
+  }
+
   return {
     writersOf,
     /**
      * Resolves with whether the guards are up to date. Never rejects.
      * @param renewedMsOf The last renewal of a lease, or undefined if this daemon has had none as its source.
      */
-    async update(
+    update(
       leases: readonly WriterLease[],
       renewedMsOf: (lease: WriterLease) => number | undefined,
     ): Promise<boolean> {
-      while (pending) await pending;
-      const wanted = leases.map((lease) => guardOf(lease, renewedMsOf(lease)));
-      const text = JSON.stringify(wanted);
-      if (text === applied) return true;
-      const guards = wanted.map(({ id, endMs, attempts }) =>
-        attempts
-          ? { id, renewal: { remainingMs: Math.max(0, endMs - clock.now()), attempts } }
-          : { id },
-      );
-      pending = volumeJobs.setGuards(guards).then(
-        () => {
-          applied = text;
-        },
-        (error: unknown) => {
-          if (applied !== null)
-            log.error('failed to guard the writer leases', { problem: errorText(error) });
-          applied = null;
-        },
-      );
-      await pending;
-      pending = null;
-      return applied !== null;
+      lastUpdate = lastUpdate.then(() => apply(leases.map((it) => guardOf(it, renewedMsOf(it)))));
+      return lastUpdate;
     },
   };
 }
