@@ -1,5 +1,6 @@
-/** Runs writer-guard.sh for each writer lease, so that its expiry stops the writers without a daemon. */
+/** Runs writer-guard.sh for each lease, so that an expired lease stops its writers without a daemon. */
 import { once } from 'node:events';
+import { constants } from 'node:fs';
 import { basename, join } from 'node:path';
 import { readControl } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -30,11 +31,9 @@ export async function setGuards(
   for (const name of await all.list())
     if (!guards.some(({ id }) => id === name)) await all.removeTreeSafely(name);
   for (const { id, attempts, end } of renewals) {
-    const pids = await Promise.all(
-      attempts.map(async (key) => (await driver.pidsOf?.(attemptName(key))) ?? []),
-    );
+    const names = attempts.map(attemptName);
+    const pids = await Promise.all(names.map(async (name) => (await driver.pidsOf?.(name)) ?? []));
     const table = await readProcessTable(pids.flat());
-    if (table.length === 0 && attempts.length > 0) continue;
     // The guard finds the descendants when it needs them.
     const listed = new Set(table.map(({ pid }) => pid));
     const processes = table
@@ -42,7 +41,13 @@ export async function setGuards(
       .map(({ pid, startTicks }) => `${pid}:${startTicks}`);
     await all.makeDirectory(id, 0o700);
     using directory = all.openDirectory(id);
-    await directory.replaceFile('lease', `${end} ${processes.join(' ')}\n`, 0o600);
+    const starting = pids.some((own) => own.length === 0) ? 'starting' : '';
+    const line = `${[end, ...processes, ...names, starting].join(' ')}\n`;
+    // A full disk must not pause the writers. The guard reads only the first line.
+    await directory.replaceFile('lease', line, 0o600).catch(async () => {
+      await using file = await directory.openFile('lease', constants.O_WRONLY);
+      await file.write(line);
+    });
     await ensureGuard(directory, join(volumes.path, frozenList));
   }
 }
@@ -51,11 +56,12 @@ export async function setGuards(
 async function ensureGuard(directory: Directory, frozenPath: string): Promise<void> {
   const path = directory.realPath();
   const pid = Number(readControl(path, 'pid'));
-  if (readControl('/proc', `${pid}/cmdline`)?.includes(join(guardsDirectory, basename(path))))
+  if (readControl('/proc', `${pid}/environ`)?.includes(join(guardsDirectory, basename(path))))
     return;
-  const guard = startProgram('sh', ['-c', guardScript, 'sh', path, frozenPath], {
+  // The paths are not arguments, so that `pkill -f muster` spares the guard.
+  const guard = startProgram('sh', ['-c', guardScript], {
     cwd: '/',
-    env: { PATH: systemPath },
+    env: { PATH: systemPath, directory: path, frozen: frozenPath },
     detached: true,
     stdio: 'ignore',
   });

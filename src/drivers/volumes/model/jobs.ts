@@ -114,7 +114,7 @@ export const WriterGuard = Type.Object(
       Type.Object(
         {
           remainingMs: Type.Number({ minimum: 0, maximum: 2 ** 40 }),
-          attempts: Type.Array(Type.Object({ taskId: Text, attempt: Type.Integer() }, closed)),
+          attempts: Type.Array(Type.Object({ taskId: Name, attempt: Type.Integer() }, closed)),
         },
         closed,
       ),
