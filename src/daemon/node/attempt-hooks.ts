@@ -46,6 +46,7 @@ export interface HookDeps
   readonly files: ControllerFiles;
   readonly sharesPrivateImages: boolean;
   readonly frozen?: FrozenAttempts;
+  readonly writerLeasesHook?: AttemptHook;
   nodeName(): string;
 }
 
@@ -71,6 +72,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     // because saving it deletes replaced files, which an output may equal.
     checkpointHook(deps),
     undeclaredFilesHook(),
+    ...(deps.writerLeasesHook ? [deps.writerLeasesHook] : []),
     // Last, because it signs the outcome.
     receiptHook(deps),
   ];

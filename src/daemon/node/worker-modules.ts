@@ -28,6 +28,7 @@ import { terminalsModule } from '../../tasks/terminals/node-module.ts';
 import { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
 import { tasksModule } from '../../worker/node-module.ts';
 import { statusModule } from '../../worker/registration/node-module.ts';
+import type { Worker } from '../../worker/node/worker.ts';
 import { attemptHooks } from './attempt-hooks.ts';
 import type { NodeWorkerDeps } from './worker-adapters.ts';
 
@@ -91,8 +92,15 @@ export function createWorkerModules(
     },
   });
   const frozen = new FrozenAttempts();
+  const writerLeases = writerLeasesModule(context, adapters, {
+    gossip,
+    link,
+    frozen,
+    worker: (): Worker => tasks.worker,
+  });
   const hooks = attemptHooks({
     ...adapters,
+    writerLeasesHook: writerLeases.hook,
     frozen,
     clock: context.clock,
     log: context.log,
@@ -136,7 +144,6 @@ export function createWorkerModules(
     lendingState: lending.stateForRegistration,
   });
 
-  const writerLeases = writerLeasesModule(context, adapters, { gossip, link, worker });
   const recovery = recoveryModule(context, adapters, { link });
   const ephemeral = ephemeralModule(context, { link, worker, leave });
 

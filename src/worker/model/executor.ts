@@ -61,7 +61,7 @@ import {
 import { type FenceOf, fenceReason } from './fence.ts';
 import { nextToStop, staysDuringReboot } from './stop-order.ts';
 
-const shutdownReason = 'the node is shutting down';
+export const shutdownReason = 'the node is shutting down';
 
 type Phase = 'starting' | 'running' | 'exited' | 'ended';
 

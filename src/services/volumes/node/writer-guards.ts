@@ -2,6 +2,7 @@
 import type { VolumeJobs } from '../../../drivers/ports.ts';
 import { errorText } from '../../../lib/errors.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
+import { shutdownReason } from '../../../worker/model/executor.ts';
 import type { Worker } from '../../../worker/node/worker.ts';
 import { covers, type WriterLease } from '../model/writer-leases.ts';
 
@@ -9,36 +10,47 @@ import { covers, type WriterLease } from '../model/writer-leases.ts';
 const guardDelayMs = 3000;
 
 export function writerGuards(
-  { clock, log }: NodeContext,
+  { clock, log, identity }: NodeContext,
   volumeJobs: Pick<VolumeJobs, 'setGuards'>,
-  worker: Pick<Worker, 'running' | 'find' | 'directoryOf' | 'replicas'>,
+  worker: () => Pick<Worker, 'running' | 'find' | 'replicas'>,
 ) {
   /** What the guards were last given, or null if that call failed. */
   let applied: string | null = '[]';
   let lastUpdate = Promise.resolve(true);
 
   const writersOf = (lease: WriterLease) =>
-    worker.running().filter((key) => {
-      const spec = worker.find(key)?.assignment.spec;
-      return spec && covers(lease, spec) && worker.directoryOf(key) !== undefined;
-    });
+    worker()
+      .running()
+      .filter((key) => {
+        const spec = worker().find(key)?.assignment.spec;
+        return spec && covers(lease, spec);
+      });
 
   function guardOf(lease: WriterLease, renewedMs: number | undefined) {
     const [{ id }, writers] = [lease, writersOf(lease)];
-    if (renewedMs === undefined || writers.length === 0) return { id };
-    const endMs = renewedMs + lease.lease_ms + guardDelayMs;
-    // A replica that is being stopped, as for a shutdown, must run to save its data.
+    // The guard of a lease that has moved stays in place until its writers are dead.
+    if (lease.source_id !== identity.nodeId || writers.length === 0) return { id };
+    const endMs = (renewedMs ?? Number.NEGATIVE_INFINITY) + lease.lease_ms + guardDelayMs;
+    // At a shutdown, a replica must run to save its data. A superseded replica must not.
     const stopping =
-      clock.now() < endMs ? [] : worker.replicas().filter(({ state }) => state === 'stopping');
+      clock.now() < endMs
+        ? []
+        : worker()
+            .replicas()
+            .filter(({ reason }) => reason === shutdownReason);
     const attempts = writers.filter(
       ({ taskId }) => !stopping.some((it) => it.assignment.taskId === taskId),
     );
+    if (renewedMs === undefined && attempts.length === writers.length) return { id };
     return { id, endMs, attempts };
   }
 
-  async function apply(wanted: readonly ReturnType<typeof guardOf>[]): Promise<boolean> {
+  async function apply(
+    wanted: readonly ReturnType<typeof guardOf>[],
+    isForced: boolean,
+  ): Promise<boolean> {
     const text = JSON.stringify(wanted);
-    if (text === applied) return true;
+    if (text === applied && !isForced) return true;
     const guards = wanted.map(({ id, endMs, attempts }) =>
       attempts
         ? { id, renewal: { remainingMs: Math.max(0, endMs - clock.now()), attempts } }
@@ -61,13 +73,20 @@ export function writerGuards(
     writersOf,
     /**
      * Resolves with whether the guards are up to date. Never rejects.
-     * @param renewedMsOf The last renewal of a lease, or undefined if this daemon has had none as its source.
+     * @param renewedMsOf The last renewal of a lease, or undefined if this daemon has had none.
+     * @param isForced Whether processes may have changed, although the leases and attempts have not.
      */
     update(
       leases: readonly WriterLease[],
       renewedMsOf: (lease: WriterLease) => number | undefined,
+      isForced: boolean,
     ): Promise<boolean> {
-      lastUpdate = lastUpdate.then(() => apply(leases.map((it) => guardOf(it, renewedMsOf(it)))));
+      lastUpdate = lastUpdate.then(() =>
+        apply(
+          leases.map((it) => guardOf(it, renewedMsOf(it))),
+          isForced,
+        ),
+      );
       return lastUpdate;
     },
   };

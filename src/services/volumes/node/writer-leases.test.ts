@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
 import type { FenceOf } from '../../../worker/model/fence.ts';
+import { FrozenAttempts } from '../../../worker/model/frozen-attempts.ts';
 import type { WriterLease } from '../model/writer-leases.ts';
 import { writerLeasesModule } from './writer-leases.ts';
 
@@ -30,16 +31,16 @@ test('a lease outlasts a controller that is shut down until gossip forgets it, b
     },
     {
       gossip: { serf: null, views: () => members as never, responders: new Map() },
+      frozen: new FrozenAttempts(),
       link: { generation: 1 },
-      worker: {
+      worker: () => ({
         running: () => [],
         replicas: () => [],
         find: () => undefined,
-        directoryOf: () => undefined,
         setFences(next) {
           fenceOf = next;
         },
-      },
+      }),
     },
   );
   const fenceAfterMinute = () => {

@@ -1,12 +1,14 @@
 /** Node module for the source and the witnesses of a writer lease. See ../model/writer-leases.ts. */
 
 import type { Gossip } from '../../../cluster/gossip/node/gossip.ts';
-import type { VolumeJobs } from '../../../drivers/ports.ts';
+import type { AttemptKey, VolumeJobs } from '../../../drivers/ports.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { LinkClient } from '../../../platform/link/node.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { NodeModule } from '../../../platform/node/module.ts';
 import type { Fence } from '../../../worker/model/fence.ts';
+import type { FrozenAttempts } from '../../../worker/model/frozen-attempts.ts';
+import type { Attempt, AttemptHook } from '../../../worker/node/attempt-hook.ts';
 import type { Worker } from '../../../worker/node/worker.ts';
 import { covers, fenceAt, type SavedLeases, type WriterLease } from '../model/writer-leases.ts';
 import type { WriterLeaseAdapters } from '../ports.ts';
@@ -15,7 +17,8 @@ import { writerGuards } from './writer-guards.ts';
 interface Deps {
   readonly gossip: Pick<Gossip, 'serf' | 'views' | 'responders'>;
   readonly link: Pick<LinkClient, 'generation'>;
-  readonly worker: Pick<Worker, 'setFences' | 'running' | 'find' | 'directoryOf' | 'replicas'>;
+  readonly worker: () => Pick<Worker, 'setFences' | 'running' | 'find' | 'replicas'>;
+  readonly frozen: FrozenAttempts;
 }
 
 const queryName = 'muster-writer-lease';
@@ -28,7 +31,7 @@ export function writerLeasesModule(
     leaseFile,
     volumeJobs,
   }: WriterLeaseAdapters & { readonly volumeJobs: Pick<VolumeJobs, 'setGuards'> },
-  { gossip, link, worker }: Deps,
+  { gossip, link, worker, frozen }: Deps,
 ) {
   const {
     clock,
@@ -58,11 +61,31 @@ export function writerLeasesModule(
   const witnessesOf = ({ witness_ids: ids }: WriterLease) =>
     gossip.views().filter((member) => ids.includes(member.node_id ?? ''));
 
-  // The guard of a lease that has moved stays in place until its writers are dead.
-  const updateGuards = () =>
-    guards.update(saved.leases, (it) =>
-      it.source_id === nodeId ? received.get(it.id) : undefined,
-    );
+  const updateGuards = (isForced = false) =>
+    guards.update(saved.leases, ({ id }) => received.get(id), isForced);
+  const unguarded = () => new MusterError('UNAVAILABLE', 'failed to guard the writer leases');
+  const isWriter = ({ assignment }: Attempt) => own().some((it) => covers(it, assignment.spec));
+
+  /** A guard may have stopped these attempts, and needs a moment to notice a renewal. */
+  function suspendHealthChecks(keys: readonly AttemptKey[]): void {
+    if (keys.length > 0)
+      clock.after(3 * checkMs, frozen.add(keys.map((it) => `${it.taskId}.${it.attempt}`)));
+  }
+
+  const hook: AttemptHook = {
+    name: 'writer-leases',
+    // The guard must know an attempt before its launch, because the daemon can die right after that.
+    async prepare(attempt) {
+      if (isWriter(attempt) && !(await updateGuards(true))) throw unguarded();
+      return undefined;
+    },
+    async adopt(attempt) {
+      if (isWriter(attempt)) suspendHealthChecks([attempt.assignment]);
+    },
+    started(attempt) {
+      if (isWriter(attempt)) void updateGuards(true);
+    },
+  };
 
   function save(next: SavedLeases): Promise<void> {
     saved = next;
@@ -105,7 +128,10 @@ export function writerLeasesModule(
     }
     checkedAt = clock.wallNow();
     const fenced = leases.filter(({ id }) => fences.get(id));
-    worker.setFences((spec) => fences.get(fenced.find((it) => covers(it, spec))?.id ?? '') ?? null);
+    worker().setFences(
+      (spec) => fences.get(fenced.find((it) => covers(it, spec))?.id ?? '') ?? null,
+    );
+    suspendHealthChecks(fenced.flatMap(guards.writersOf));
     void updateGuards();
     if (leases.length > 0) cancelCheck = clock.after(checkMs, check);
   }
@@ -123,7 +149,10 @@ export function writerLeasesModule(
   const module: NodeModule = {
     async start() {
       try {
-        saved = (await leaseFile.read()) ?? saved;
+        const found = await leaseFile.read();
+        saved = found ?? saved;
+        // The previous daemon may have died before it removed the guard of its last lease.
+        if (found?.leases.length === 0) void updateGuards(true);
       } catch (error) {
         log.error('failed to read the writer leases', { problem: errorText(error) });
       }
@@ -153,7 +182,7 @@ export function writerLeasesModule(
       async writer_leases({ leases }) {
         const next = new Map(leases.map((lease) => [lease.id, lease]));
         const moved = own().filter(({ id }) => (next.get(id)?.source_id ?? nodeId) !== nodeId);
-        worker.setFences((spec) => (moved.some((it) => covers(it, spec)) ? 'superseded' : null));
+        worker().setFences((spec) => (moved.some((it) => covers(it, spec)) ? 'superseded' : null));
         for (const times of [received, sent])
           for (const id of times.keys()) if (!next.has(id)) times.delete(id);
         const openEnded = saved.open_ended.filter((id) => next.get(id)?.is_source_online === false);
@@ -163,8 +192,7 @@ export function writerLeasesModule(
         check();
         await written;
         // After an error, the controller sends the list again, and does not rely on it.
-        if (!(await updateGuards()))
-          throw new MusterError('UNAVAILABLE', 'failed to guard the writer leases');
+        if (!(await updateGuards())) throw unguarded();
         return {};
       },
       async writer_lease_check({ id }) {
@@ -176,6 +204,7 @@ export function writerLeasesModule(
   };
   return {
     ...module,
+    hook,
     acknowledged,
     writerCount: () => own().flatMap(guards.writersOf).length,
     registration: () => ({ writer_leases: saved.leases.length }),
