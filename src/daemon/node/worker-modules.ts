@@ -26,9 +26,9 @@ import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
 import { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
+import type { Worker } from '../../worker/node/worker.ts';
 import { tasksModule } from '../../worker/node-module.ts';
 import { statusModule } from '../../worker/registration/node-module.ts';
-import type { Worker } from '../../worker/node/worker.ts';
 import { attemptHooks } from './attempt-hooks.ts';
 import type { NodeWorkerDeps } from './worker-adapters.ts';
 

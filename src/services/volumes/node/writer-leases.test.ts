@@ -1,7 +1,9 @@
 /** Tests of the lease of a source whose only witness is the only controller. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
+import type { WriterGuard } from '../../../drivers/volumes/model/jobs.ts';
 import type { FenceOf } from '../../../worker/model/fence.ts';
 import { FrozenAttempts } from '../../../worker/model/frozen-attempts.ts';
 import type { WriterLease } from '../model/writer-leases.ts';
@@ -56,4 +58,54 @@ test('a lease outlasts a controller that is shut down until gossip forgets it, b
   assert.equal(fenceAfterMinute(), null);
   module.acknowledged(clock.now());
   assert.equal(fenceAfterMinute(), 'expired');
+});
+
+/** A source that has just started, with one replica. */
+async function startSource(setGuards: (guards: readonly WriterGuard[]) => Promise<void>) {
+  const [clock, frozen] = [new ManualClock(), new FrozenAttempts()];
+  const key = { taskId: 'replica', attempt: 1 };
+  const attempt = { assignment: { ...key, spec: { lifetime: 'service', name: 'db' } } } as never;
+  const module = writerLeasesModule(
+    { clock, log: { warn() {}, error() {} }, identity: { nodeId: 'source' } } as never,
+    {
+      leaseFile: { read: async () => ({ leases: [lease], open_ended: [] }), write: async () => {} },
+      volumeJobs: { setGuards },
+    },
+    {
+      gossip: { serf: null, views: () => [], responders: new Map() },
+      link: { generation: 1 },
+      frozen,
+      worker: () => ({
+        running: () => [key],
+        replicas: () => [],
+        find: () => attempt,
+        setFences() {},
+      }),
+    },
+  );
+  await module.start?.();
+  const connect = () => {
+    module.acknowledged(clock.now());
+    module.acknowledged(clock.now());
+  };
+  const prepare = async () => await module.hook.prepare?.(attempt, {});
+  return { key, connect, prepare };
+}
+
+test('a new daemon leaves the deadline of a guard until a renewal, and names a writer before its launch', async () => {
+  let guards: readonly WriterGuard[] = [];
+  const source = await startSource(async (next) => void (guards = next));
+  await source.prepare();
+  assert.deepEqual(guards, [{ id: 'data' }]);
+  source.connect();
+  await source.prepare();
+  assert.deepEqual(guards, [
+    { id: 'data', renewal: { remainingMs: 33_000, attempts: [source.key] } },
+  ]);
+});
+
+test('a writer is not launched without a guard', async () => {
+  const source = await startSource(() => Promise.reject(new Error('the disk has failed')));
+  source.connect();
+  await assert.rejects(source.prepare(), /failed to guard/);
 });
