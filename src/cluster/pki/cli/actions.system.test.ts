@@ -18,6 +18,8 @@ const noCertutil = isMissing('certutil');
 const noSystem = isRoot
   ? isMissing('update-ca-certificates')
   : 'changing the system trust store requires root';
+/** Java's hook runs dpkg. Nodes take that for new software, so `--reuse` would fail in concurrent tests. */
+const hooks = '/etc/ca-certificates/update.d';
 let cluster: TestCluster;
 let directory: string;
 let caFile: string;
@@ -169,6 +171,11 @@ test('the system trusts certificates issued by the CA until it is removed', {
   assert.doesNotMatch(stdout, /BEFORE|AFTER/, stderr);
 });
 
+test('the private trust store runs none of the host’s hooks', { skip: noSystem }, async () => {
+  const script = `${privateStoreScript()}\nls -A ${hooks}`;
+  assert.equal((await run('unshare', ['--mount', 'sh', '-c', script])).stdout, '');
+});
+
 /**
  * Shell script that mounts a private system trust store, so that the real one is not changed. It
  * keeps only one certificate, because update-ca-certificates is slow per certificate.
@@ -183,6 +190,7 @@ const privateStoreScript = () =>
     'mount --bind "$scratch/few" /etc/ca-certificates.conf',
     'mount --bind "$scratch" /etc/ssl',
     'mount -t tmpfs none /usr/local/share/ca-certificates',
+    `mount -t tmpfs none ${hooks}`,
     'set +e',
   ].join('\n');
 
