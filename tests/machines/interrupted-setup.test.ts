@@ -1,14 +1,10 @@
 /** Kills `muster setup` at each step of an adoption, and checks that repeating it loses nothing. */
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { matrix } from './matrix.ts';
-import { prepareBoot } from './support/boot.ts';
-import { addImage } from './support/image.ts';
 import { Machine } from './support/machine.ts';
 import { Owner } from './support/owner.ts';
-import { writeReleases } from './support/release.ts';
-import { createRoot } from './support/root-file-system.ts';
+import { startMachine } from './support/start-machine.ts';
 import { quote } from './support/shell.ts';
 
 const kind = matrix['debian-bare'];
@@ -18,13 +14,7 @@ let owner: Owner;
 
 before(async () => {
   owner = new Owner(kind, new Machine({ isEmulated: false }));
-  await owner.machine.start(async (directory) => {
-    const root = join(directory, 'root');
-    await createRoot(kind, root);
-    await addImage('amd64', root);
-    await writeReleases(kind, join(root, 'srv', 'release'));
-    return await prepareBoot(kind, root);
-  });
+  await startMachine(owner);
   await owner.run('install /srv/release/current /usr/local/bin/muster');
 });
 after(() => owner.machine.remove());

@@ -1,15 +1,11 @@
 /** Tests `muster setup` where it cannot install a systemd unit: with OpenRC, and on NixOS. */
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { matrix } from './matrix.ts';
-import { prepareBoot } from './support/boot.ts';
 import { unpackedPackages } from './support/debian.ts';
-import { addImage } from './support/image.ts';
 import { Machine } from './support/machine.ts';
 import { Owner } from './support/owner.ts';
-import { writeReleases } from './support/release.ts';
-import { createRoot } from './support/root-file-system.ts';
+import { startMachine } from './support/start-machine.ts';
 import { shell } from './support/shell.ts';
 
 const kind = matrix['debian-bare'];
@@ -17,17 +13,12 @@ let owner: Owner;
 
 before(async () => {
   owner = new Owner(kind, new Machine({ isEmulated: false }));
-  await owner.machine.start(async (directory) => {
-    const root = join(directory, 'root');
-    await createRoot(kind, root);
-    await addImage('amd64', root);
-    await writeReleases(kind, join(root, 'srv', 'release'));
+  await startMachine(owner, async (root) => {
     const openRc = await unpackedPackages('openrc', kind.distribution, ['openrc']);
     await shell(
       'tar -C "$openRc" -c --exclude=./{dev,var} . | tar -C "$root" -x --skip-old-files --keep-directory-symlink',
       { openRc, root },
     );
-    return await prepareBoot(kind, root);
   });
   await owner.run('install /srv/release/current /usr/local/bin/muster');
 });
