@@ -123,7 +123,7 @@ export function destinationOf({ path, target }: Link): string {
 }
 
 /** Linux's MAXSYMLINKS. */
-const linksFollowedMax = 40;
+export const linksFollowedMax = 40;
 
 /** Returns the path with all of these links resolved. */
 export function resolveLinks(links: readonly Link[], start: string): string {

@@ -19,7 +19,7 @@ const newRoot = () => `${mkdtempSync(join(scratch, 'work-'))}/`;
 const entry = (name: string, type: TarFile['type'] = '0', link = '') =>
   tarHeader({ name: Buffer.from(name), link: Buffer.from(link), type, sizeBytes: 0, mode: 0o644 });
 const extract = (root: string, ...parts: readonly Uint8Array[]) =>
-  extractArchive(root, Readable.from(parts), { entriesMax: 10, modifiedAt: 1 });
+  extractArchive(root, () => Readable.from(parts), { entriesMax: 10, modifiedAt: 1 });
 
 test('a synced archive cannot write outside the working directory', async () => {
   const link = entry('link', '2', outside);
@@ -52,4 +52,19 @@ test('an archive from GNU tar is extracted with its modes, hard links and traili
     assert.equal(readFileSync(root + path, 'utf8'), text);
     assert.equal(statSync(root + path).mode & 0o100, 0o100);
   }
+});
+
+test('a selected link is followed only within its archive', async () => {
+  for (const target of ['/secret', '../../secret', '../missing', 'link', 'link/x'])
+    for (const source of ['d', 'd/link']) {
+      // These links stay inside `d`, so they remain links.
+      if (source === 'd' && target.startsWith('link')) continue;
+      const read = () => Readable.from([entry('secret'), entry('d/link', '2', target), tarEnd]);
+      const options = { entriesMax: 10, modifiedAt: 1, placement: { source, path: 'in' } };
+      await assert.rejects(
+        extractArchive(newRoot(), read, options),
+        { details: /leaves the input|did not produce/ },
+        `${source} with ${target}`,
+      );
+    }
 });

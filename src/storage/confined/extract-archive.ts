@@ -16,29 +16,30 @@ import {
   symlinkSync,
   writeSync,
 } from 'node:fs';
-import { isInnerLink } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { uploadsDirectory } from '../../domain/tasks/mount-points.ts';
-import { bytesOfPath } from '../../lib/byte-names.ts';
-import { MusterError } from '../../lib/errors.ts';
+import type { MusterError } from '../../lib/errors.ts';
 import { assertStorable } from '../../lib/operating-system.ts';
 import { dataRanges } from '../../lib/system/sparse-files.ts';
-import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
+import type { TarEntry } from '../../lib/tar-reader.ts';
+import {
+  invalidArchive,
+  isFile,
+  type Placement,
+  placedParts,
+  quoted,
+  type ReadArchive,
+  relativePath,
+} from './place-entries.ts';
 import { setTime } from './trees.ts';
 
 /** A file whose content is being written. */
 interface OpenFile {
   readonly fd: number;
   readonly entry: TarEntry;
+  readonly timeMs: number | undefined;
   offsetBytes: number;
   /** The end of the last write. It is less than the size if the file ends with a hole. */
   writtenBytes: number;
-}
-
-/** Moves the entries at or below `source` to `path`, and omits the others. Both can be `.`. */
-interface Placement {
-  readonly source: string;
-  readonly path: string;
 }
 
 /**
@@ -49,7 +50,7 @@ interface Placement {
  */
 export async function extractArchive(
   root: string,
-  archive: AsyncIterable<Uint8Array>,
+  read: ReadArchive,
   {
     entriesMax,
     modifiedAt,
@@ -63,26 +64,23 @@ export async function extractArchive(
   },
 ): Promise<number> {
   const tree = new Tree(root, placement === undefined);
-  const place = placement ? placer(placement) : ({ name }: TarEntry) => relativePath(name);
-  let isSourceFound = (placement?.source ?? '.') === '.';
   let entries = 0;
   let file: OpenFile | undefined;
   try {
-    for await (const part of readTar(archive, { requiresEnd: true })) {
+    for await (const part of placedParts(read, placement)) {
       if (!(part instanceof Uint8Array)) {
-        const path = place(part);
-        isSourceFound ||= path !== undefined;
-        const fd = path ? tree.create(path, part, times[entries]) : undefined;
-        entries += 1;
-        if (fd !== undefined) file = { fd, entry: part, offsetBytes: 0, writtenBytes: 0 };
+        const { entry, index, path } = part;
+        const timeMs = times[index];
+        const fd = path ? tree.create(path, entry, timeMs) : undefined;
+        entries = Math.max(entries, index + 1);
+        if (fd !== undefined) file = { fd, entry, timeMs, offsetBytes: 0, writtenBytes: 0 };
         if (entries + tree.implicitDirectories > entriesMax) throw tooManyEntries();
       } else if (file) write(file, part);
       if (file === undefined || file.offsetBytes < file.entry.sizeBytes) continue;
-      const { fd, entry, writtenBytes } = file;
+      const { fd, entry, timeMs, writtenBytes } = file;
       if (writtenBytes < entry.sizeBytes) ftruncateSync(fd, entry.sizeBytes);
       // The file process must be able to copy the file later.
       fchmodSync(fd, entry.mode | 0o400);
-      const timeMs = times[entries - 1];
       const time = timeMs === undefined ? modifiedAt : new Date(timeMs);
       futimesSync(fd, time, time);
       file = undefined;
@@ -93,30 +91,8 @@ export async function extractArchive(
   } finally {
     if (file) closeSync(file.fd);
   }
-  if (!isSourceFound) throw invalidArchive(`the other task did not produce ${placement?.source}`);
   tree.setTimes();
   return entries + tree.implicitDirectories;
-}
-
-/** Returns a function that gives the new path of an entry, or undefined if the entry is not selected. */
-function placer(placement: Placement): (entry: TarEntry) => string | undefined {
-  const encode = (path: string) => relativePath(Buffer.from(bytesOfPath(path)).toString('latin1'));
-  const [source, destination] = [encode(placement.source), encode(placement.path)];
-  return ({ name, type, link }) => {
-    const path = relativePath(name);
-    if (source !== '' && !`${path}/`.startsWith(`${source}/`)) return undefined;
-    const inner = relativePath(`./${path.slice(source.length)}`);
-    const isInner = () =>
-      inner !== '' && isInnerLink({ path: inner, target: link.replaceAll('\\', '_') });
-    if (type === '1' || (type === '2' && !isInner()))
-      throw invalidArchive(
-        `the link ${quoted(path)} leaves the input; select a directory that has its target`,
-      );
-    const moved = relativePath(`./${destination}/${inner}`);
-    return moved === '' && type !== '5'
-      ? relativePath(path.slice(path.lastIndexOf('/') + 1))
-      : moved;
-  };
 }
 
 function write(file: OpenFile, chunk: Uint8Array): void {
@@ -126,15 +102,6 @@ function write(file: OpenFile, chunk: Uint8Array): void {
     file.writtenBytes = file.offsetBytes + to;
   }
   file.offsetBytes += chunk.length;
-}
-
-/** Removes `.` and empty segments. Throws if the path is not allowed in a working directory. */
-function relativePath(name: string): string {
-  const segments = name.split('/').filter((segment) => segment !== '' && segment !== '.');
-  if (name.startsWith('/') || name.includes('\0') || segments.includes('..'))
-    throw invalidArchive(`${quoted(name)} is outside the working directory`);
-  if (segments[0] === uploadsDirectory) throw invalidArchive(`${uploadsDirectory} is reserved`);
-  return segments.join('/');
 }
 
 /** Creates entries below a root. Paths have one character per byte. */
@@ -158,7 +125,7 @@ class Tree {
     this.#makeParents(path);
     const target = this.#local(path);
     try {
-      if (type === '0' || type === '\0' || type === '7') return openSync(target, 'wx', 0o600);
+      if (isFile(type)) return openSync(target, 'wx', 0o600);
       if (type === '5') this.#makeDirectory(path);
       else if (type === '2') symlinkSync(Buffer.from(link, 'latin1'), target);
       else if (type === '1') {
@@ -209,18 +176,6 @@ class Tree {
 
 function isTaken(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'EEXIST';
-}
-
-function textOf(path: string): string {
-  return Buffer.from(path, 'latin1').toString();
-}
-
-function quoted(path: string): string {
-  return JSON.stringify(textOf(path.slice(0, 200)));
-}
-
-function invalidArchive(details: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', "the task's files cannot be extracted", { details });
 }
 
 function tooManyEntries(): MusterError {

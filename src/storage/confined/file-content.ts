@@ -32,11 +32,14 @@ export function isInside(path: string): boolean {
   return !/^\/|(^|\/)\.\.(\/|$)|\0/.test(Buffer.from(bytesOfPath(path)).toString('latin1'));
 }
 
-/** Yields the content of an open file. */
-export async function* chunksOf(fd: number): AsyncGenerator<Uint8Array> {
-  const { size } = fs.fstatSync(fd);
-  for (let position = 0; position < size; await takeTurns()) {
-    const chunk = Buffer.allocUnsafe(Math.min(size - position, chunkBytes));
+/** Yields the content of an open file, or a range of it. */
+export async function* chunksOf(
+  fd: number,
+  start = 0,
+  end = fs.fstatSync(fd).size,
+): AsyncGenerator<Uint8Array> {
+  for (let position = start; position < end; await takeTurns()) {
+    const chunk = Buffer.allocUnsafe(Math.min(end - position, chunkBytes));
     const count = fs.readSync(fd, chunk, 0, chunk.length, position);
     if (count === 0) return;
     position += count;

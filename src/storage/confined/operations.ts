@@ -34,7 +34,11 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
     async extract({ draft, descriptor, entriesMax, nowMs, times, placement }) {
       using archive = descriptors.take(descriptor);
       const options = { entriesMax, times, placement, modifiedAt: syncTimeOf(nowMs) };
-      return await extractArchive(cache.filesOf(draft), chunksOf(archive.fd), options);
+      return await extractArchive(
+        cache.filesOf(draft),
+        (start, end) => chunksOf(archive.fd, start, end),
+        options,
+      );
     },
     async placeInDraft({ draft, file: { path, mode, descriptor, modifiedAt } }) {
       using blob = descriptors.take(descriptor);
