@@ -1,7 +1,7 @@
 /** API schemas and endpoints for job arrays. */
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { TreeEntry } from '../../domain/tasks/spec.ts';
+import { InputDirectory, TreeEntry } from '../../domain/tasks/spec.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   closed,
@@ -133,6 +133,9 @@ export const arrays = defineEndpoints('tasks', {
               values: Type.Optional(Type.Array(itemText, { maxItems: taskLimits.itemValuesMax })),
               inputs: Type.Optional(
                 Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax }),
+              ),
+              input_directories: Type.Optional(
+                Type.Array(InputDirectory, { maxItems: taskLimits.filesPerTaskMax }),
               ),
             },
             closed,

@@ -44,6 +44,7 @@ export function insidePath(path: string): string {
 
 /** A file or directory that a flag names. */
 interface Source {
+  readonly flag: string;
   readonly local: string;
   readonly path: string;
   readonly directory?: ScannedDirectory & { readonly modifiedAtMs: number };
@@ -63,30 +64,61 @@ export async function collectInputs(
   return await listInputs(await findSources(cli, flags, onSkipped));
 }
 
-/** Uploads the named files. The largest directories go as archives, until the rest can be listed. */
+/** The fields of a spec or of a job array's item. Empty lists are omitted. */
+type SentInputs = { inputs?: TreeEntry[]; input_directories?: InputDirectory[] };
+
+/** The entries that one request can list, at a generous 256 bytes each. */
+const listedPerRequestMax = taskLimits.requestBytesMax / 256;
+
+/**
+ * Uploads the named files for each task of one request. The largest directories go as archives, until the
+ * rest can be listed.
+ * @param commonCount The number of inputs that each task lists already.
+ */
 export async function sendInputs(
   cli: Cli,
-  flags: readonly string[],
-): Promise<{ inputs: TreeEntry[]; directories: InputDirectory[] }> {
-  const scannedAtMs = Date.now();
-  const skipped: string[] = [];
-  const sources = await findSources(cli, flags, (path) => skipped.push(path));
-  if (skipped.length > 0)
-    await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
-  const sizeOf = ({ directory }: Source) => 1 + (directory?.entries.length ?? 0);
-  let listedCount = 0;
-  const packed = sources
-    .toSorted((a, b) => sizeOf(a) - sizeOf(b))
-    .filter(
-      (source) =>
-        (listedCount += sizeOf(source)) > taskLimits.filesPerTaskMax && sizeOf(source) > 1,
+  flagsOfTasks: readonly (readonly string[])[],
+  commonCount = 0,
+): Promise<readonly SentInputs[]> {
+  const archived = new Map<string, InputDirectory>();
+  const tasks: { listed: readonly Input[]; directories: InputDirectory[] }[] = [];
+  let requestRoom = listedPerRequestMax;
+  for (const flags of flagsOfTasks) {
+    const scannedAtMs = Date.now();
+    const skipped: string[] = [];
+    const unsent = flags.filter((flag) => !archived.has(flag));
+    const sources = await findSources(cli, unsent, (path) => skipped.push(path));
+    if (skipped.length > 0)
+      await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
+    const packed = tooLargeToList(
+      sources,
+      Math.min(requestRoom, taskLimits.filesPerTaskMax - commonCount),
     );
-  const listed = await listInputs(sources.filter((source) => !packed.includes(source)));
-  const directories: InputDirectory[] = [];
-  for (const { path, directory } of packed)
-    if (directory)
-      directories.push({ path, ...(await uploadDirectory(cli, directory, scannedAtMs)) });
-  return { inputs: await uploadInputs(cli, await cli.client(), listed), directories };
+    const listed = await listInputs(sources.filter((source) => !packed.includes(source)));
+    requestRoom -= listed.length;
+    for (const { flag, path, directory } of packed)
+      if (directory)
+        archived.set(flag, { path, ...(await uploadDirectory(cli, directory, scannedAtMs)) });
+    tasks.push({ listed, directories: flags.flatMap((flag) => archived.get(flag) ?? []) });
+  }
+  const files = await uploadInputs(
+    cli,
+    await cli.client(),
+    tasks.flatMap(({ listed }) => listed),
+  );
+  let end = 0;
+  return tasks.map(({ listed: { length }, directories }) => ({
+    ...(length > 0 && { inputs: files.slice(end, (end += length)) }),
+    ...(directories.length > 0 && { input_directories: directories }),
+  }));
+}
+
+function tooLargeToList(sources: readonly Source[], entriesMax: number): readonly Source[] {
+  const sizeOf = ({ directory }: Source) => 1 + (directory?.entries.length ?? 0);
+  let count = 0;
+  return sources
+    .toSorted((a, b) => sizeOf(a) - sizeOf(b))
+    .filter((source) => (count += sizeOf(source)) > entriesMax && sizeOf(source) > 1);
 }
 
 async function uploadDirectory(cli: Cli, directory: ScannedDirectory, scannedAtMs: number) {
@@ -127,11 +159,12 @@ async function findSources(
       const scanned = (await import('../../client/sync/scan.ts')).scanInputDirectory(local);
       for (const entry of scanned.skipped) onSkipped(`${local}/${entry}`);
       sources.push({
+        flag,
         local,
         path,
         directory: { ...scanned, modifiedAtMs: wholeMs(stats.mtimeMs) },
       });
-    } else sources.push({ local, path });
+    } else sources.push({ flag, local, path });
   }
   return sources;
 }
@@ -189,8 +222,7 @@ function sameDestination(details: string): MusterError {
 function tooManyFiles(): MusterError {
   return new MusterError('INVALID_ARGUMENT', '--input: too many files', {
     details: `the limit per task is ${taskLimits.filesPerTaskMax}`,
-    suggestion:
-      'pass the directory that contains them, without a placeholder, or share it with muster shares create',
+    suggestion: 'pass the directory that contains them, or share it with muster shares create',
   });
 }
 

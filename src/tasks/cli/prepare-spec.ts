@@ -51,7 +51,8 @@ export async function prepareSpec(
     (one) => one !== undefined,
   );
   const sync = options.sync && (await (await import('./sync.ts')).syncCurrentDirectory(cli));
-  const { inputs, directories } = await sendInputs(cli, [...files, ...implicitInputs]);
+  const [sent = {}] = await sendInputs(cli, [[...files, ...implicitInputs]]);
+  const { inputs = [], input_directories: directories = [] } = sent;
   const deps = { env, stdin, inputs };
   const resumed = options.resume && (await cli.request('GET /tasks/:id', { id: options.resume }));
   const spec = {

@@ -116,6 +116,26 @@ test('outputs that are stored as an archive can be selected, and may not overlap
   await assertFails('--input many:. --input e', /two inputs have the path e/, project({ e: '' }));
 });
 
+test('links among outputs are selected the same whether they are listed or archived', async () => {
+  const describe = async (count: number) => {
+    const id = await start(
+      '-o o',
+      `mkdir -p o/pad o/run o/set; cd o; echo m >run/m; chmod 750 run/m; touch -d @1000 run/m
+      ln -s m run/same; ln -s run latest; ln -s latest/same best; ln -s ../best set/a; ln -s ../run/m set/b
+      cd pad; ln -s ../run up; seq ${count} | xargs touch`,
+    );
+    await assertFails(`--input ${id}:o/pad`, /o\/pad\/up.* leaves/);
+    const selections = ['best', 'best:.', 'latest:directory', 'latest/m:through', 'set'];
+    return await run(
+      selections.map((path) => `--input ${id}:o/${path}`).join(' '),
+      `grep -r . * | sort; find * -type f -printf '%p %m %T@\\n' -o -printf '%p %y %l\\n' | sort`,
+    );
+  };
+  const listed = await describe(1);
+  assert.match(listed, /^best:m.*directory\/same l m.*o\/set\/b 750 1000/s);
+  assert.equal(await describe(taskLimits.outputsListedMax), listed);
+});
+
 test('the outputs that a waiting task needs cannot be deleted', async () => {
   const source = await start('-o kept', 'echo kept >kept');
   const gate = await start('--name gate', 'sleep 600');
@@ -160,4 +180,36 @@ test('a directory arrives the same whether it is listed or archived', async () =
   const listed = await describe(1);
   assert.match(listed, /^outsidegit.*in\/directory\/o 640 1000.*in\/inner l \.git/s);
   assert.equal(await describe(taskLimits.filesPerTaskMax + 1), listed);
+});
+
+test('each item of a map can have a directory that is too large to list', async () => {
+  const max = taskLimits.filesPerTaskMax;
+  // `medium` exceeds the limit only together with the common inputs.
+  const counts = { large: max + 1, medium: max - 5, small: 2, common: 10, packed: max };
+  const files = Object.entries(counts).flatMap(([name, length]) =>
+    Array.from({ length }, (_, at) => [`${name}/${at}`, ''] as const),
+  );
+  const flags = '--keep-order --input {} --input common --input packed'.split(' ');
+  const items = ['large', 'medium', 'small', 'large'] as const;
+  const script = 'echo {} $(find * -type f | wc -l)';
+  const { stdout } = await succeed(
+    project(Object.fromEntries(files)),
+    'map',
+    ...flags,
+    script,
+    ':::',
+    ...items,
+  );
+  const shared = counts.common + counts.packed;
+  assert.equal(stdout, items.map((name) => `${name} ${counts[name] + shared}\n`).join(''));
+});
+
+test('the archives of every item must have been uploaded', async (t) => {
+  const client = await connect({ socketPath: join(node.home, 'muster.sock') });
+  t.after(() => client.close());
+  const missing = { path: 'd', archives: [{ sha256: 'a'.repeat(64), size_bytes: 1 }] };
+  const items = [{ text: 'longest' }, { text: 'x', input_directories: [missing] }];
+  await assert.rejects(client.request('POST /arrays', { spec: { command: ['true'] }, items }), {
+    details: /items\/1/,
+  });
 });

@@ -2,11 +2,9 @@
 
 import { basename } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
-import type { Input } from '../../../client/upload-files.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import type { TreeEntry } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { collectInputs, uploadInputs } from '../../cli/inputs.ts';
+import { sendInputs } from '../../cli/inputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 import { taskInputOf } from '../../pipelines/cli.ts';
@@ -78,11 +76,9 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
     { ...options, input: input.filter((flag) => !perItem.includes(flag)) },
     false,
   );
-  const files = perItem.length === 0 ? [] : await sendInputs(cli, perItem, elements);
-  const items = rows.map((row, at) => ({
-    values: [...row],
-    ...(files[at] && { inputs: files[at] }),
-  }));
+  const flags = perItem.length === 0 ? [] : elements.map((one) => inputFlagsOf(perItem, one));
+  const files = await sendInputs(cli, flags, spec.inputs?.length);
+  const items = rows.map((row, at) => ({ values: [...row], ...files[at] }));
   // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
   const outputs = output.length > 0 && { outputs: [...output] };
   return await submit(
@@ -219,30 +215,12 @@ function checkOutputNames(templates: Words, elements: readonly Element[]): void 
   }
 }
 
-/** Uploads each task's input files. A file without an explicit destination keeps its local path. */
-async function sendInputs(
-  cli: Cli,
-  templates: Words,
-  elements: readonly Element[],
-): Promise<readonly TreeEntry[][]> {
-  const inputs: (readonly Input[])[] = [];
-  for (const element of elements) {
-    const flags = templates.flatMap((template) =>
-      fillPath(template, element).map((flag) =>
-        template.includes(':') ? flag : `${flag}:${flag}`,
-      ),
-    );
-    inputs.push(
-      await collectInputs(
-        cli,
-        [...new Set(flags)],
-        (path) => void cli.note(`muster: skipped an entry that is not a regular file: ${path}`),
-      ),
-    );
-  }
-  const files = await uploadInputs(cli, await cli.client(), inputs.flat());
-  let end = 0;
-  return inputs.map(({ length }) => files.slice(end, (end += length)));
+/** Returns the `--input` flags of one task. A file without an explicit destination keeps its local path. */
+function inputFlagsOf(templates: Words, element: Element): Words {
+  const flags = templates.flatMap((template) =>
+    fillPath(template, element).map((flag) => (template.includes(':') ? flag : `${flag}:${flag}`)),
+  );
+  return [...new Set(flags)];
 }
 
 function invalid(message: string, suggestion?: string): MusterError {

@@ -107,7 +107,7 @@ export class JobArrays implements Reconciler {
   neededFiles(): readonly string[] {
     const live = this.all.filter((array) => this.progressOf(array).endedAt === null);
     return live.flatMap(({ spec, items }) => {
-      const own = items?.flatMap(({ inputs = [] }) => inputs) ?? [];
+      const own = items?.flatMap((item) => blobsOf(item)) ?? [];
       return [...blobsOf(spec), ...own].map(({ sha256 }) => sha256);
     });
   }

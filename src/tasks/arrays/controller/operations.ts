@@ -298,7 +298,8 @@ export class ArrayOperations {
   async #check(caller: AuthenticatedCaller, array: ArrayTemplate): Promise<void> {
     const { spec, items } = array;
     const hasPerElementFiles =
-      pathTemplatesOf(spec).some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
+      pathTemplatesOf(spec).some(hasPlaceholder) ||
+      items?.some((item) => item.inputs ?? item.input_directories);
     const lengths = items?.map(itemLength) ?? [0];
     const widths = items?.map(({ values }) => Math.max(1, values?.length ?? 1)) ?? [1];
     const longest = lengths.indexOf(maxOf(lengths));

@@ -1,6 +1,6 @@
 /** Builds the task spec of a job array's element from the template and the element's item. */
 
-import type { TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
+import type { InputDirectory, TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
 import { pinned } from '../../../scheduler/placement/selector.ts';
 import {
   type Element,
@@ -21,7 +21,8 @@ export interface ArrayItem {
   /** Alternative to `text` for any number of values, which positions such as `{2}` select from. */
   readonly values?: readonly string[];
   /** Input files for this element, in addition to the template's. */
-  readonly inputs?: readonly TreeEntry[];
+  readonly inputs?: TreeEntry[];
+  readonly input_directories?: InputDirectory[];
   /** Id of the node that this element is pinned to. */
   readonly node?: string;
 }
@@ -76,7 +77,7 @@ export function specOf(
   index: number,
   isShell = false,
 ): TaskSpec {
-  const { text, values, inputs = [], node } = item ?? {};
+  const { text, values, inputs = [], input_directories: directories = [], node } = item ?? {};
   // With `reuse`, the index is compared like any other variable. An element with an item gets it only
   // on request, so that inserting an item does not invalidate the results of the later ones.
   const needsIndex =
@@ -112,6 +113,9 @@ export function specOf(
     ...(spec.outputs && { outputs: [...new Set(outputs)] }),
     ...(taskInputs && { task_inputs: taskInputs }),
     ...(inputs.length > 0 && { inputs: mergeInputs(spec.inputs ?? [], inputs) }),
+    ...(directories.length > 0 && {
+      input_directories: [...(spec.input_directories ?? []), ...directories],
+    }),
     ...(node !== undefined && { requirements: pinned(spec, node) }),
   };
 }
