@@ -1,4 +1,4 @@
-"""Uploads the input files of tasks, and downloads their outputs. The paths that a node reports are untrusted."""
+"""Uploads blobs, and downloads the outputs of tasks. The paths that a node reports are untrusted."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ import posixpath
 import re
 import secrets
 import shutil
-import stat
 import tarfile
 import tempfile
 import warnings
@@ -24,79 +23,18 @@ from typing import IO, Any, Iterator, Mapping, NamedTuple, Sequence
 from ._api import Api, MusterError, segment
 
 _CHUNK_BYTES = 1 << 20
-#: ``filesPerTaskMax`` in docs/reference/limits.md.
-_FILES_MAX = 1000
 #: The node writes a large file to disk before it responds.
 _UPLOAD_SECONDS = 600.0
-#: The hash and size of a directory or link.
-_NO_CONTENT = {"sha256": hashlib.sha256().hexdigest(), "size_bytes": 0}
 _PACKED_TIMES_BYTES_MAX = 16 << 20
 #: Linux's MAXSYMLINKS.
 _LINKS_FOLLOWED_MAX = 40
 
 
-def upload(api: Api, inputs: Any) -> list[dict[str, Any]]:
-    """Uploads the files that the cluster does not have yet, and returns the ``inputs`` field of a task."""
-    named = inputs.items() if isinstance(inputs, Mapping) else [(_destination_of(each), each) for each in inputs]
-    files: dict[str, Path] = {}
-    layout: dict[str, dict[str, Any]] = {}
-    for destination, local in named:
-        for path, source in _files_in(PurePosixPath(destination), Path(local), layout):
-            if files.setdefault(path, source) != source:
-                raise MusterError("INVALID_ARGUMENT", f"two inputs have the path {path}", f"{files[path]} and {source}")
-            if len(files) > _FILES_MAX:
-                suggestion = "pack them into an archive, or use sync=True"
-                raise MusterError("INVALID_ARGUMENT", f"the inputs have more than {_FILES_MAX} files", None, suggestion)
-    if len(files) + len(layout) > _FILES_MAX:
-        # At the limit, list only the directories that no other entry implies.
-        for path in [*files, *layout]:
-            layout.pop(posixpath.dirname(path), None)
-    uploaded = [{"path": _escape(path), **_upload_file(api, source)} for path, source in files.items()]
-    return uploaded + [{"path": _escape(path), **_NO_CONTENT, **entry} for path, entry in layout.items()]
-
-
-def _destination_of(local: Any) -> str:
-    """A path below the current directory keeps its place. Any other path keeps only its name."""
-    path = Path(os.path.normpath(local))
-    return Path(os.path.abspath(path)).name if path.is_absolute() or ".." in path.parts else path.as_posix()
-
-
-def _files_in(
-    destination: PurePosixPath, local: Path, layout: dict[str, dict[str, Any]], top: Path | None = None
-) -> Iterator[tuple[str, Path]]:
-    """Yields the files, and adds the directories and the links that stay inside ``top`` to ``layout``."""
-    if not local.is_dir():
-        yield str(destination), local
-        return
-    top = top or local
-    if destination.parts:
-        layout[str(destination)] = {"directory": True, "modified_at_ms": local.stat().st_mtime_ns // 10**6}
-    for child in sorted(local.iterdir()):
-        if child.is_symlink():
-            target = os.readlink(child)
-            if _link_destination(child.relative_to(top).as_posix(), target) is not None:
-                layout[str(destination / child.name)] = {"link": _escape(target)}
-                continue
-            if child.is_dir():
-                suggestion = "name its target as a separate input"
-                raise MusterError("INVALID_ARGUMENT", f"the input {child} is a link to a directory", None, suggestion)
-        yield from _files_in(destination / child.name, child, layout, top)
-
-
-def _link_destination(path: str, target: str) -> str | None:
+def link_destination(path: str, target: str) -> str | None:
     """Returns where a link leads, or None if it could leave the directory that ``path`` is relative to."""
     names = list(itertools.dropwhile(lambda name: name == "..", target.split("/")))
     destination = posixpath.normpath(posixpath.join(posixpath.dirname(path), target))
     return None if {"", ".."}.intersection([*names, *destination.split("/")]) else destination
-
-
-def _upload_file(api: Api, local: Path) -> dict[str, Any]:
-    status = local.stat()
-    mode = status.st_mode
-    if not stat.S_ISREG(mode):
-        raise MusterError("INVALID_ARGUMENT", f"the input {local} is not a regular file")
-    with open(local, "rb") as file:
-        return {**upload_blob(api, file), "mode": mode & 0o777, "modified_at_ms": status.st_mtime_ns // 10**6}
 
 
 def upload_blob(api: Api, file: IO[bytes]) -> dict[str, Any]:
@@ -188,7 +126,7 @@ def _set_time(path: Path, time_ms: int | None) -> None:
 
 def _selected_destination(patterns: Sequence[str], path: str, link: str) -> str | None:
     """A link may lead only to a selected path, so that it cannot redirect a later download to other files."""
-    destination = _link_destination(path, link)
+    destination = link_destination(path, link)
     return destination if destination and destination != "." and _matches(patterns, destination) else None
 
 
@@ -219,7 +157,7 @@ def _resolve_links(task: Mapping[str, Any], path: str) -> str:
         link = next((each for each in targets if f"{path}/".startswith(f"{each}/")), None)
         if link is None:
             break
-        path = f"{_link_destination(link, targets[link])}{path[len(link):]}"
+        path = f"{link_destination(link, targets[link])}{path[len(link):]}"
     return path
 
 
@@ -300,7 +238,7 @@ def _target_of(directory: Path, path: str) -> Path:
     return target
 
 
-def _escape(path: str) -> str:
+def escape(path: str) -> str:
     """The API writes a backslash, and each byte that is not valid UTF-8, as ``\\xHH``."""
     return re.sub(r"[\\\udc80-\udcff]", lambda found: f"\\x{ord(found[0]) & 0xFF:02X}", path)
 

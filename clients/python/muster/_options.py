@@ -6,7 +6,7 @@ import os
 import re
 from typing import TYPE_CHECKING, Any, Callable, Iterable, Literal, Mapping, Optional, Sequence, TypedDict, Union
 
-from . import _files, _sync
+from . import _inputs, _sync
 from ._api import Api, MusterError
 
 if TYPE_CHECKING:
@@ -129,7 +129,9 @@ def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
             parent, field, convert = _NESTED[name]
             spec[parent] = {**spec.get(parent, {}), field: convert(value) if convert else value}
         elif name == "inputs":
-            spec[name] = _files.upload(api, value if isinstance(value, Mapping) else list_of(name, value))
+            spec[name], directories = _inputs.upload(api, value if isinstance(value, Mapping) else list_of(name, value))
+            if directories:
+                spec["input_directories"] = [*spec.get("input_directories", []), *directories]
         elif name == "outputs":
             spec[name] = [os.fspath(each) for each in list_of(name, value)]
         elif name in ("timeout", "grace", "timeout_seconds", "grace_seconds"):

@@ -29,7 +29,7 @@ _TARGET_BYTES_MIN = 2 << 20
 _ENTRY_BYTES = 4096
 
 
-class _Entry(NamedTuple):
+class Entry(NamedTuple):
     path: Path
     status: os.stat_result
     header: tarfile.TarInfo
@@ -38,7 +38,11 @@ class _Entry(NamedTuple):
 def upload(api: Api, directory: str) -> dict[str, Any]:
     """Returns the ``sync`` field of a task."""
     root = Path(directory).resolve()
-    entries = [entry for path in scan(root) if (entry := _entry_of(root, path))]
+    return upload_archives(api, [entry for path in scan(root) if (entry := _entry_of(root, path))])
+
+
+def upload_archives(api: Api, entries: list[Entry]) -> dict[str, Any]:
+    """Returns the fields that ``sync`` and an input directory have in common."""
     groups, salt = _groups_of(entries, _TARGET_BYTES_MIN), _salt()
     # The times are sent apart, so that touching a file does not send its content again.
     times = [[entry.status.st_mtime_ns // 10**6 for entry in group] for group in groups]
@@ -50,7 +54,7 @@ def upload(api: Api, directory: str) -> dict[str, Any]:
     }
 
 
-def _entry_of(root: Path, path: Path) -> Optional[_Entry]:
+def _entry_of(root: Path, path: Path) -> Optional[Entry]:
     status, header = path.lstat(), tarfile.TarInfo(path.relative_to(root).as_posix())
     header.mode = 0o755 if status.st_mode & 0o100 else 0o644
     if stat.S_ISREG(status.st_mode):
@@ -62,12 +66,12 @@ def _entry_of(root: Path, path: Path) -> Optional[_Entry]:
     else:
         warnings.warn(f"{header.name} is not synced: it is a link that leaves the directory, a socket or a pipe")
         return None
-    return _Entry(path, status, header)
+    return Entry(path, status, header)
 
 
-def _groups_of(entries: list[_Entry], target_bytes: int) -> list[list[_Entry]]:
+def _groups_of(entries: list[Entry], target_bytes: int) -> list[list[Entry]]:
     """A boundary depends only on the entry before it, so a change affects only nearby archives."""
-    groups: list[list[_Entry]] = [[]]
+    groups: list[list[Entry]] = [[]]
     for entry in entries:
         share = (entry.header.size + _ENTRY_BYTES) / target_bytes
         if share >= 1:
@@ -79,7 +83,7 @@ def _groups_of(entries: list[_Entry], target_bytes: int) -> list[list[_Entry]]:
     return groups if len(groups) <= _ARCHIVES_MAX else _groups_of(entries, 2 * target_bytes)
 
 
-def _upload_archive(api: Api, group: list[_Entry], salt: bytes) -> dict[str, Any]:
+def _upload_archive(api: Api, group: list[Entry], salt: bytes) -> dict[str, Any]:
     with tempfile.TemporaryFile() as file:
         with tarfile.open(fileobj=file, mode="w") as archive:
             for path, status, header in group:
@@ -88,7 +92,7 @@ def _upload_archive(api: Api, group: list[_Entry], salt: bytes) -> dict[str, Any
                     continue
                 with open(path, "rb") as content:
                     archive.addfile(header, content)
-                now = path.lstat()
+                now = path.stat()
                 if (now.st_size, now.st_mtime_ns) != (status.st_size, status.st_mtime_ns):
                     raise MusterError("CONFLICT", "a file changed while it was being sent", header.name)
         # With this trailer, another user cannot compute the hash even from a correct guess of the content.

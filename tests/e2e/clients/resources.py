@@ -41,6 +41,29 @@ class Tasks(unittest.TestCase):
         self.assertEqual((os.listdir("copy/out/hollow"), os.readlink("copy/out/link")), ([], "sub"))
         self.assertEqual(task.read_output("out/link/back\\slash"), Path(names[1]).read_bytes())
 
+    def test_a_directory_arrives_the_same_whether_it_is_listed_or_archived(self):
+        os.makedirs("set/pad")
+        os.mkdir("set/hollow")
+        for name in ["set/.env", os.fsdecode(b"set/\xff\\"), "outer"]:
+            Path(name).write_text("x")
+            Path(name).chmod(0o640)
+        os.symlink(".env", "set/inner")
+        os.symlink("../outer", "set/followed")
+        script = r"ls set/pad | wc -l; find set -name pad -prune -o -type l -printf '%p %l\n' -o -printf '%p %y %m %Ts\n'"
+
+        def describe():
+            command = ["sh", "-c", f"({script} | sort; cat set/inner set/followed) >listing"]
+            task = cluster.tasks.submit(command, inputs=["set", "set/.env"], outputs=["listing"])
+            return task.read_output("listing").splitlines()
+
+        listed = describe()
+        for number in range(3000):
+            Path("set/pad", str(number)).touch()
+        self.assertEqual(describe(), [b"3000", *listed[1:]])
+        self.assertRaisesRegex(
+            muster.MusterError, "more than 1000 inputs", cluster.tasks.submit, ["true"], inputs=Path("set/pad").iterdir()
+        )
+
     def test_many_outputs_are_unpacked(self):
         task = cluster.tasks.submit(["sh", "-c", "mkdir o; for i in $(seq 2600); do echo $i >o/$i; done"], outputs=["o/*"])
         self.assertEqual(len(task.download("many")), 2600)
