@@ -127,3 +127,6 @@ export function missingShare(shares: Shares, { source, writable, project }: Moun
     name === undefined ? source : `${hostPathOf(shares, name) ?? 'DIR'} --as ${name}`;
   return `muster shares create ${directory}${writable ? ' --write' : ''}`;
 }
+
+/** Where the sandbox of an SFTP server has the served path, and the server's /proc/self/fd. */
+export const [exportPath, descriptorsPath] = ['/share', '/fd'];

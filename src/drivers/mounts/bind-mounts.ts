@@ -225,7 +225,10 @@ function mountRemote(launch: Launch, mounter: Mounter): Promise<readonly BindMou
   return mountRemoteShares(launch, mounter.kind === 'oci' ? mounter.rootId : 0);
 }
 
-/** Gives a user the access to a shared path that a sandbox would have. `place` identifies the stage. */
+/**
+ * Gives a user the access to a shared path that a sandbox would have. `place` identifies the stage.
+ * If the result has an `owner`, the caller must use that user instead.
+ */
 export async function stageSharedPath(
   place: string,
   path: string,
@@ -241,9 +244,22 @@ export async function stageSharedPath(
     options,
   };
   using opened = await openSource(source);
-  const mounter = { kind: 'sandbox', uid, pid: process.pid } as const;
-  const staged = await stageSource(() => MountStage.create(place, uid), source, opened, mounter);
-  return { source: staged ?? path, isFile: fstatSync(opened.fd).isFile() };
+  const isFile = fstatSync(opened.fd).isFile();
+  if (options.share === undefined) return { source: path, isFile };
+  const [stage, owner] = [MountStage.create(place, uid), ownerOf(source)];
+  const staged = { fd: opened.fd, isReadOnly: source.isReadOnly };
+  const mapped = await stage.addMapped(staged, {
+    onDisk: owner,
+    shownAs: { uid, gid: uid },
+    count: 1,
+  });
+  if (mapped !== undefined) return { source: mapped, isFile };
+  // bindfs would take a replaced file for the same one.
+  if (owner.uid !== 0) return { source: stage.add(staged), isFile, owner };
+  throw new MusterError(
+    'UNSATISFIABLE',
+    `cannot serve ${options.share}, which belongs to root and has no ID-mapped mounts: give it another owner, or share it without --write`,
+  );
 }
 
 /** A mount whose source is `path` below the trusted directory `base`. */

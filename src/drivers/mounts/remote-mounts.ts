@@ -7,6 +7,7 @@
  */
 import { openSync } from 'node:fs';
 import { join } from 'node:path';
+import { exportPath } from '../../domain/nodes/shares.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { descriptor, mountFuse } from '../../lib/linux/mount-api.ts';
@@ -24,7 +25,7 @@ import { withOverrides } from '../override.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverExit, Launch } from '../ports.ts';
 import { systemPaths } from '../volumes/job-sandbox.ts';
 import { MountStage } from './mount-stage.ts';
-import { acceptGateway, asShareUser, exportPath, startShareSandbox } from './share-sandbox.ts';
+import { acceptGateway, asShareUser, startShareSandbox } from './share-sandbox.ts';
 
 const recordName = 'remote-mounts.json';
 const connectMsMax = 30_000;

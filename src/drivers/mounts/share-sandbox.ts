@@ -20,8 +20,6 @@ import { serviceUids } from '../../lib/system/service-users.ts';
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 import { shareSocketPath, stagesDirectory } from './model/paths.ts';
 
-/** Where the SFTP server has the served path. */
-export const exportPath = '/share';
 const acceptMsMax = 10_000;
 const acceptPollMs = 5;
 
@@ -57,18 +55,23 @@ export async function acceptGateway(socket: string): Promise<Descriptor> {
  * Starts a sandbox that outlives this process, and leads its own process group.
  * @param args The mounts and the command, for bubblewrap.
  * @param descriptors The command receives these as 5 and so on. `tunnel` is its stdin and stdout.
+ * @param user Replaces the user for shares, but keeps its access to the stage.
  */
 export async function startShareSandbox(
   args: readonly string[],
   tunnel: Descriptor,
   descriptors: readonly number[] = [],
+  user?: { readonly uid: number; readonly gid: number },
 ) {
   if (!isSeccompArchitecture(process.arch))
     throw new MusterError('UNSATISFIABLE', `there is no sandbox for ${process.arch}`);
   const bootId = await readBootId();
   const sandbox =
     'bwrap --unshare-all --cap-drop ALL --seccomp 3 --file 4 /etc/passwd --dev-bind /dev/null /dev/null';
-  const child = startProgram('setpriv', [...asShareUser(), ...sandbox.split(' '), ...args], {
+  const asUser = user
+    ? [`--reuid=${user.uid}`, `--regid=${user.gid}`, `--groups=${serviceUids.shares}`, '--']
+    : asShareUser();
+  const child = startProgram('setpriv', [...asUser, ...sandbox.split(' '), ...args], {
     cwd: '/',
     detached: true,
     stdio: [tunnel.fd, tunnel.fd, 'pipe', 'pipe', 'pipe', ...descriptors],

@@ -1,5 +1,6 @@
 /** Serves one path of a share with OpenSSH's sftp-server. See src/services/shares/README.md. */
 import { dirname, join } from 'node:path';
+import { descriptorsPath, exportPath } from '../../domain/nodes/shares.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -11,7 +12,7 @@ import type { MountOptions } from '../ports.ts';
 import { stageSharedPath } from './bind-mounts.ts';
 import { MountStage } from './mount-stage.ts';
 import type { PathClaims } from './path-claims.ts';
-import { acceptGateway, asShareUser, exportPath, startShareSandbox } from './share-sandbox.ts';
+import { acceptGateway, asShareUser, startShareSandbox } from './share-sandbox.ts';
 
 const recordPrefix = 'share-writer-';
 const adoptedPollMs = 5000;
@@ -63,7 +64,7 @@ export class ShareServers {
       );
     try {
       if (options.writable) claims.add(name, { writable: [path], resolved: [] });
-      const { source, isFile } = await stageSharedPath(
+      const { source, isFile, owner } = await stageSharedPath(
         this.#stageOf(name),
         path,
         options,
@@ -71,11 +72,14 @@ export class ShareServers {
       );
       const args = [
         ...(await filesOf(program)).flatMap((it) => ['--ro-bind-try', it, it]),
+        ...['--uid', String(serviceUids.shares), '--gid', String(serviceUids.shares)],
+        // Clients compare open files by these links. Without an init process, `self` becomes the server.
+        ...['--as-pid-1', '--ro-bind', '/proc/self/fd', descriptorsPath],
         ...[options.writable ? '--bind' : '--ro-bind', source, exportPath, '--remount-ro', '/'],
         // The task's own umask has already been applied.
         ...['--', program, '-u', '0', ...(options.writable ? [] : ['-R'])],
       ];
-      const { child, identity, errors } = await startShareSandbox(args, tunnel);
+      const { child, identity, errors } = await startShareSandbox(args, tunnel, [], owner);
       child.once('exit', () => {
         if (errors()) log.warn('the SFTP server of a share failed', { path, problem: errors() });
         void succeeds(this.#release(name));
