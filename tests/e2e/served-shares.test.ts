@@ -1,6 +1,6 @@
 /** End-to-end tests of shares that one node serves to the others. */
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import {
   appendFile,
   lstat,
@@ -13,6 +13,7 @@ import {
 } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { tunnelProtocol } from '../../src/gateway/proxy/tunnels.ts';
 import { readHead } from '../../src/lib/net/read-head.ts';
 import { descendants, readProcessTable } from '../../src/lib/system/process-table.ts';
@@ -109,7 +110,7 @@ describe('served shares', { skip: skipReason }, () => {
   const python = (program: string) => `/usr/bin/python3 -c 'import mmap, os, time\n${program}'`;
 
   test('a replaced file cannot be opened until its old version is closed', async () => {
-    const [before, after] = ['a'.repeat(100_000), 'b'.repeat(100_000)];
+    const [before, after] = ['a'.repeat(100_000), `${'a'.repeat(99_998)}bb`];
     await replace({ equal: before, shorter: before });
     const program = `maps = {name: mmap.mmap((f := open(name)).fileno(), 0, prot=1) for name in ["equal", "shorter"]}
 f.close(); os.mkdir("mapped")
@@ -122,21 +123,72 @@ for name, old in maps.items():
     await until('the task has mapped the files', () => existsSync(lab.at('mapped')));
     await replace({ equal: after, shorter: 'b', swapped: '' });
     const refused = 'Input/output error\n100000';
-    assert.equal(await output, `${refused}\n100000\n${refused}\n1\n`);
+    assert.equal(await output, `${refused}\n2\n${refused}\n1\n`);
   });
 
-  test('a task replaces its own open files, polls a status file and reads a growing log', async () => {
-    await replace({ status: 'ok\n', log: '' });
-    const script = `cd /lab; mkdir own; echo 1 >own/f; exec 3<own/f 4<log; echo 22 >own/g; mv own/g own/f
-      exec 5<own/f; mv own moved; mkdir own; echo 0 >own/f; exec 6<own/f; echo 333 >own/f; cat - own/f <&3; cat <&5
-      seq 300 | xargs -P 16 -I{} cat status log | grep -c '^o*k$'`;
+  test('a task replaces its own open files', async () => {
+    const script = `cd /lab; mkdir own; echo 1 >own/f; exec 3<own/f; echo 22 >own/g; mv own/g own/f
+      exec 5<own/f; mv own moved; mkdir own; echo 0 >own/f; exec 6<own/f; echo 333 >own/f; cat - own/f <&3; cat <&5`;
+    assert.equal(await run('lab:/lab:rw', script), '1\n333\n22\n');
+  });
+
+  /** Runs a script in the share, and repeats a change on the serving node until it has ended. */
+  async function runDuring(script: string, change: (round: number) => Promise<void>) {
     const task = { isRunning: true };
-    const output = run('lab:/lab:rw', script).finally(() => (task.isRunning = false));
-    for (let round = 0; task.isRunning; round++) {
-      await replace({ status: `${'o'.repeat(round % 50)}k\n` });
-      await appendFile(lab.at('log'), '\n');
-    }
-    assert.equal(await output, '1\n333\n22\n300\n');
+    const output = run('lab:/lab:rw', `cd /lab; ${script}`).finally(() => (task.isRunning = false));
+    const repeat = async () => {
+      for (let round = 0; task.isRunning; round++) await change(round);
+    };
+    return (await Promise.all([output, repeat()]))[0];
+  }
+
+  test('nine processes poll a file that is being replaced', async () => {
+    await replace({ status: 'ok\n' });
+    const script = `seq 100 | xargs -P 9 -I{} cat status | grep -ac '^o*k$'`;
+    const change = (round: number) => replace({ status: `${'o'.repeat(round % 50)}k\n` });
+    assert.equal(await runDuring(script, change), '100\n');
+  });
+
+  test('concurrent readers of a growing log get no zeros', async () => {
+    await replace({ log: '' });
+    const script = `exec <log; seq 64 | xargs -P 16 -I{} head -c 100M log 2>&1 | tr -d x | wc -c`;
+    const change = () => appendFile(lab.at('log'), 'x').then(() => sleep(20));
+    assert.equal(await runDuring(script, change), '0\n');
+  });
+
+  test('a large append stays whole, or fails if it is too large for one request', async () => {
+    const program = `fd = os.open("records", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+for _ in range(20): os.write(fd, b"a" * 250001)
+try:
+  while True: os.write(fd, b"b" * 1000001)
+except OSError as error: print(error.strerror)`;
+    await run('lab:/lab:rw', 'touch /lab/records');
+    const change = () => appendFile(lab.at('records'), '\n');
+    assert.equal(await runDuring(python(program), change), 'Input/output error\n');
+    const runs = (await readFile(lab.at('records'), 'latin1')).match(/a+/g) ?? [];
+    assert.deepEqual(new Set(runs.map(({ length }) => length % 250_001)), new Set([0]));
+  });
+
+  test('a file system without ID-mapped mounts is served as its owner, unless that is root', async () => {
+    const path = await bed.sharedDirectory('ram');
+    const onNas = (script: string) => lab.nas.machine.expect('sh', '-ec', script, path);
+    await onNas('mount -t ramfs -o mode=700 ram "$0"');
+    await lab.nas.expect(
+      'shares',
+      'create',
+      path,
+      '--as',
+      'ram',
+      '--serve',
+      '--write',
+      '--no-locks',
+    );
+    assert.match(await refusal('ram:/a:rw', 'true'), /give it another owner/);
+    await onNas(`chown ${shareOwner}:${shareOwner} "$0"`);
+    const script =
+      'echo old >/a/f; test -O /a/f; exec </a/f; cat /a/f; echo >/b/g; mv /b/g /b/f; cat';
+    assert.equal(await run('ram:/a:rw', script, '--mount', 'ram:/b:rw'), 'old\nold\n');
+    assert.equal(await onNas('stat -c %u "$0/f"; umount -l "$0"'), `${shareOwner}\n`);
   });
 
   test('lines that several tasks append to one file stay whole', async () => {
@@ -219,7 +271,10 @@ for names in "012", "345":
     lab.readDuring(async () => {
       const [server] = await sftpServersOn(lab.nas);
       const visible = readdirSync(`/proc/${server}/root`).filter((it) => !it.startsWith('lib'));
-      assert.deepEqual(visible.toSorted(), ['dev', 'etc', 'share', 'usr']);
+      assert.deepEqual(visible.toSorted(), ['dev', 'etc', 'fd', 'share', 'usr']);
+      // A client can reopen the server's descriptors.
+      for (const fd of ['0', '1', '2'])
+        assert.match(readlinkSync(`/proc/${server}/fd/${fd}`), /^socket:/);
       for (const helper of [server, ...processesOf(lab.rig, /sshfs/).map(({ pid }) => pid)])
         assert.match(
           readFileSync(`/proc/${helper}/status`, 'utf8'),

@@ -1,9 +1,10 @@
 /**
- * Joins the two parts of an append, so that another task cannot append between them.
+ * Keeps an append whole, or fails it if another task has appended between its parts.
  *
- * The kernel splits a write(2) at the end of its first page, and sends the second part when the first has
- * succeeded. A possible first part is therefore acknowledged and held until the file's next write, its close
- * or a timeout. Requests that could observe the delay wait behind it, including the attempt's last request.
+ * The kernel splits a write(2) at the end of its first page, and sshfs every 64 KiB. Nothing marks the
+ * last part, so a part that may have a successor is acknowledged and held. Requests that could observe the
+ * delay wait behind it, including the attempt's last request. If a part must be sent alone, the file's size
+ * shows whether the next one has followed it directly.
  */
 import type { OpenFile, OpenFiles } from './sftp-open-files.ts';
 import {
@@ -11,43 +12,75 @@ import {
   isSuccess,
   openFlags,
   packetOf,
+  pageBytes,
   partsOf,
   type RelayPorts,
   type Steps,
+  sizeOf,
   statusOf,
   stringOf,
+  threadsMax,
   types,
-  uint32,
+  writeOf,
+  writePacket,
 } from './sftp-packets.ts';
 
-/** Every page size is a multiple of this one. */
-const pageBytes = 4096;
-const holdMsMax = 250;
-/** Each waiting request occupies one of the ten threads of sshfs, and the second part needs one too. */
-const waitingMax = 10;
-/** After this many writes of one length, another is a whole record. Such records often end a page. */
-const recordsMin = 8;
-/** In a WRITE, the handle is followed by an offset, a length and the data. */
-const [offsetBytes, dataAt] = [8, 12];
+const holdMsMax = 2000;
+/** The largest WRITE of sshfs. */
+const partBytesMax = 64 * 1024;
+/** OpenSSH's limit for the data of a WRITE. */
+const joinedBytesMax = 255 * 1024;
+/** After this many writes of one length, another is probably a whole record, even if it ends a page. */
+const recordsMin = 3;
+const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 
-interface Held {
+interface Part {
+  readonly id: number;
   readonly file: OpenFile;
-  readonly packet: Buffer;
+  readonly offset: number;
+  readonly data: Buffer;
+}
+
+interface Held extends Part {
+  /** Whether the part is common enough as a whole write that other requests must not wait for a successor. */
+  readonly yields: boolean;
   readonly waiting: Buffer[];
   readonly cancel: () => void;
+}
+
+/** An append of which the server has the first parts. */
+interface Unfinished {
+  /** The offset of the next part. */
+  offset: number;
+  /** The size that the file has if nobody else appends. Responses update it. */
+  sizeBytes: number;
+}
+
+interface Writer {
+  /** The length of the latest WRITE, and how many directly before it had the same. */
+  lengthBytes: number;
+  repeats: number;
+  unfinished?: Unfinished | undefined;
+  /** The status after a part was lost or separated. A program must not succeed in writing the rest. */
+  failure?: Buffer;
 }
 
 /** Returns the packets that the server gets for a request. */
 type Next = (packet: Buffer) => Buffer[];
 
+const mayContinue = ({ offset, data }: Part) =>
+  data.length === partBytesMax ||
+  (offset % pageBytes > 0 && (offset + data.length) % pageBytes === 0);
+
+/** Whether the data ends a line, or redraws one as a progress bar does. */
+const isLine = (data: Buffer) => data.at(-1) === lineFeed || data[0] === carriageReturn;
+
 export class Appends {
+  readonly #writers = new WeakMap<OpenFile, Writer>();
   readonly #ports: RelayPorts;
   readonly #steps: Steps;
   readonly #files: OpenFiles;
   readonly #next: Next;
-  readonly #records = new WeakMap<OpenFile, { readonly length: number; readonly count: number }>();
-  /** These files lack an acknowledged part, so a program must not succeed in writing the rest. */
-  readonly #failures = new WeakMap<OpenFile, number>();
   #held: Held | undefined;
 
   constructor(ports: RelayPorts, steps: Steps, files: OpenFiles, next: Next) {
@@ -57,83 +90,169 @@ export class Appends {
     this.#next = next;
   }
 
+  heldBytesOf(path: string): number {
+    return this.#held?.file.path === path ? this.#held.data.length : 0;
+  }
+
   request(packet: Buffer): Buffer[] {
-    const [type, id, body] = partsOf(packet);
     const held = this.#held;
-    if (held === undefined) return type === types.write ? this.#write(packet) : this.#next(packet);
-    const [name, rest] = firstString(body);
-    if (type === types.write && name === held.file.handle)
-      return this.#join(held, id, rest.subarray(dataAt));
-    const path = this.#pathReadBy(type, name, rest);
-    if (path !== undefined && path !== held.file.path) return this.#next(packet);
+    const part = this.#partIn(packet);
+    if (held === undefined) return part ? this.#write(part) : this.#next(packet);
+    if (part?.file === held.file) return this.#join(held, part, packet);
+    if (this.#canOvertake(held, packet)) return this.#next(packet);
     held.waiting.push(packet);
-    const isClosed = type === types.close && name === held.file.handle;
-    return isClosed || held.waiting.length >= waitingMax ? this.#flush(held) : [];
+    if (this.#provesWhole(held, packet)) return this.#flush(held, true);
+    if (!held.yields && held.waiting.length < threadsMax) return [];
+    return this.#flush(held, isLine(held.data));
   }
 
-  #pathReadBy(type: number, name: string, rest: Buffer): string | undefined {
-    if ([types.read, types.fstat, types.close].includes(type)) return this.#files.get(name)?.path;
-    const isReader = type === types.open && rest.readUInt32BE(0) === openFlags.read;
-    return isReader || type === types.lstat ? name : undefined;
-  }
-
-  #write(packet: Buffer): Buffer[] {
-    const [, id, body] = partsOf(packet);
-    const [handle, rest] = firstString(body);
+  #partIn(packet: Buffer): Part | undefined {
+    const [type, id, body] = partsOf(packet);
+    if (type !== types.write) return undefined;
+    const { handle, offset, data } = writeOf(body);
     const file = this.#files.get(handle);
-    if (file === undefined || !(file.flags & openFlags.append)) return this.#next(packet);
-    const failure = this.#failures.get(file);
-    if (failure !== undefined) {
-      if (this.#ports.hasRoom()) this.#ports.toClient(packetOf(types.status, id, uint32(failure)));
-      else this.#ports.abort();
+    return file && file.flags & openFlags.append ? { id, file, offset, data } : undefined;
+  }
+
+  #canOvertake({ file }: Held, packet: Buffer): boolean {
+    const [type, , body] = partsOf(packet);
+    const [name, rest] = firstString(body);
+    if (type === types.read) return this.#files.get(name)?.path !== file.path;
+    if (type === types.close) return name !== file.handle;
+    if (type !== types.open)
+      return [types.lstat, types.fstat, types.readlink, types.opendir, types.readdir].includes(
+        type,
+      );
+    const flags = rest.readUInt32BE(0);
+    return name === file.path ? !(flags & openFlags.truncate) : flags === openFlags.read;
+  }
+
+  /** The kernel sends none of these requests during a write(2) to the file. */
+  #provesWhole({ file }: Held, packet: Buffer): boolean {
+    const [type, , body] = partsOf(packet);
+    const [name, rest] = firstString(body);
+    const isSync = type === types.extended && name === 'fsync@openssh.com';
+    if (!isSync && type !== types.write && type !== types.close) return false;
+    return this.#files.get(isSync ? firstString(rest)[0] : name)?.path === file.path;
+  }
+
+  #writerOf(file: OpenFile): Writer {
+    const writer = this.#writers.get(file) ?? { lengthBytes: 0, repeats: 0 };
+    this.#writers.set(file, writer);
+    return writer;
+  }
+
+  /** Notes the length of a part, and returns whether it is that of the file's records. */
+  #countRecord({ file, data }: Part): boolean {
+    const writer = this.#writerOf(file);
+    writer.repeats = writer.lengthBytes === data.length ? writer.repeats + 1 : 0;
+    writer.lengthBytes = data.length;
+    return writer.repeats >= recordsMin && data.length < partBytesMax;
+  }
+
+  #write(part: Part): Buffer[] {
+    const writer = this.#writerOf(part.file);
+    if (writer.failure) {
+      this.#ports.toClient(packetOf(types.status, part.id, writer.failure));
       return [];
     }
-    const [start, length] = [Number(rest.readBigUInt64BE(0)) % pageBytes, rest.length - dataAt];
-    const previous = this.#records.get(file);
-    const count = previous?.length === length ? previous.count : 0;
-    this.#records.set(file, { length, count: count + 1 });
-    const endsPage = start > 0 && (start + length) % pageBytes === 0;
-    if (!endsPage || count >= recordsMin || !this.#ports.hasRoom()) return this.#next(packet);
+    const isRecord = this.#countRecord(part);
+    if (isRecord || writer.unfinished?.offset !== part.offset) writer.unfinished = undefined;
+    if (writer.unfinished) return this.#continue(writer, writer.unfinished, part);
+    if (!mayContinue(part)) return this.#send(part);
+    return this.#hold(part, isRecord || part.data.length === partBytesMax, []);
+  }
+
+  #hold(part: Part, yields: boolean, waiting: Buffer[]): Buffer[] {
     const cancel = this.#ports.clock.after(holdMsMax, () => {
       try {
-        for (const request of this.#flush(held)) this.#ports.toServer(request);
+        for (const request of this.#flush(held, isLine(part.data))) this.#ports.toServer(request);
       } catch {
         // A waiting request is malformed.
         this.#ports.abort();
       }
     });
-    const held: Held = { file, packet, waiting: [], cancel };
+    const held: Held = { ...part, yields, waiting, cancel };
     this.#held = held;
-    this.#ports.toClient(statusOf(id, 'ok'));
+    this.#ports.toClient(statusOf(part.id, 'ok'));
     return [];
   }
 
-  #join(held: Held, id: number, second: Buffer): Buffer[] {
-    const [handle, rest] = firstString(partsOf(held.packet)[2]);
-    const [offset, first] = [rest.subarray(0, offsetBytes), rest.subarray(dataAt)];
-    this.#steps.expect(id, (type, body) => {
-      if (!isSuccess(type, body)) this.#failures.set(held.file, body.readUInt32BE(0));
+  #join(held: Held, part: Part, packet: Buffer): Buffer[] {
+    const isSuccessor = part.offset === held.offset + held.data.length;
+    if (!isSuccessor || held.data.length + part.data.length > joinedBytesMax) {
+      held.waiting.unshift(packet);
+      return this.#flush(held, !isSuccessor);
+    }
+    this.#countRecord(part);
+    const joined = { ...part, offset: held.offset, data: Buffer.concat([held.data, part.data]) };
+    if (mayContinue(part)) {
+      held.cancel();
+      return this.#hold(joined, held.yields, held.waiting);
+    }
+    this.#steps.expect(part.id, (type, body) => {
+      if (!isSuccess(type, body)) this.#writerOf(part.file).failure = Buffer.from(body);
       return true;
     });
-    const length = uint32(first.length + second.length);
-    return this.#release(
-      held,
-      packetOf(types.write, id, stringOf(handle), offset, length, first, second),
-    );
+    return [...this.#send(joined), ...this.#release(held)];
   }
 
-  #flush(held: Held): Buffer[] {
-    this.#steps.expect(partsOf(held.packet)[1], (type, body) => {
-      // No request is left that could report the error.
-      if (!isSuccess(type, body)) throw new RangeError('an acknowledged SFTP write failed');
+  /** Sends a held part alone. */
+  #flush(held: Held, isWhole: boolean): Buffer[] {
+    const writer = this.#writerOf(held.file);
+    const requests = [];
+    if (!isWhole) {
+      const unfinished = { offset: held.offset + held.data.length, sizeBytes: held.data.length };
+      writer.unfinished = unfinished;
+      requests.push(this.#measure(held, (sizeBytes) => (unfinished.sizeBytes += sizeBytes)));
+    }
+    const hasSuccessor =
+      !isWhole && held.waiting.some((it) => this.#partIn(it)?.file === held.file);
+    this.#steps.expect(held.id, (type, body) => {
+      if (isSuccess(type, body)) return false;
+      // Otherwise, no request is left that could report the error.
+      if (!hasSuccessor) throw new RangeError('an acknowledged SFTP write failed');
+      writer.failure = Buffer.from(body);
       return false;
     });
-    return this.#release(held, held.packet);
+    return [...requests, ...this.#send(held), ...this.#release(held)];
   }
 
-  #release({ waiting, cancel }: Held, write: Buffer): Buffer[] {
+  /** Sends a further part, which fails if the file has grown by more than the parts. */
+  #continue(writer: Writer, unfinished: Unfinished, part: Part): Buffer[] {
+    unfinished.offset += part.data.length;
+    if (!mayContinue(part)) writer.unfinished = undefined;
+    this.#steps.expect(part.id, (type, body) => {
+      if (!isSuccess(type, body)) writer.failure ??= Buffer.from(body);
+      return false;
+    });
+    const check = this.#measure(part, (sizeBytes) => {
+      unfinished.sizeBytes += part.data.length;
+      if (sizeBytes > unfinished.sizeBytes) writer.failure ??= partsOf(statusOf(part.id, 'EIO'))[2];
+      const { failure } = writer;
+      this.#ports.toClient(
+        failure ? packetOf(types.status, part.id, failure) : statusOf(part.id, 'ok'),
+      );
+    });
+    return [...this.#send(part), check];
+  }
+
+  #measure({ id, file }: Part, done: (sizeBytes: number) => void): Buffer {
+    this.#steps.expect(id, (type, body) => {
+      if (type !== types.attrs) throw new RangeError('an append cannot be checked');
+      done(sizeOf(body));
+      return false;
+    });
+    return packetOf(types.fstat, id, stringOf(file.handle));
+  }
+
+  #send({ id, file, offset, data }: Part): Buffer[] {
+    return this.#next(writePacket(id, file.handle, offset, data));
+  }
+
+  #release({ waiting, cancel }: Held): Buffer[] {
     cancel();
     this.#held = undefined;
-    return [...this.#next(write), ...waiting.flatMap((packet) => this.request(packet))];
+    return waiting.flatMap((packet) => this.request(packet));
   }
 }

@@ -1,10 +1,12 @@
 /**
  * Keeps two versions of a file from being open in one mount.
  *
- * With sshfs, the kernel has one size and one page cache per path, even after another node has replaced the
- * file. The size therefore stays that of the open version, and opening another version waits until the first
- * is closed, or fails. SFTP has no inode numbers, so versions differ by size, time and first bytes.
+ * With sshfs, the kernel has one page cache per path, even after another node has replaced the file. Opening
+ * another version therefore waits until the first is closed, or fails. SFTP has no inode numbers, but the
+ * server's sandbox has its /proc/self/fd, in which the link of a replaced file has another target.
  */
+import { descriptorsPath, exportPath } from '../../domain/nodes/shares.ts';
+import type { Descriptors } from './sftp-descriptors.ts';
 import {
   firstString,
   isSuccess,
@@ -15,101 +17,74 @@ import {
   type Steps,
   statusOf,
   stringOf,
+  threadsMax,
   types,
-  uint32,
 } from './sftp-packets.ts';
 
-/** Another process may be about to close the old version, and close(2) reaches sshfs with a delay. */
-const closeMsMax = 2000;
+/** The wait for the old version to be closed. Each retry is a request, so an outage does not count. */
+const closeMsMax = 5000;
 const retryMs = 20;
-/**
- * A waiting request occupies one of the ten threads of sshfs, and closing the old version needs one too.
- * Further readers therefore get the old version, but only for `closeMsMax`.
- */
-const waitingMax = 8;
-/** The offset and length of the compared bytes. */
-const sampleRange = Buffer.concat([Buffer.alloc(8), uint32(4096)]);
-/** Positions in the attributes. OpenSSH always sends all fields. */
-const [sizeAt, modifiedAt] = [4, 28];
+const deletedSuffix = ' (deleted)';
 
 export interface OpenFile {
   readonly handle: string;
   readonly flags: number;
   path: string;
-  /** How many times sshfs has received the handle and not closed it. */
-  uses: number;
-  /** When another version was first seen. */
-  replacedAtMs?: number;
 }
 
-interface Version {
-  attributes?: readonly [size: number, modified: number];
-  sample?: Buffer;
+/** An OPEN that has succeeded on the server. */
+interface Opening {
+  readonly id: number;
+  readonly file: OpenFile;
+  /** The open files that are known to be the same version. */
+  readonly equal: Set<OpenFile>;
+  blocker?: OpenFile;
+  waitedMs: number;
 }
 
 const isReadable = ({ flags }: OpenFile) => (flags & openFlags.read) !== 0;
 
-function isSameStart({ sample: one }: Version, { sample: other }: Version): boolean {
-  return !(one && other) || one.subarray(0, other.length).equals(other.subarray(0, one.length));
-}
-
-/** A file may be changing, so the open one is examined before and after the new one. */
-function isSameFile(before: Version, opened: Version, after: Version): boolean {
-  const isBetween = opened.attributes?.every((value, index) => {
-    const ends = [before, after].map(({ attributes }) => attributes?.[index] ?? Number.NaN);
-    return Math.min(...ends) <= value && value <= Math.max(...ends);
-  });
-  return isBetween === true && (isSameStart(before, opened) || !isSameStart(before, after));
-}
+/** Whether only one file can have this link target. Files that have left the share all have the same. */
+const isUnique = (target: string, { path }: OpenFile) =>
+  target === path ||
+  // The mount of a single file keeps its version.
+  target === exportPath + deletedSuffix ||
+  (target.startsWith(exportPath) && !target.endsWith(deletedSuffix));
 
 export class OpenFiles {
   readonly #byHandle = new Map<string, OpenFile>();
-  /** The ids of the OPEN requests that wait for another version to be closed. */
-  readonly #waiting = new Set<number>();
+  readonly #waiting = new Set<Opening>();
   readonly #ports: RelayPorts;
   readonly #steps: Steps;
+  readonly #descriptors: Descriptors;
 
-  constructor(ports: RelayPorts, steps: Steps) {
+  constructor(ports: RelayPorts, steps: Steps, descriptors: Descriptors) {
     this.#ports = ports;
     this.#steps = steps;
+    this.#descriptors = descriptors;
   }
 
   get(handle: string): OpenFile | undefined {
     return this.#byHandle.get(handle);
   }
 
-  /** Returns whether this CLOSE is the last one for its handle. */
-  close(body: Buffer): boolean {
-    const file = this.#byHandle.get(firstString(body)[0]);
-    return file === undefined || (--file.uses === 0 && this.#byHandle.delete(file.handle));
+  isOpen(file: OpenFile): boolean {
+    return this.get(file.handle) === file;
   }
 
-  /** Follows the requests that open and rename files. */
+  readersOf(path: string): OpenFile[] {
+    return this.#at(path).filter(isReadable);
+  }
+
+  /** Follows the requests that open, close and rename files. */
   observe(packet: Buffer): void {
     const [type, id, body] = partsOf(packet);
-    if (![types.open, types.rename, types.extended].includes(type)) return;
+    if (![types.open, types.close, types.rename, types.extended].includes(type)) return;
     const [name, rest] = firstString(body);
     if (type === types.open) this.#open(id, name, rest.readUInt32BE(0));
+    else if (type === types.close) this.#byHandle.delete(name);
     else if (type === types.rename) this.#rename(id, body);
     else if (name === 'posix-rename@openssh.com') this.#rename(id, rest);
-  }
-
-  /** Returns the requests for an LSTAT. The size of another version would cut reads and mappings short. */
-  stat(packet: Buffer): Buffer[] {
-    const [, id, body] = partsOf(packet);
-    const file = this.#at(firstString(body)[0]).find(isReadable);
-    if (file === undefined) return [packet];
-    let size: bigint | undefined;
-    this.#steps.expect(id, (type, attributes) => {
-      if (type === types.attrs) size = attributes.readBigUInt64BE(sizeAt);
-      return false;
-    });
-    this.#steps.expect(id, (type, attributes) => {
-      if (type === types.attrs && size !== undefined && this.#at(file.path).some(isReadable))
-        attributes.writeBigUInt64BE(size, sizeAt);
-      return true;
-    });
-    return [packetOf(types.fstat, id, stringOf(file.handle)), packet];
   }
 
   #at(path: string): OpenFile[] {
@@ -119,12 +94,8 @@ export class OpenFiles {
   #open(id: number, path: string, flags: number): void {
     this.#steps.expect(id, (type, body) => {
       if (type !== types.handle) return true;
-      this.#admit(
-        id,
-        { handle: firstString(body)[0], path, flags, uses: 1 },
-        closeMsMax / retryMs,
-        [],
-      );
+      const file = { handle: firstString(body)[0], path, flags };
+      this.#admit({ id, file, equal: new Set(), waitedMs: 0 });
       return false;
     });
   }
@@ -141,67 +112,49 @@ export class OpenFiles {
     });
   }
 
-  /** Responds to an OPEN. @param equal The open files that are known to be the same version. */
-  #admit(id: number, file: OpenFile, retries: number, equal: readonly OpenFile[]): void {
+  #admit(opening: Opening): void {
+    const { id, file, equal } = opening;
     // Writers alone cannot mix versions. A reader has been compared with all others, and stands for them.
     const others = this.#at(file.path).filter((it) => isReadable(file) || isReadable(it));
     const reader = others.find(isReadable);
-    const other = (reader ? [reader] : others).find((it) => !equal.includes(it));
+    const other = (reader ? [reader] : others).find((it) => !equal.has(it));
     if (other === undefined) {
+      this.#waiting.delete(opening);
       this.#byHandle.set(file.handle, file);
-      this.#respond(id, file, file);
+      this.#ports.toClient(packetOf(types.handle, id, stringOf(file.handle)));
       return;
     }
-    const [before, opened] = [this.#examine(id, other), this.#examine(id, file)];
-    this.#examine(id, other, (after) => {
-      if (other.uses === 0 || isSameFile(before, opened, after))
-        this.#admit(id, file, retries, [...equal, other]);
-      else if (retries === 0) this.#respond(id, file, undefined);
-      else this.#wait(id, file, other, () => this.#admit(id, file, retries - 1, equal));
+    let opened: string | undefined;
+    this.#readTarget(id, file, (target) => (opened = target));
+    this.#readTarget(id, other, (target) => {
+      if (target === opened && isUnique(target, file)) equal.add(other);
+      if (equal.has(other) || !this.isOpen(other)) this.#admit(opening);
+      else this.#wait(opening, other);
     });
   }
 
-  #wait(id: number, file: OpenFile, old: OpenFile, retry: () => void): void {
-    const { clock } = this.#ports;
-    old.replacedAtMs ??= clock.now();
-    const canShare =
-      [file, old].every(({ flags }) => flags === openFlags.read) &&
-      clock.now() - old.replacedAtMs < closeMsMax;
-    if (this.#waiting.add(id).size > waitingMax && canShare) {
-      old.uses++;
-      this.#respond(id, file, old);
-    } else clock.after(retryMs, retry);
+  #wait(opening: Opening, blocker: OpenFile): void {
+    opening.waitedMs = opening.blocker === blocker ? opening.waitedMs + retryMs : 0;
+    opening.blocker = blocker;
+    // The old version cannot be closed without a free thread.
+    if (this.#waiting.add(opening).size < threadsMax && opening.waitedMs < closeMsMax) {
+      this.#ports.clock.after(retryMs, () => this.#admit(opening));
+      return;
+    }
+    const { id, file } = opening;
+    this.#waiting.delete(opening);
+    this.#steps.expect(id, () => false);
+    this.#ports.toServer(packetOf(types.close, id, stringOf(file.handle)));
+    this.#ports.toClient(statusOf(id, 'EIO'));
   }
 
-  #respond(id: number, opened: OpenFile, result: OpenFile | undefined): void {
-    this.#waiting.delete(id);
-    if (result !== opened) {
-      this.#steps.expect(id, () => false);
-      this.#ports.toServer(packetOf(types.close, id, stringOf(opened.handle)));
-    }
-    this.#ports.toClient(
-      result ? packetOf(types.handle, id, stringOf(result.handle)) : statusOf(id, 'EIO'),
-    );
-  }
-
-  /** Returns an object that the responses fill. */
-  #examine(id: number, file: OpenFile, done?: (version: Version) => void): Version {
-    const version: Version = {};
-    const handle = stringOf(file.handle);
-    if (isReadable(file)) {
-      this.#steps.expect(id, (type, body) => {
-        if (type === types.data) version.sample = body.subarray(4);
-        return false;
-      });
-      this.#ports.toServer(packetOf(types.read, id, handle, sampleRange));
-    }
+  /** The target is empty if the server does not tell. */
+  #readTarget(id: number, { handle }: OpenFile, done: (target: string) => void): void {
     this.#steps.expect(id, (type, body) => {
-      if (type === types.attrs)
-        version.attributes = [Number(body.readBigUInt64BE(sizeAt)), body.readUInt32BE(modifiedAt)];
-      done?.(version);
+      done(type === types.name ? firstString(body.subarray(4))[0] : '');
       return false;
     });
-    this.#ports.toServer(packetOf(types.fstat, id, handle));
-    return version;
+    const link = `${descriptorsPath}/${this.#descriptors.of(handle)}`;
+    this.#ports.toServer(packetOf(types.readlink, id, stringOf(link)));
   }
 }

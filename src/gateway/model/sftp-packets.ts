@@ -13,14 +13,22 @@ export const types = {
   opendir: 11,
   readdir: 12,
   rename: 18,
+  readlink: 19,
   status: 101,
   handle: 102,
   data: 103,
+  name: 104,
   attrs: 105,
   extended: 200,
 };
 const headerBytes = 9;
-export const openFlags = { read: 0x1, append: 0x4 };
+export const openFlags = { read: 0x1, append: 0x4, truncate: 0x10 };
+/** Every page size is a multiple of this one. */
+export const pageBytes = 4096;
+/** Each unanswered request occupies a thread of sshfs, and libfuse starts no more than these. */
+export const threadsMax = 10;
+/** The position of the size in attributes. OpenSSH always sends all fields. */
+const sizeAt = 4;
 /** OpenSSH's limit. */
 const packetBytesMax = 256 * 1024;
 
@@ -28,8 +36,6 @@ export interface RelayPorts {
   readonly clock: { now(): number; after(delayMs: number, callback: () => void): () => void };
   toServer(request: Buffer): void;
   toClient(response: Buffer): void;
-  /** Whether sshfs keeps up with its responses. */
-  hasRoom(): boolean;
   /** Closes the tunnel, which loses the attempt. */
   abort(): void;
 }
@@ -112,3 +118,23 @@ export const isSuccess = (type: number, body: Buffer) =>
 /** sshfs reports a status that version 3 does not define as EIO. */
 export const statusOf = (id: number, status: 'ok' | 'EIO') =>
   packetOf(types.status, id, uint32(status === 'ok' ? 0 : 255));
+
+export const sizeOf = (attributes: Buffer) => Number(attributes.readBigUInt64BE(sizeAt));
+
+export function withSize(attributes: Buffer, sizeBytes: number): Buffer {
+  const copy = Buffer.from(attributes);
+  copy.writeBigUInt64BE(BigInt(sizeBytes), sizeAt);
+  return copy;
+}
+
+/** Parses the body of a WRITE. */
+export function writeOf(body: Buffer) {
+  const [handle, rest] = firstString(body);
+  return { handle, offset: Number(rest.readBigUInt64BE(0)), data: rest.subarray(12) };
+}
+
+export function writePacket(id: number, handle: string, offset: number, data: Buffer): Buffer {
+  const position = Buffer.alloc(8);
+  position.writeBigUInt64BE(BigInt(offset));
+  return packetOf(types.write, id, stringOf(handle), position, uint32(data.length), data);
+}

@@ -1,88 +1,167 @@
-/** Tests the framing, the attribute cache and the joined appends of the SFTP relay. */
+/** Tests the framing, sizes, versions and appends of the SFTP relay, with scripted responses. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { packetOf, statusOf, stringOf, types, uint32 } from './sftp-packets.ts';
+import {
+  packetOf,
+  statusOf,
+  stringOf,
+  types,
+  uint32,
+  withSize,
+  writePacket,
+} from './sftp-packets.ts';
 import { SftpRelay } from './sftp-relay.ts';
 
-function connect() {
+const [forReading, forAppending] = [1, 6];
+const about = (type: number, id: number, name = 'a') => packetOf(type, id, stringOf(name));
+const size = (id: number, bytes: number) =>
+  packetOf(types.attrs, id, withSize(Buffer.alloc(32), bytes));
+const append = (id: number, offset: number, text: string) =>
+  writePacket(id, 'a', offset, Buffer.from(text));
+const target = (path: string) => packetOf(types.name, 1, uint32(1), stringOf(path));
+const lastRequest = about(types.extended, 9, 'statvfs@openssh.com');
+
+/** Opens /share/log as the handle `a`. Each action returns what the server and sshfs then receive. */
+function connect(flags = forReading) {
   const clock = new ManualClock();
-  const added: Buffer[] = [];
-  const answers: Buffer[] = [];
+  const server: Buffer[] = [];
+  const client: Buffer[] = [];
   const relay = new SftpRelay({
     clock,
-    toServer: (request) => void added.push(request),
-    toClient: (response) => void answers.push(response),
-    hasRoom: () => true,
+    toServer: (packet) => void server.push(packet),
+    toClient: (packet) => void client.push(packet),
     abort: () => assert.fail('the tunnel was closed'),
   });
-  return { relay, clock, added, answers };
+  const after = (action: () => unknown) => {
+    action();
+    return { server: server.splice(0), client: client.splice(0) };
+  };
+  const request = (...packets: Buffer[]) =>
+    after(() => server.push(...relay.fromClient(Buffer.concat(packets))));
+  const respond = (...packets: Buffer[]) =>
+    after(() => client.push(...relay.fromServer(Buffer.concat(packets))));
+  const open = (handle: string, path = '/share/log') => {
+    request(packetOf(types.open, 1, stringOf(path), uint32(flags)));
+    return respond(about(types.handle, 1, handle));
+  };
+  open('a');
+  return { request, respond, open, wait: (ms: number) => after(() => clock.advance(ms)) };
 }
 
-const handle = Buffer.from('\0\0\0\x01a');
-const attributes = (id: number) => packetOf(105, id, Buffer.alloc(4));
-
 test('packets are passed on whole, however the stream is split', () => {
-  const packets = [attributes(1), packetOf(103, 2, Buffer.alloc(20, 7)), attributes(3)];
+  const packets = [about(types.data, 2, 'some data'), statusOf(3, 'EIO')];
   const stream = Buffer.concat(packets);
-  for (let size = 1; size <= stream.length; size++) {
-    const relay = connect().relay;
+  for (let length = 1; length <= stream.length; length++) {
+    const { request, respond } = connect();
+    request(about(types.read, 2), about(types.read, 3));
     const passed = [];
-    for (let at = 0; at < stream.length; at += size)
-      passed.push(...relay.fromServer(stream.subarray(at, at + size)));
+    for (let at = 0; at < stream.length; at += length)
+      passed.push(...respond(stream.subarray(at, at + length)).client);
     assert.deepEqual(passed, packets);
   }
 });
 
-test('an empty or oversized packet is refused', () => {
-  for (const byte of [0, 255])
-    assert.throws(() => connect().relay.fromServer(Buffer.alloc(4, byte)), RangeError);
+test('an empty, oversized or unrequested response is refused', () => {
+  for (const packet of [Buffer.alloc(4, 0), Buffer.alloc(4, 255), size(2, 0)])
+    assert.throws(() => connect().respond(packet), RangeError);
 });
 
 test('the attributes of an open file are reused for a second, unless it is written or closed', () => {
-  const answersAfter = (type: number, nowMs: number) => {
-    const { relay, clock, answers } = connect();
-    relay.fromClient(Buffer.concat([packetOf(8, 1, handle), packetOf(type, 2, handle)]));
-    relay.fromServer(attributes(1));
-    clock.advance(nowMs);
-    assert.equal(relay.fromClient(packetOf(8, 3, handle)).length, 1 - answers.length);
-    return answers;
+  const answersAfter = (other: Buffer, delayMs: number) => {
+    const { request, respond, wait } = connect();
+    request(about(types.fstat, 1), other);
+    respond(size(1, 5));
+    wait(delayMs);
+    return request(about(types.fstat, 3)).client;
   };
-  const [close, read, write] = [4, 5, 6];
-  assert.deepEqual(answersAfter(read, 999), [attributes(3)]);
-  assert.deepEqual(answersAfter(read, 1000), []);
-  assert.deepEqual(answersAfter(write, 0), []);
-  assert.deepEqual(answersAfter(close, 0), []);
+  assert.deepEqual(answersAfter(about(types.read, 2), 999), [size(3, 5)]);
+  assert.deepEqual(answersAfter(about(types.read, 2), 1000), []);
+  assert.deepEqual(answersAfter(append(2, 5, 'x'), 0), []);
+  assert.deepEqual(answersAfter(about(types.close, 2), 0), []);
 });
 
-const append = (id: number, offset: number, text: string) =>
-  packetOf(types.write, id, handle, uint32(0), uint32(offset), stringOf(text));
-const lastRequest = packetOf(types.extended, 9, stringOf('statvfs@openssh.com'));
+test('readers learn a new size in turn, and never get the old one afterwards', () => {
+  const { request, respond, wait } = connect();
+  request(about(types.fstat, 2), about(types.lstat, 3, '/share/log'));
+  assert.deepEqual(respond(size(2, 5), size(3, 8), size(3, 8)).client, [size(2, 5)]);
+  assert.deepEqual(request(about(types.fstat, 4)), { server: [], client: [] });
+  assert.deepEqual(wait(10).client, [size(3, 8)]);
+  assert.deepEqual(wait(10).client, [size(4, 8)]);
+});
 
-/** Appends up to the end of a page, and sends a request that has to wait. */
-function holding() {
-  const { relay, ...rest } = connect();
-  relay.fromClient(packetOf(types.open, 1, stringOf('/log'), uint32(6)));
-  relay.fromServer(packetOf(types.handle, 1, handle));
-  assert.deepEqual(relay.fromClient(Buffer.concat([append(2, 4094, 'ab'), lastRequest])), []);
-  assert.deepEqual(rest.answers.at(-1), statusOf(2, 'ok'));
-  return { relay, ...rest };
+test('a path has the size of the version that was opened while the request was under way', () => {
+  const { request, respond } = connect();
+  request(
+    packetOf(types.open, 2, stringOf('/share/b'), uint32(forReading)),
+    about(types.lstat, 3, '/share/b'),
+  );
+  assert.deepEqual(respond(about(types.handle, 2, 'b'), size(3, 1)).server, [
+    about(types.fstat, 3, 'b'),
+  ]);
+  assert.deepEqual(respond(size(3, 100)).client, [size(3, 100)]);
+});
+
+test('versions are compared by the links of their descriptors, which the server reuses lowest first', () => {
+  const { request, respond, open, wait } = connect();
+  for (const name of ['b', 'c']) open(name, `/share/${name}`);
+  request(about(types.close, 2, 'b'), about(types.close, 3, 'c'));
+  respond(statusOf(2, 'ok'), statusOf(3, 'ok'));
+  const links = ['/fd/4', '/fd/3'].map((it) => about(types.readlink, 1, it));
+  assert.deepEqual(open('c').server, links);
+  const [current, deleted] = [target('/share/log'), target('/share/log (deleted)')];
+  for (const pair of [
+    [current, deleted],
+    [deleted, deleted],
+    [statusOf(1, 'EIO'), statusOf(1, 'EIO')],
+  ]) {
+    assert.deepEqual(respond(...pair).client, []);
+    assert.deepEqual(wait(20).server, links);
+  }
+  assert.deepEqual(respond(current, current).client, [about(types.handle, 1, 'c')]);
+});
+
+/** Appends two bytes up to the end of a page, and sends a request that has to wait. */
+function holding(text = 'ab') {
+  const relay = connect(forAppending);
+  assert.deepEqual(relay.request(append(2, 4094, text), lastRequest), {
+    server: [],
+    client: [statusOf(2, 'ok')],
+  });
+  return relay;
 }
 
 test('the parts of an append are joined, and the second cannot be repeated after a failure', () => {
-  const { relay, answers } = holding();
-  assert.deepEqual(relay.fromClient(append(3, 4096, 'c')), [append(3, 4094, 'abc'), lastRequest]);
-  assert.deepEqual(relay.fromServer(statusOf(3, 'EIO')), [statusOf(3, 'EIO')]);
-  assert.deepEqual(relay.fromClient(append(4, 4096, 'c')), []);
-  assert.deepEqual(answers.at(-1), statusOf(4, 'EIO'));
+  const { request, respond } = holding();
+  assert.deepEqual(request(append(3, 4096, 'c')).server, [append(3, 4094, 'abc'), lastRequest]);
+  assert.deepEqual(respond(statusOf(3, 'EIO')).client, [statusOf(3, 'EIO')]);
+  assert.deepEqual(request(append(4, 4096, 'c')), { server: [], client: [statusOf(4, 'EIO')] });
+});
+
+test('the size of a file includes a held part', () => {
+  const { request, respond } = holding();
+  request(about(types.lstat, 3, '/share/log'), about(types.fstat, 4));
+  assert.deepEqual(respond(size(3, 4094), size(4, 4094)).client, [size(3, 4096), size(4, 4096)]);
 });
 
 test('a lone part is written at a close or a timeout, and its failure closes the tunnel', () => {
-  const expected = [append(2, 4094, 'ab'), lastRequest];
-  const close = packetOf(types.close, 3, handle);
-  assert.deepEqual(holding().relay.fromClient(close), [...expected, close]);
-  const { relay, clock, added } = holding();
-  clock.advance(250);
-  assert.deepEqual(added, expected);
-  assert.throws(() => relay.fromServer(statusOf(2, 'EIO')), /write failed/);
+  const expected = [append(2, 4094, 'a\n'), lastRequest];
+  const close = about(types.close, 3);
+  assert.deepEqual(holding('a\n').request(close).server, [...expected, close]);
+  const { respond, wait } = holding('a\n');
+  assert.deepEqual(wait(2000).server, expected);
+  assert.throws(() => respond(statusOf(2, 'EIO')), /write failed/);
+});
+
+test('a part that comes too late fails if another task has appended before it', () => {
+  for (const [sizeBytes, status] of [
+    [5003, 'ok'],
+    [5004, 'EIO'],
+  ] as const) {
+    const { request, respond, wait } = holding();
+    wait(2000);
+    respond(size(2, 5000), statusOf(2, 'ok'), statusOf(9, 'ok'));
+    request(append(3, 4096, 'c'));
+    assert.deepEqual(respond(statusOf(3, 'ok'), size(3, sizeBytes)).client, [statusOf(3, status)]);
+  }
 });

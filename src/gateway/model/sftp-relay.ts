@@ -1,28 +1,20 @@
 /**
  * Makes up for shortcomings of sshfs in the SFTP stream of a mount.
  *
- * sshfs sets the owner and times of a symbolic link with a request that follows the link. Its attribute
- * cache is keyed by path, so it must be off, which would cost a round trip for each read(2). And after
+ * sshfs sets the owner and times of a symbolic link with a request that follows the link. And after
  * rewinddir(3), it reads on at the end of the directory, which then appears empty.
- * sftp-open-files.ts and sftp-appends.ts deal with the effects of the kernel's page cache.
+ * sftp-open-files.ts, sftp-sizes.ts and sftp-appends.ts deal with the effects of the kernel's page cache.
  */
 import { Appends } from './sftp-appends.ts';
+import { Descriptors } from './sftp-descriptors.ts';
 import { OpenFiles } from './sftp-open-files.ts';
-import {
-  Packets,
-  packetOf,
-  partsOf,
-  type RelayPorts,
-  Steps,
-  statusOf,
-  types,
-} from './sftp-packets.ts';
+import { Packets, packetOf, partsOf, type RelayPorts, Steps, types } from './sftp-packets.ts';
+import { Sizes } from './sftp-sizes.ts';
 
 const ownerAndTimesFlags = 0x2 | 0x8;
 const lsetstat = Buffer.from('\0\0\0\x14lsetstat@openssh.com');
-const handleBytesMax = 260;
-const handlesMax = 256;
-const attributesMs = 1000;
+/** The relay keeps handles and attributes. This is the protocol's limit for a handle. */
+const keptBytesMax = 260;
 
 interface Listing {
   readonly path: Buffer;
@@ -85,53 +77,49 @@ class Listings {
 export class SftpRelay {
   readonly #requests = new Packets();
   readonly #responses = new Packets();
-  /** The latest request for the attributes of each open file, by handle. */
-  readonly #stats = new Map<
-    string,
-    { readonly id: number; readonly atMs: number; attributes?: Buffer }
-  >();
   readonly #steps = new Steps();
-  readonly #ports: RelayPorts;
+  readonly #descriptors = new Descriptors();
   readonly #listings: Listings;
   readonly #files: OpenFiles;
   readonly #appends: Appends;
+  readonly #sizes: Sizes;
   #hasLsetstat = false;
 
-  constructor(ports: RelayPorts) {
-    this.#ports = ports;
+  constructor(outer: RelayPorts) {
+    const toServer = (request: Buffer) => {
+      this.#descriptors.sent(request);
+      outer.toServer(request);
+    };
+    const ports = { ...outer, toServer };
     this.#listings = new Listings(ports, this.#steps);
-    this.#files = new OpenFiles(ports, this.#steps);
+    this.#files = new OpenFiles(ports, this.#steps, this.#descriptors);
     this.#appends = new Appends(ports, this.#steps, this.#files, (it) => this.#translate(it));
+    this.#sizes = new Sizes(ports, this.#steps, this.#files, (it) => this.#appends.heldBytesOf(it));
   }
 
   fromClient(chunk: Buffer): Buffer[] {
-    return this.#requests.add(chunk).flatMap((packet) => this.#appends.request(packet));
+    const requests = this.#requests.add(chunk).flatMap((packet) => this.#appends.request(packet));
+    for (const request of requests) this.#descriptors.sent(request);
+    return requests;
   }
 
   fromServer(chunk: Buffer): Buffer[] {
     return this.#responses.add(chunk).filter((packet) => {
       const [type, id, body] = partsOf(packet);
-      if (type === types.handle && body.length > handleBytesMax)
-        throw new RangeError('an SFTP handle is too long');
+      if ((type === types.handle || type === types.attrs) && body.length > keptBytesMax)
+        throw new RangeError('an SFTP response is too long');
       if (type === types.version) this.#hasLsetstat = body.includes(lsetstat);
-      const stat = type === types.attrs && this.#stats.values().find((it) => it.id === id);
-      if (stat) stat.attributes = Buffer.from(body);
+      this.#descriptors.received(type, body);
       return this.#steps.respond(type, id, body);
     });
   }
 
   #translate(packet: Buffer): Buffer[] {
     const [type, id, body] = partsOf(packet);
-    if (type === types.read) return [packet];
-    if (type === types.lstat) return this.#files.stat(packet);
-    if (type === types.fstat && body.length <= handleBytesMax)
-      return this.#answerFromCache(id, body.toString('latin1')) ? [] : [packet];
-    // The request may change a file, or the meaning of a handle.
-    this.#stats.clear();
-    if (type === types.close && !this.#files.close(body)) {
-      this.#ports.toClient(statusOf(id, 'ok'));
-      return [];
-    }
+    if (type === types.read) return this.#sizes.read(packet);
+    if (type === types.lstat) return this.#sizes.lstat(packet);
+    if (type === types.fstat) return this.#sizes.fstat(packet);
+    this.#sizes.observe(packet);
     this.#files.observe(packet);
     if ([types.opendir, types.readdir, types.close].includes(type))
       return this.#listings.request(packet);
@@ -139,17 +127,5 @@ export class SftpRelay {
     // The kernel has already followed the links that the program wanted followed.
     const flags = body.readUInt32BE(4 + body.readUInt32BE(0));
     return [flags & ~ownerAndTimesFlags ? packet : packetOf(types.extended, id, lsetstat, body)];
-  }
-
-  #answerFromCache(id: number, handle: string): boolean {
-    const nowMs = this.#ports.clock.now();
-    const { attributes, atMs = 0 } = this.#stats.get(handle) ?? {};
-    if (attributes !== undefined && nowMs - atMs < attributesMs && this.#ports.hasRoom()) {
-      this.#ports.toClient(packetOf(types.attrs, id, attributes));
-      return true;
-    }
-    if (this.#stats.size >= handlesMax) this.#stats.clear();
-    this.#stats.set(handle, { id, atMs: nowMs });
-    return false;
   }
 }

@@ -17,7 +17,8 @@ import { shareTunnelKind, type Tunnels } from './tunnels.ts';
 /** How long a ticket is valid. The launch may first have to copy an image. */
 const ticketMs = 300_000;
 const dialMsMax = 10_000;
-const unreadBytesMax = 1 << 20;
+/** More than all the reads that sshfs can have under way. */
+const unreadBytesMax = 32 << 20;
 /** Keep-alive probes would close a tunnel in a short outage, so they begin only after this silence. */
 const silenceMsMax = 600_000;
 
@@ -86,8 +87,10 @@ export class ShareProxy {
       const relay = new SftpRelay({
         clock: this.#deps.clock,
         toServer: (request) => void (tunnel.writable && tunnel.write(request)),
-        toClient: (response) => void (client.writable && client.write(response)),
-        hasRoom: () => client.writable && client.writableLength < unreadBytesMax,
+        toClient: (response) => {
+          if (client.writableLength > unreadBytesMax) client.destroy();
+          else if (client.writable) client.write(response);
+        },
         abort: () => void tunnel.destroy(),
       });
       spliceThrough(
