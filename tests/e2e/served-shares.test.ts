@@ -13,7 +13,6 @@ import {
 } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { tunnelProtocol } from '../../src/gateway/proxy/tunnels.ts';
 import { readHead } from '../../src/lib/net/read-head.ts';
 import { descendants, readProcessTable } from '../../src/lib/system/process-table.ts';
@@ -150,10 +149,11 @@ for name, old in maps.items():
   });
 
   test('concurrent readers of a growing log get no zeros', async () => {
-    await replace({ log: '' });
-    const script = `exec <log; seq 64 | xargs -P 16 -I{} head -c 100M log 2>&1 | tr -d x | wc -c`;
-    const change = () => appendFile(lab.at('log'), 'x').then(() => sleep(20));
-    assert.equal(await runDuring(script, change), '0\n');
+    await replace({ log: '', busy: '' });
+    // Opening a replaced file keeps the threads of sshfs busy, and may be refused.
+    const script = `exec <log; seq 200 | xargs -P 16 -I{} cat busy log 2>/dev/null | tr -s x`;
+    const change = () => appendFile(lab.at('log'), 'x').then(() => replace({ busy: 'x' }));
+    assert.equal(await runDuring(script, change), 'x');
   });
 
   test('a large append stays whole, or fails if it is too large for one request', async () => {

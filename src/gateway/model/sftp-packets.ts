@@ -10,6 +10,7 @@ export const types = {
   lstat: 7,
   fstat: 8,
   setstat: 9,
+  fsetstat: 10,
   opendir: 11,
   readdir: 12,
   rename: 18,

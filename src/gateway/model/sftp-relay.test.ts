@@ -19,6 +19,7 @@ const size = (id: number, bytes: number) =>
   packetOf(types.attrs, id, withSize(Buffer.alloc(32), bytes));
 const append = (id: number, offset: number, text: string) =>
   writePacket(id, 'a', offset, Buffer.from(text));
+const read = (id: number) => packetOf(types.read, id, stringOf('a'), Buffer.alloc(8), uint32(4096));
 const target = (path: string) => packetOf(types.name, 1, uint32(1), stringOf(path));
 const lastRequest = about(types.extended, 9, 'statvfs@openssh.com');
 
@@ -54,7 +55,7 @@ test('packets are passed on whole, however the stream is split', () => {
   const stream = Buffer.concat(packets);
   for (let length = 1; length <= stream.length; length++) {
     const { request, respond } = connect();
-    request(about(types.read, 2), about(types.read, 3));
+    request(read(2), read(3));
     const passed = [];
     for (let at = 0; at < stream.length; at += length)
       passed.push(...respond(stream.subarray(at, at + length)).client);
@@ -75,8 +76,8 @@ test('the attributes of an open file are reused for a second, unless it is writt
     wait(delayMs);
     return request(about(types.fstat, 3)).client;
   };
-  assert.deepEqual(answersAfter(about(types.read, 2), 999), [size(3, 5)]);
-  assert.deepEqual(answersAfter(about(types.read, 2), 1000), []);
+  assert.deepEqual(answersAfter(read(2), 999), [size(3, 5)]);
+  assert.deepEqual(answersAfter(read(2), 1000), []);
   assert.deepEqual(answersAfter(append(2, 5, 'x'), 0), []);
   assert.deepEqual(answersAfter(about(types.close, 2), 0), []);
 });
@@ -88,6 +89,22 @@ test('readers learn a new size in turn, and never get the old one afterwards', (
   assert.deepEqual(request(about(types.fstat, 4)), { server: [], client: [] });
   assert.deepEqual(wait(10).client, [size(3, 8)]);
   assert.deepEqual(wait(10).client, [size(4, 8)]);
+});
+
+test('a new size waits for a read of the last page, and for one that may lack a thread', () => {
+  const { request, respond, wait } = connect();
+  const grow = (bytes: number, ...others: Buffer[]) => {
+    request(about(types.lstat, 2, '/share/log'), ...others);
+    return [...respond(size(2, bytes), size(2, bytes)).client, ...wait(100).client];
+  };
+  grow(5);
+  assert.deepEqual(grow(6, read(3)), []);
+  respond(about(types.data, 3));
+  assert.deepEqual(wait(20).client, [size(2, 6)]);
+  assert.deepEqual(grow(7), [size(2, 7)]);
+  assert.deepEqual(grow(8, ...Array.from({ length: 9 }, () => lastRequest)), [size(2, 7)]);
+  wait(1000);
+  assert.deepEqual(grow(8), [size(2, 8)]);
 });
 
 test('a path has the size of the version that was opened while the request was under way', () => {

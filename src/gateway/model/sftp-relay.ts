@@ -8,7 +8,15 @@
 import { Appends } from './sftp-appends.ts';
 import { Descriptors } from './sftp-descriptors.ts';
 import { OpenFiles } from './sftp-open-files.ts';
-import { Packets, packetOf, partsOf, type RelayPorts, Steps, types } from './sftp-packets.ts';
+import {
+  Packets,
+  packetOf,
+  partsOf,
+  type RelayPorts,
+  Steps,
+  threadsMax,
+  types,
+} from './sftp-packets.ts';
 import { Sizes } from './sftp-sizes.ts';
 
 const ownerAndTimesFlags = 0x2 | 0x8;
@@ -83,22 +91,36 @@ export class SftpRelay {
   readonly #files: OpenFiles;
   readonly #appends: Appends;
   readonly #sizes: Sizes;
+  readonly #clock: RelayPorts['clock'];
   #hasLsetstat = false;
+  #unanswered = 0;
+  #saturatedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(outer: RelayPorts) {
     const toServer = (request: Buffer) => {
       this.#descriptors.sent(request);
       outer.toServer(request);
     };
-    const ports = { ...outer, toServer };
+    const toClient = (response: Buffer) => {
+      this.#countResponse();
+      outer.toClient(response);
+    };
+    const ports = { ...outer, toServer, toClient };
+    this.#clock = outer.clock;
     this.#listings = new Listings(ports, this.#steps);
     this.#files = new OpenFiles(ports, this.#steps, this.#descriptors);
     this.#appends = new Appends(ports, this.#steps, this.#files, (it) => this.#translate(it));
-    this.#sizes = new Sizes(ports, this.#steps, this.#files, (it) => this.#appends.heldBytesOf(it));
+    this.#sizes = new Sizes(ports, this.#steps, this.#files, {
+      heldBytesOf: (path) => this.#appends.heldBytesOf(path),
+      saturatedAtMs: () =>
+        this.#unanswered >= threadsMax ? this.#clock.now() : this.#saturatedAtMs,
+    });
   }
 
   fromClient(chunk: Buffer): Buffer[] {
-    const requests = this.#requests.add(chunk).flatMap((packet) => this.#appends.request(packet));
+    const packets = this.#requests.add(chunk);
+    this.#unanswered += packets.length;
+    const requests = packets.flatMap((packet) => this.#appends.request(packet));
     for (const request of requests) this.#descriptors.sent(request);
     return requests;
   }
@@ -110,8 +132,14 @@ export class SftpRelay {
         throw new RangeError('an SFTP response is too long');
       if (type === types.version) this.#hasLsetstat = body.includes(lsetstat);
       this.#descriptors.received(type, body);
-      return this.#steps.respond(type, id, body);
+      const isPassed = this.#steps.respond(type, id, body);
+      if (isPassed) this.#countResponse();
+      return isPassed;
     });
+  }
+
+  #countResponse(): void {
+    if (this.#unanswered-- >= threadsMax) this.#saturatedAtMs = this.#clock.now();
   }
 
   #translate(packet: Buffer): Buffer[] {

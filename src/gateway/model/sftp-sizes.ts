@@ -10,7 +10,6 @@ import type { OpenFile, OpenFiles } from './sftp-open-files.ts';
 import {
   firstString,
   packetOf,
-  pageBytes,
   partsOf,
   type RelayPorts,
   type Steps,
@@ -29,9 +28,18 @@ const turnMs = 10;
 const idlePathsMax = 1024;
 /** Only a hostile client has this many unanswered requests. */
 const queuedMax = 1024;
+const never = Number.NEGATIVE_INFINITY;
+
+interface MountState {
+  /** How much of an acknowledged append the server has not been sent. */
+  heldBytesOf(path: string): number;
+  /** When sshfs last had no free thread. */
+  saturatedAtMs(): number;
+}
 
 interface PathState {
-  /** What the kernel has, or will have after the queued responses. */
+  readonly path: string;
+  /** The latest size that the kernel was given. */
   sizeBytes?: number;
   cached?: {
     readonly file: OpenFile;
@@ -39,10 +47,14 @@ interface PathState {
     readonly atMs: number;
     readonly generation: number;
   };
-  readonly queue: Buffer[];
+  readonly queue: { readonly id: number; readonly attributes: Buffer }[];
   /** How many further responses are sent one at a time. */
   turns: number;
+  cancelTurn?: () => void;
+  lastPageReads: number;
   respondedAtMs: number;
+  /** The latest turn in which another node's change of the size may have taken effect. */
+  changedAtMs: number;
 }
 
 export class Sizes {
@@ -50,42 +62,49 @@ export class Sizes {
   readonly #ports: RelayPorts;
   readonly #steps: Steps;
   readonly #files: OpenFiles;
-  readonly #heldBytesOf: (path: string) => number;
+  readonly #mount: MountState;
   /** Counts the requests that may have changed a file. */
   #generation = 0;
   #addedPaths = 0;
 
-  /** @param heldBytesOf Returns how much of an acknowledged append the server has not been sent. */
-  constructor(
-    ports: RelayPorts,
-    steps: Steps,
-    files: OpenFiles,
-    heldBytesOf: (path: string) => number,
-  ) {
+  constructor(ports: RelayPorts, steps: Steps, files: OpenFiles, mount: MountState) {
     this.#ports = ports;
     this.#steps = steps;
     this.#files = files;
-    this.#heldBytesOf = heldBytesOf;
+    this.#mount = mount;
   }
 
-  /** Follows a request that may change a file. */
+  /** Follows a request that may change a file, before `OpenFiles` does. */
   observe(packet: Buffer): void {
     this.#generation++;
     const [type, , body] = partsOf(packet);
-    if (type !== types.write) return;
-    const { handle, offset, data } = writeOf(body);
-    const state = this.#byPath.get(this.#files.get(handle)?.path ?? '');
-    if (state?.sizeBytes !== undefined)
+    if (![types.write, types.setstat, types.fsetstat, types.close].includes(type)) return;
+    const [name] = firstString(body);
+    const file = this.#files.get(name);
+    const state = this.#stateOf(file?.path ?? name);
+    if (type === types.close) {
+      if (this.#files.readersOf(state.path).some((it) => it !== file)) return;
+      // The next reader may open another version.
+      state.turns = 0;
+      for (const { id, attributes } of state.queue.splice(0)) this.#send(state, id, attributes);
+    } else if (type === types.write && state.sizeBytes !== undefined) {
+      const { offset, data } = writeOf(body);
       state.sizeBytes = Math.max(state.sizeBytes, offset + data.length);
+    }
+    state.changedAtMs = never;
   }
 
-  /** A process that gets the last page needs a turn to copy it. */
+  /** A process that reads the last page keeps it locked, and then needs a turn to copy it. */
   read(packet: Buffer): Buffer[] {
     const [, id, body] = partsOf(packet);
-    const file = this.#files.get(firstString(body)[0]);
-    this.#steps.expect(id, (type, data) => {
-      if (file && (type !== types.data || data.readUInt32BE(0) % pageBytes > 0))
-        this.#stateOf(file.path).respondedAtMs = this.#ports.clock.now();
+    const [handle, range] = firstString(body);
+    const state = this.#stateOf(this.#files.get(handle)?.path ?? '');
+    if (Number(range.readBigUInt64BE(0)) + range.readUInt32BE(8) <= (state.sizeBytes ?? 0))
+      return [packet];
+    state.lastPageReads++;
+    this.#steps.expect(id, () => {
+      state.lastPageReads--;
+      state.respondedAtMs = this.#ports.clock.now();
       return true;
     });
     return [packet];
@@ -100,7 +119,7 @@ export class Sizes {
       cached?.generation === this.#generation &&
       this.#files.readersOf(file.path).includes(cached.file) &&
       this.#ports.clock.now() - cached.atMs < cacheMs &&
-      this.#heldBytesOf(file.path) === 0;
+      this.#mount.heldBytesOf(file.path) === 0;
     const respond = (attributes: Buffer) => this.#respond(id, file.path, attributes);
     if (!isFresh) return [this.#examine(id, file, respond)];
     respond(cached.attributes);
@@ -110,7 +129,7 @@ export class Sizes {
   lstat(packet: Buffer): Buffer[] {
     const [, id, body] = partsOf(packet);
     const [path] = firstString(body);
-    const heldBytes = this.#heldBytesOf(path);
+    const heldBytes = this.#mount.heldBytesOf(path);
     let known: { readonly reader: OpenFile; readonly sizeBytes: number } | undefined;
     // Files are opened and closed while a request is under way.
     const respond = (attributes: Buffer) => {
@@ -145,7 +164,7 @@ export class Sizes {
     passesErrors = true,
   ): Buffer {
     const [generation, atMs] = [this.#generation, this.#ports.clock.now()];
-    const heldBytes = this.#heldBytesOf(file.path);
+    const heldBytes = this.#mount.heldBytesOf(file.path);
     this.#steps.expect(id, (type, body) => {
       if (type !== types.attrs) return passesErrors;
       const attributes = withSize(body, sizeOf(body) + heldBytes);
@@ -158,33 +177,53 @@ export class Sizes {
 
   #respond(id: number, path: string, attributes: Buffer): void {
     const state = this.#stateOf(path);
-    const sizeBytes = sizeOf(attributes);
-    if (sizeBytes !== (state.sizeBytes ?? sizeBytes)) {
+    if (state.queue.push({ id, attributes }) > queuedMax) this.#ports.abort();
+    else this.#drain(state);
+  }
+
+  #drain(state: PathState): void {
+    const { clock } = this.#ports;
+    state.cancelTurn?.();
+    for (let [next] = state.queue; next; [next] = state.queue) {
+      const sizeBytes = this.#sizeToSend(state, sizeOf(next.attributes));
+      const isChange = sizeBytes !== (state.sizeBytes ?? sizeBytes);
+      const readers = isChange ? this.#files.readersOf(state.path).length : 0;
       // The kernel ignores a response if it has applied another since the request, so every process may need
       // a turn before the size takes effect.
-      const readers = this.#files.readersOf(path).length;
-      if (readers > 0) state.turns = readers + 2 * (state.queue.length + 1);
+      if (readers > 0) state.turns = 2 * (readers + state.queue.length);
+      if (state.turns > 0) {
+        const waitMs =
+          state.lastPageReads > 0 ? turnMs : state.respondedAtMs + turnMs - clock.now();
+        if (waitMs > 0) {
+          state.cancelTurn = clock.after(waitMs, () => this.#drain(state));
+          return;
+        }
+        state.turns--;
+        if (readers > 0 || clock.now() - state.changedAtMs < cacheMs)
+          state.changedAtMs = clock.now();
+      }
+      state.queue.shift();
+      this.#send(state, next.id, withSize(next.attributes, sizeBytes));
     }
-    state.sizeBytes = sizeBytes;
-    const response = packetOf(types.attrs, id, attributes);
-    if (state.turns === 0) this.#send(state, response);
-    else if (state.queue.push(response) === 1) this.#takeTurn(state);
-    else if (state.queue.length > queuedMax) this.#ports.abort();
   }
 
-  #takeTurn(state: PathState): void {
-    const { clock } = this.#ports;
-    const waitMs = () => state.respondedAtMs + turnMs - clock.now();
-    if (waitMs() <= 0) {
-      const count = --state.turns > 0 ? 1 : state.queue.length;
-      for (const response of state.queue.splice(0, count)) this.#send(state, response);
-    }
-    if (state.queue.length > 0) clock.after(Math.max(1, waitMs()), () => this.#takeTurn(state));
+  /**
+   * Postpones growth while a READ may be waiting for a thread of sshfs. The previous change then waits for
+   * that page, and will clear everything in it beyond its own size.
+   */
+  #sizeToSend({ path, sizeBytes, changedAtMs }: PathState, actualBytes: number): number {
+    const nowMs = this.#ports.clock.now();
+    const isPostponed =
+      nowMs - changedAtMs < cacheMs &&
+      nowMs - this.#mount.saturatedAtMs() < 2 * turnMs &&
+      this.#mount.heldBytesOf(path) === 0;
+    return isPostponed ? Math.min(sizeBytes ?? actualBytes, actualBytes) : actualBytes;
   }
 
-  #send(state: PathState, response: Buffer): void {
+  #send(state: PathState, id: number, attributes: Buffer): void {
+    state.sizeBytes = sizeOf(attributes);
     state.respondedAtMs = this.#ports.clock.now();
-    this.#ports.toClient(response);
+    this.#ports.toClient(packetOf(types.attrs, id, attributes));
   }
 
   #stateOf(path: string): PathState {
@@ -193,7 +232,14 @@ export class Sizes {
     if (++this.#addedPaths % idlePathsMax === 0)
       for (const [other, { queue }] of this.#byPath)
         if (queue.length + this.#files.readersOf(other).length === 0) this.#byPath.delete(other);
-    const state = { queue: [], turns: 0, respondedAtMs: Number.NEGATIVE_INFINITY };
+    const state = {
+      path,
+      queue: [],
+      turns: 0,
+      lastPageReads: 0,
+      respondedAtMs: never,
+      changedAtMs: never,
+    };
     this.#byPath.set(path, state);
     return state;
   }
