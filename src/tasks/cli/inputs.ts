@@ -67,22 +67,28 @@ export async function collectInputs(
 /** The fields of a spec or of a job array's item. Empty lists are omitted. */
 type SentInputs = { inputs?: TreeEntry[]; input_directories?: InputDirectory[] };
 
-/** The entries that one request can list, at a generous 256 bytes each. */
-const listedPerRequestMax = taskLimits.requestBytesMax / 256;
+/** The part of a spec or request that listed inputs may fill. The other fields need the rest. */
+const listedFraction = 0.75;
+/** The JSON of a listed entry without its path: field names, hash, size, mode and time. */
+const entryBytes = 160;
 
 /**
  * Uploads the named files for each task of one request. The largest directories go as archives, until the
  * rest can be listed.
- * @param commonCount The number of inputs that each task lists already.
+ * @param common The inputs that each task lists already.
  */
 export async function sendInputs(
   cli: Cli,
   flagsOfTasks: readonly (readonly string[])[],
-  commonCount = 0,
+  common: readonly TreeEntry[] = [],
 ): Promise<readonly SentInputs[]> {
   const archived = new Map<string, InputDirectory>();
   const tasks: { listed: readonly Input[]; directories: InputDirectory[] }[] = [];
-  let requestRoom = listedPerRequestMax;
+  const bytesMax = Math.min(
+    listedFraction * taskLimits.specBytesMax - Buffer.byteLength(JSON.stringify(common)),
+    // Equal parts keep the first tasks from using the space that the later ones need.
+    (listedFraction * taskLimits.requestBytesMax) / flagsOfTasks.length,
+  );
   for (const flags of flagsOfTasks) {
     const scannedAtMs = Date.now();
     const skipped: string[] = [];
@@ -90,12 +96,8 @@ export async function sendInputs(
     const sources = await findSources(cli, unsent, (path) => skipped.push(path));
     if (skipped.length > 0)
       await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
-    const packed = tooLargeToList(
-      sources,
-      Math.min(requestRoom, taskLimits.filesPerTaskMax - commonCount),
-    );
+    const packed = tooLargeToList(sources, taskLimits.filesPerTaskMax - common.length, bytesMax);
     const listed = await listInputs(sources.filter((source) => !packed.includes(source)));
-    requestRoom -= listed.length;
     for (const { flag, path, directory } of packed)
       if (directory)
         archived.set(flag, { path, ...(await uploadDirectory(cli, directory, scannedAtMs)) });
@@ -113,12 +115,29 @@ export async function sendInputs(
   }));
 }
 
-function tooLargeToList(sources: readonly Source[], entriesMax: number): readonly Source[] {
+function tooLargeToList(
+  sources: readonly Source[],
+  entriesMax: number,
+  bytesMax: number,
+): readonly Source[] {
   const sizeOf = ({ directory }: Source) => 1 + (directory?.entries.length ?? 0);
-  let count = 0;
+  let [count, bytes] = [0, 0];
   return sources
     .toSorted((a, b) => sizeOf(a) - sizeOf(b))
-    .filter((source) => (count += sizeOf(source)) > entriesMax && sizeOf(source) > 1);
+    .filter((source) => {
+      count += sizeOf(source);
+      bytes += listedBytesOf(source);
+      return (count > entriesMax || bytes > bytesMax) && sizeOf(source) > 1;
+    });
+}
+
+/** Estimates the size of a source's entries in a request. Scanned names have one character per byte. */
+function listedBytesOf(source: Source): number {
+  const baseBytes = entryBytes + Buffer.byteLength(source.path);
+  return (source.directory?.entries ?? []).reduce(
+    (sum, { path, link = '' }) => sum + baseBytes + path.length + link.length,
+    baseBytes,
+  );
 }
 
 async function uploadDirectory(cli: Cli, directory: ScannedDirectory, scannedAtMs: number) {

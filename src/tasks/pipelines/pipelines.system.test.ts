@@ -204,6 +204,18 @@ test('each item of a map can have a directory that is too large to list', async 
   assert.equal(stdout, items.map((name) => `${name} ${counts[name] + shared}\n`).join(''));
 });
 
+test('directories arrive although their paths exceed the size of a spec or of a request', async () => {
+  const parents = `${'é'.repeat(120)}/`.repeat(3);
+  const withFiles = (length: number) =>
+    project(Object.fromEntries(Array.from({ length }, (_, at) => [`d/${parents}${at}`, ''])));
+  assert.equal(await run('--input d', 'find d -type f | wc -l', withFiles(900)), '900');
+
+  const length = Math.ceil(taskLimits.requestBytesMax / 400 / Buffer.byteLength(parents));
+  const items = Array.from({ length }, (_, at) => `item${at}`);
+  const args = ['map', '--input', 'd:{}', 'find {} -type f | wc -l', ':::', ...items];
+  assert.equal((await succeed(withFiles(400), ...args)).stdout, '400\n'.repeat(length));
+});
+
 test('the archives of every item must have been uploaded', async (t) => {
   const client = await connect({ socketPath: join(node.home, 'muster.sock') });
   t.after(() => client.close());

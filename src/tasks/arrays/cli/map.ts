@@ -77,7 +77,7 @@ export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promi
     false,
   );
   const flags = perItem.length === 0 ? [] : elements.map((one) => inputFlagsOf(perItem, one));
-  const files = await sendInputs(cli, flags, spec.inputs?.length);
+  const files = await sendInputs(cli, flags, spec.inputs);
   const items = rows.map((row, at) => ({ values: [...row], ...files[at] }));
   // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
   const outputs = output.length > 0 && { outputs: [...output] };
