@@ -17,6 +17,10 @@ from ._sync import Entry, upload_archives
 _FILES_MAX = 1000
 #: ``syncEntriesMax`` in the same table.
 _ENTRIES_MAX = 1_000_000
+#: Three quarters of ``specBytesMax``. The other fields of a task need the rest.
+_LISTED_BYTES_MAX = 384 << 10
+#: The JSON of a listed entry without its path: field names, hash, size, mode and time.
+_ENTRY_BYTES = 160
 #: The hash and size of a directory or link.
 _NO_CONTENT = {"sha256": hashlib.sha256().hexdigest(), "size_bytes": 0}
 
@@ -25,11 +29,13 @@ def upload(api: Api, inputs: Any) -> tuple[list[dict[str, Any]], list[dict[str, 
     """Sends what the cluster does not have yet, and returns the ``inputs`` and ``input_directories`` of a task."""
     sources = _scan(inputs)
     count = sum(len(entries) for _, entries in sources)
+    size = sum(_listed_bytes(*source) for source in sources)
     packed = set()
-    for at, (_, entries) in sorted(enumerate(sources), key=lambda each: -len(each[1][1])):
-        if count > _FILES_MAX and len(entries) > 1:
+    for at, (top, entries) in sorted(enumerate(sources), key=lambda each: -len(each[1][1])):
+        if (count > _FILES_MAX or size > _LISTED_BYTES_MAX) and len(entries) > 1:
             packed.add(at)
             count -= len(entries)
+            size -= _listed_bytes(top, entries)
     if max(count, len(packed)) > _FILES_MAX:
         suggestion = "pass the directory that contains them"
         raise MusterError("INVALID_ARGUMENT", f"there are more than {_FILES_MAX} inputs", None, suggestion)
@@ -40,6 +46,10 @@ def upload(api: Api, inputs: Any) -> tuple[list[dict[str, Any]], list[dict[str, 
         else:
             listed += [{"path": escape(str(top / it.header.name)), **_listed(api, it)} for it in entries]
     return listed, directories
+
+
+def _listed_bytes(top: PurePosixPath, entries: list[Entry]) -> int:
+    return sum(_ENTRY_BYTES + len(os.fsencode(f"{top}/{it.header.name}{it.header.linkname}")) for it in entries)
 
 
 def _scan(inputs: Any) -> list[tuple[PurePosixPath, list[Entry]]]:
@@ -76,7 +86,7 @@ def _entries_in(local: Path, name: PurePosixPath) -> Iterator[Entry]:
     """Yields parents first. A link stays a link if its target is inside the input, whose own name is ``.``."""
     header = tarfile.TarInfo(str(name))
     if name.parts and local.is_symlink():
-        target = os.readlink(local)
+        target = _target_of(local, name)
         if link_destination(header.name, target) is not None:
             header.type, header.linkname = tarfile.SYMTYPE, target
             yield Entry(local, local.lstat(), header)
@@ -95,6 +105,15 @@ def _entries_in(local: Path, name: PurePosixPath) -> Iterator[Entry]:
     if header.isdir():
         for child in sorted(os.listdir(local)):
             yield from _entries_in(local / child, name / child)
+
+
+def _target_of(link: Path, name: PurePosixPath) -> str:
+    """Removes a final slash, and makes an absolute target inside the input relative, as the CLI does."""
+    target = os.readlink(link).rstrip("/") or "/"
+    top = link.parents[len(name.parts) - 1].resolve()
+    if Path(target).is_relative_to(top) and ".." not in Path(target).parts:
+        return Path(os.path.relpath(target, top / name.parent)).as_posix()
+    return target
 
 
 def _listed(api: Api, entry: Entry) -> dict[str, Any]:

@@ -64,6 +64,21 @@ class Tasks(unittest.TestCase):
             muster.MusterError, "more than 1000 inputs", cluster.tasks.submit, ["true"], inputs=Path("set/pad").iterdir()
         )
 
+    def test_inner_links_may_be_absolute_or_end_with_a_slash(self):
+        os.makedirs("runs/first")
+        os.symlink("first/", "runs/latest")
+        os.symlink(os.path.realpath("runs/first"), "runs/best")
+        task = cluster.tasks.submit(["readlink", "runs/latest", "runs/best"], inputs=["runs"])
+        self.assertEqual((task.wait(), task.stdout()), (0, b"first\nfirst\n"))
+
+    def test_a_directory_arrives_although_its_paths_exceed_the_size_of_a_spec(self):
+        parent = Path("long", *["é" * 120] * 3)
+        parent.mkdir(parents=True)
+        for number in range(900):
+            (parent / str(number)).touch()
+        task = cluster.tasks.submit(["sh", "-c", "find long -type f | wc -l"], inputs=["long"])
+        self.assertEqual((task.wait(), task.stdout()), (0, b"900\n"))
+
     def test_many_outputs_are_unpacked(self):
         task = cluster.tasks.submit(["sh", "-c", "mkdir o; for i in $(seq 2600); do echo $i >o/$i; done"], outputs=["o/*"])
         self.assertEqual(len(task.download("many")), 2600)
