@@ -255,7 +255,7 @@ export async function stageSharedPath(
   });
   if (mapped !== undefined) return { source: mapped, isFile };
   // bindfs would take a replaced file for the same one.
-  if (owner.uid !== 0) return { source: stage.add(staged), isFile, owner };
+  if (owner.uid !== 0) return { source: stage.addLastFor(staged, owner.uid), isFile, owner };
   throw new MusterError(
     'UNSATISFIABLE',
     `cannot serve ${options.share}, which belongs to root and has no ID-mapped mounts: give it another owner, or share it without --write`,

@@ -96,6 +96,13 @@ export class MountStage {
     return this.#attach(mount.fd);
   }
 
+  /** Like `add`, but then gives the stage to a user, who could tamper with any later entry. */
+  addLastFor(source: StagedSource, uid: number): string {
+    const path = this.add(source);
+    fs.chownSync(this.#path, uid, 0);
+    return path;
+  }
+
   /**
    * Returns the path of a directory whose bind mounts, in any namespace, show what `propagate` mounts on it.
    * The directory itself is private, so that a task cannot mistake it for that mount.
@@ -167,7 +174,13 @@ export class MountStage {
             ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
           ]
         : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
-    const options = ['--multithreaded', '--enable-lock-forwarding', '-o', 'nosuid,nodev'];
+    // A size that is cached by path would cut short the reads of a file that the host replaces.
+    const options = [
+      '--multithreaded',
+      '--enable-lock-forwarding',
+      '-o',
+      'nosuid,nodev,attr_timeout=0',
+    ];
     const failure = await run([...command, ...options, source, target]);
     // bindfs keeps the source as its working directory.
     detachMount(source);

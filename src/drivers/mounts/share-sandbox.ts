@@ -24,8 +24,8 @@ const acceptMsMax = 10_000;
 const acceptPollMs = 5;
 
 /** The arguments of setpriv(1) that drop root. */
-export const asShareUser = (gid: number = serviceUids.shares) => [
-  `--reuid=${serviceUids.shares}`,
+export const asShareUser = (gid: number = serviceUids.shares, uid: number = serviceUids.shares) => [
+  `--reuid=${uid}`,
   `--regid=${gid}`,
   '--clear-groups',
   '--',
@@ -55,7 +55,7 @@ export async function acceptGateway(socket: string): Promise<Descriptor> {
  * Starts a sandbox that outlives this process, and leads its own process group.
  * @param args The mounts and the command, for bubblewrap.
  * @param descriptors The command receives these as 5 and so on. `tunnel` is its stdin and stdout.
- * @param user Replaces the user for shares, but keeps its access to the stage.
+ * @param user Replaces the user for shares.
  */
 export async function startShareSandbox(
   args: readonly string[],
@@ -68,14 +68,15 @@ export async function startShareSandbox(
   const bootId = await readBootId();
   const sandbox =
     'bwrap --unshare-all --cap-drop ALL --seccomp 3 --file 4 /etc/passwd --dev-bind /dev/null /dev/null';
-  const asUser = user
-    ? [`--reuid=${user.uid}`, `--regid=${user.gid}`, `--groups=${serviceUids.shares}`, '--']
-    : asShareUser();
-  const child = startProgram('setpriv', [...asUser, ...sandbox.split(' '), ...args], {
-    cwd: '/',
-    detached: true,
-    stdio: [tunnel.fd, tunnel.fd, 'pipe', 'pipe', 'pipe', ...descriptors],
-  });
+  const child = startProgram(
+    'setpriv',
+    [...asShareUser(user?.gid, user?.uid), ...sandbox.split(' '), ...args],
+    {
+      cwd: '/',
+      detached: true,
+      stdio: [tunnel.fd, tunnel.fd, 'pipe', 'pipe', 'pipe', ...descriptors],
+    },
+  );
   const contents = [
     seccompFilter(process.arch, release(), { forbidSetuid: true }),
     `share:x:${serviceUids.shares}:${serviceUids.shares}::/:\n`,
