@@ -78,6 +78,13 @@ describe('served shares', { skip: skipReason }, () => {
     await untilUnmounted();
   });
 
+  test('a hard link is refused, because cp would take it for another file and empty it', async () => {
+    assert.equal(
+      await run('lab:/lab:rw', 'cd /lab; echo data >c; ln c e || true; cp c e; cat c'),
+      'data\n',
+    );
+  });
+
   test('cp -a and tar -x set the time of a symbolic link, and not of its target', async () => {
     const script = `mkdir d /lab/tar; touch -d @1000 d/file; ln -s file d/link; ln -s missing d/dangling
       touch -h -d @2000 d/link; cp -a d /lab/cp; tar -cC d . | tar -xC /lab/tar`;
@@ -156,17 +163,56 @@ for name, old in maps.items():
     assert.equal(await runDuring(script, change), 'x');
   });
 
-  test('a large append stays whole, or fails if it is too large for one request', async () => {
+  test('a large append stays whole, or fails the task if it is too large for one request', async () => {
     const program = `fd = os.open("records", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 for _ in range(20): os.write(fd, b"a" * 250001)
 try:
   while True: os.write(fd, b"b" * 1000001)
-except OSError as error: print(error.strerror)`;
+except OSError: pass`;
     await run('lab:/lab:rw', 'touch /lab/records');
     const change = () => appendFile(lab.at('records'), '\n');
-    assert.equal(await runDuring(python(program), change), 'Input/output error\n');
+    await assert.rejects(runDuring(python(program), change), /give each task its own file/);
     const runs = (await readFile(lab.at('records'), 'latin1')).match(/a+/g) ?? [];
     assert.deepEqual(new Set(runs.map(({ length }) => length % 250_001)), new Set([0]));
+  });
+
+  test('tasks append blocks of 64 KiB and 128 KiB to one file', async () => {
+    const script = `for it in /a:64k /b:128k; do dd if=/dev/zero bs=\${it#*:} count=50 >>\${it%:*}/blocks & done; wait`;
+    await run('lab:/a:rw', script, '--mount', 'lab:/b:rw');
+    assert.equal((await stat(lab.at('blocks'))).size, 50 * 192 * 1024);
+  });
+
+  test('an open file shows a second write within one second', async () => {
+    const program = `writer, reader = os.open("/a/flag", os.O_WRONLY | os.O_CREAT), os.open("/b/flag", 0)
+os.pwrite(writer, b"0", 0); os.pread(reader, 1, 0); os.pwrite(writer, b"1", 0)
+time.sleep(1.1); print(os.pread(reader, 1, 0))`;
+    assert.equal(await run('lab:/a:rw', python(program), '--mount', 'lab:/b'), "b'1'\n");
+  });
+
+  test('a task fails if an append that has returned finds the disk full', async (t) => {
+    const path = await bed.sharedDirectory('small');
+    await lab.nas.machine.expect(
+      'mount',
+      '-t',
+      'tmpfs',
+      '-o',
+      `size=4k,mode=700,uid=${shareOwner}`,
+      'small',
+      path,
+    );
+    t.after(() => lab.nas.machine.expect('umount', '-l', path));
+    await lab.nas.expect(
+      'shares',
+      'create',
+      path,
+      '--as',
+      'small',
+      '--serve',
+      '--write',
+      '--no-locks',
+    );
+    const script = 'echo >/s/other; truncate -s 4095 /s/log; echo >>/s/log';
+    assert.match(await refusal('small:/s:rw', script), /check the free space/);
   });
 
   test('a file system without ID-mapped mounts is served as its owner, unless that is root', async () => {
@@ -188,6 +234,13 @@ except OSError as error: print(error.strerror)`;
     const script =
       'echo old >/a/f; test -O /a/f; exec </a/f; cat /a/f; echo >/b/g; mv /b/g /b/f; cat';
     assert.equal(await run('ram:/a:rw', script, '--mount', 'ram:/b:rw'), 'old\nold\n');
+    const local =
+      'echo old >/a/f; exec </a/f; echo >/b/g; mv /b/g /b/f; sleep 1.1; test -e /a/f; cat';
+    const mounts = ['--mount', 'ram:/a:rw', '--mount', 'ram:/b:rw'];
+    assert.equal(
+      await lab.nas.expect('run', '--on', 'nas', ...mounts, '--', 'sh', '-ec', local),
+      'old\n',
+    );
     assert.equal(await onNas('stat -c %u "$0/f"; umount -l "$0"'), `${shareOwner}\n`);
   });
 

@@ -130,3 +130,5 @@ export function missingShare(shares: Shares, { source, writable, project }: Moun
 
 /** Where the sandbox of an SFTP server has the served path, and the server's /proc/self/fd. */
 export const [exportPath, descriptorsPath] = ['/share', '/fd'];
+/** The largest WRITE of sshfs: a prime below its limit of 64 KiB, so that few programs write a multiple. */
+export const sftpWriteBytesMax = 65_521;

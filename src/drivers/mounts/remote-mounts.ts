@@ -7,7 +7,7 @@
  */
 import { openSync } from 'node:fs';
 import { join } from 'node:path';
-import { exportPath } from '../../domain/nodes/shares.ts';
+import { exportPath, sftpWriteBytesMax } from '../../domain/nodes/shares.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { descriptor, mountFuse } from '../../lib/linux/mount-api.ts';
@@ -19,7 +19,7 @@ import {
   readBootId,
   sendSignal,
 } from '../../lib/system/process-table.ts';
-import { findProgram, runProgram } from '../../lib/system/programs.ts';
+import { describeFailure, findProgram, runProgram } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { withOverrides } from '../override.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverExit, Launch } from '../ports.ts';
@@ -51,14 +51,22 @@ interface Mounted {
   readonly sandbox: ProcessIdentity;
 }
 
+/** Why a result is void. An interrupted attempt runs again without using a retry. */
+type Failure = Required<Pick<DriverExit, 'reason' | 'interrupted'>>;
+
 interface MountRecord {
   readonly mounts: readonly Mounted[];
-  /** Set when the mounts have ended: why the attempt is lost, or null. */
-  readonly failure?: string | null;
+  /** Set when the mounts have ended. */
+  readonly verdict?: Failure | null;
 }
 
 const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
-const failureOf = ({ title }: Mounted) => `the connection to ${title} was lost`;
+const lost = (reason: string): Failure => ({ reason, interrupted: true });
+/** The errors of statfs(2) by which the gateway reports a damaged file. See sftp-appends.ts. */
+const appendFaults = [
+  [/Bad message/, 'could not be written: check the free space on the serving node'],
+  [/not supported/i, 'may be mixed with that of another writer: give each task its own file'],
+] as const;
 
 export function remoteMountsOf({ mounts = {}, mountOptions = {} }: Launch) {
   return Object.keys(mounts).flatMap((target) => {
@@ -82,9 +90,11 @@ export async function mountRemoteShares(launch: Launch, id: number, pid?: number
     const options = [
       ...[help.includes('-o passive') ? 'passive' : 'slave', 'no_check_root', 'idmap=user'],
       // A size that is cached by path would cut short the reads of a file that another node replaces.
-      ...[requestSize, 'max_write=65536', 'dir_cache=no', 'attr_timeout=0'],
+      ...[requestSize, `max_write=${sftpWriteBytesMax}`, 'dir_cache=no', 'attr_timeout=0'],
       // Without `sshfs_sync`, only close(2) reports a failed write, and many programs ignore its result.
       'sshfs_sync',
+      // Two links would have different inode numbers, so `cp` would empty the file and `git clone` fail.
+      'disable_hardlink',
       // Lets the gateway recognise rewinddir(3).
       'sync_readdir',
       // Links resolve in the attempt's sandbox. A virtual environment needs absolute ones.
@@ -118,7 +128,7 @@ export async function mountRemoteShares(launch: Launch, id: number, pid?: number
     const mounted = { title, path, gid: id, sandbox };
     mounts.push(mounted);
     await saveRecord(launch.directory, { mounts });
-    if (!(await responds(mounted, connectMsMax))) {
+    if (await probe(mounted, connectMsMax)) {
       throw new MusterError('UNAVAILABLE', `cannot mount ${title}`, {
         details:
           errors() ||
@@ -131,11 +141,19 @@ export async function mountRemoteShares(launch: Launch, id: number, pid?: number
   return binds;
 }
 
-/** Sends a request that no cache can answer. During an outage, it waits like any other. */
-function responds({ path, gid }: Mounted, timeoutMs: number | null = null): Promise<boolean> {
-  return succeeds(
-    runProgram('setpriv', [...asShareUser(gid), 'stat', '-f', path], { cwd: '/', timeoutMs }),
-  );
+/** Sends a request that no cache can answer. During an outage, it waits like any other. Never rejects. */
+async function probe(
+  { title, path, gid }: Mounted,
+  timeoutMs: number | null = null,
+): Promise<Failure | null> {
+  try {
+    await runProgram('setpriv', [...asShareUser(gid), 'stat', '-f', path], { cwd: '/', timeoutMs });
+    return null;
+  } catch (error) {
+    const fault = appendFaults.find(([text]) => text.test(describeFailure(error)));
+    if (fault === undefined) return lost(`the connection to ${title} was lost`);
+    return { reason: `an append to ${title} ${fault[1]}`, interrupted: false };
+  }
 }
 
 async function saveRecord(directory: string, record: MountRecord): Promise<void> {
@@ -149,7 +167,7 @@ async function readRecord(directory: string): Promise<MountRecord | undefined> {
   if (!file) return undefined;
   // Only root can write this file.
   if (String(file.bytes).endsWith('}')) return JSON.parse(String(file.bytes)) as MountRecord;
-  return { mounts: [], failure: 'the node lost power while it had mounted a share' };
+  return { mounts: [], verdict: lost('the node lost power while it had mounted a share') };
 }
 
 /** Kills sshfs, which fails all requests to its mount. */
@@ -161,14 +179,14 @@ async function unmount(directory: string): Promise<void> {
 }
 
 /** Ends the mounts of a command that has exited. Resolves with the reason if its result is void. */
-async function settle(directory: string): Promise<string | null> {
+async function settle(directory: string): Promise<Failure | null> {
   try {
-    const { mounts = [], failure: known } = (await readRecord(directory)) ?? {};
+    const { mounts = [], verdict: known } = (await readRecord(directory)) ?? {};
     if (known !== undefined) return known;
-    let failure: string | null = null;
-    for (const mount of mounts) failure ??= (await responds(mount)) ? null : failureOf(mount);
+    let failure: Failure | null = null;
+    for (const mount of mounts) failure ??= await probe(mount);
     // A daemon that restarts before the result is acknowledged gets the exit again.
-    await succeeds(saveRecord(directory, { mounts, failure }));
+    await succeeds(saveRecord(directory, { mounts, verdict: failure }));
     return failure;
   } finally {
     await unmount(directory);
@@ -210,7 +228,7 @@ export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock
     const bootId = await readBootId();
     const sendHeartbeats = async (mount: Mounted) => {
       await pause(clock, heartbeatMs, ended);
-      if (!ended.aborted) void responds(mount).then(() => sendHeartbeats(mount));
+      if (!ended.aborted) void probe(mount).then(() => sendHeartbeats(mount));
     };
     for (const mount of mounts) void sendHeartbeats(mount);
     while (!ended.aborted) {
@@ -226,12 +244,12 @@ export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock
     directory: string,
     exit: DriverExit,
   ): Promise<DriverExit> {
-    const reason = await settle(directory).catch(
-      (error: unknown) => `cannot check a mounted share: ${String(error)}`,
+    const failure = await settle(directory).catch((error: unknown) =>
+      lost(`cannot check a mounted share: ${String(error)}`),
     );
     attempts.get(nameOf(key))?.ended.abort();
     attempts.delete(nameOf(key));
-    return reason === null ? exit : { ...exit, exitCode: null, interrupted: true, reason };
+    return failure === null ? exit : { ...exit, exitCode: null, ...failure };
   }
 
   const overrides: Pick<Driver, 'start' | 'stop' | 'launch' | 'adopt' | 'signal'> = {

@@ -6,6 +6,7 @@
  * delay wait behind it, including the attempt's last request. If a part must be sent alone, the file's size
  * shows whether the next one has followed it directly.
  */
+import { sftpWriteBytesMax } from '../../domain/nodes/shares.ts';
 import type { OpenFile, OpenFiles } from './sftp-open-files.ts';
 import {
   firstString,
@@ -26,8 +27,10 @@ import {
 } from './sftp-packets.ts';
 
 const holdMsMax = 2000;
-/** The largest WRITE of sshfs. */
-const partBytesMax = 64 * 1024;
+/** How long other requests wait behind a held part. */
+const waitMsMax = 250;
+/** The largest write that libfuse accepts from the kernel. */
+const requestBytesMax = 1 << 20;
 /** OpenSSH's limit for the data of a WRITE. */
 const joinedBytesMax = 255 * 1024;
 /** After this many writes of one length, another is probably a whole record, even if it ends a page. */
@@ -38,14 +41,15 @@ interface Part {
   readonly id: number;
   readonly file: OpenFile;
   readonly offset: number;
+  /** Where the kernel's request began, which sshfs may have split. */
+  readonly requestOffset: number;
   readonly data: Buffer;
 }
 
 interface Held extends Part {
-  /** Whether the part is common enough as a whole write that other requests must not wait for a successor. */
-  readonly yields: boolean;
+  /** Whether the part has the length of the file's records. Other requests then do not wait for it. */
+  readonly isRecord: boolean;
   readonly waiting: Buffer[];
-  readonly cancel: () => void;
 }
 
 /** An append of which the server has the first parts. */
@@ -60,6 +64,7 @@ interface Writer {
   /** The length of the latest WRITE, and how many directly before it had the same. */
   lengthBytes: number;
   repeats: number;
+  requestOffset: number;
   unfinished?: Unfinished | undefined;
   /** The status after a part was lost or separated. A program must not succeed in writing the rest. */
   failure?: Buffer;
@@ -68,9 +73,14 @@ interface Writer {
 /** Returns the packets that the server gets for a request. */
 type Next = (packet: Buffer) => Buffer[];
 
-const mayContinue = ({ offset, data }: Part) =>
-  data.length === partBytesMax ||
-  (offset % pageBytes > 0 && (offset + data.length) % pageBytes === 0);
+function mayContinue({ offset, requestOffset, data }: Part): boolean {
+  const end = offset + data.length;
+  if (data.length === sftpWriteBytesMax) return true;
+  return (
+    end % pageBytes === 0 &&
+    (requestOffset % pageBytes > 0 || end - requestOffset >= requestBytesMax)
+  );
+}
 
 /** Whether the data ends a line, or redraws one as a progress bar does. */
 const isLine = (data: Buffer) => data.at(-1) === lineFeed || data[0] === carriageReturn;
@@ -82,6 +92,9 @@ export class Appends {
   readonly #files: OpenFiles;
   readonly #next: Next;
   #held: Held | undefined;
+  #cancelFlush: (() => void) | undefined;
+  /** What has happened to an acknowledged part. */
+  #damage: 'lost' | 'divided' | undefined;
 
   constructor(ports: RelayPorts, steps: Steps, files: OpenFiles, next: Next) {
     this.#ports = ports;
@@ -97,13 +110,30 @@ export class Appends {
   request(packet: Buffer): Buffer[] {
     const held = this.#held;
     const part = this.#partIn(packet);
-    if (held === undefined) return part ? this.#write(part) : this.#next(packet);
+    if (held === undefined) return part ? this.#write(part) : this.#pass(packet);
     if (part?.file === held.file) return this.#join(held, part, packet);
     if (this.#canOvertake(held, packet)) return this.#next(packet);
     held.waiting.push(packet);
     if (this.#provesWhole(held, packet)) return this.#flush(held, true);
-    if (!held.yields && held.waiting.length < threadsMax) return [];
+    if (held.waiting.length === 1) this.#flushAfter(held, waitMsMax);
+    if (!held.isRecord && held.waiting.length < threadsMax) return [];
     return this.#flush(held, isLine(held.data));
+  }
+
+  /** A program may miss an error, so the attempt's last request reports it too. See remote-mounts.ts. */
+  #pass(packet: Buffer): Buffer[] {
+    const [type, id, body] = partsOf(packet);
+    if (type === types.extended && firstString(body)[0] === 'statvfs@openssh.com') {
+      this.#steps.expect(id, () => {
+        if (this.#damage === undefined) return true;
+        this.#ports.toClient(statusOf(id, this.#damage === 'lost' ? 'EBADMSG' : 'EOPNOTSUPP'));
+        return false;
+      });
+    } else if (this.#damage === 'lost' && ![types.lstat, types.close].includes(type)) {
+      this.#ports.toClient(statusOf(id, 'EIO'));
+      return [];
+    }
+    return this.#next(packet);
   }
 
   #partIn(packet: Buffer): Part | undefined {
@@ -111,7 +141,10 @@ export class Appends {
     if (type !== types.write) return undefined;
     const { handle, offset, data } = writeOf(body);
     const file = this.#files.get(handle);
-    return file && file.flags & openFlags.append ? { id, file, offset, data } : undefined;
+    if (file === undefined || !(file.flags & openFlags.append)) return undefined;
+    const writer = this.#writerOf(file);
+    const requestOffset = writer.lengthBytes === sftpWriteBytesMax ? writer.requestOffset : offset;
+    return { id, file, offset, requestOffset, data };
   }
 
   #canOvertake({ file }: Held, packet: Buffer): boolean {
@@ -137,17 +170,18 @@ export class Appends {
   }
 
   #writerOf(file: OpenFile): Writer {
-    const writer = this.#writers.get(file) ?? { lengthBytes: 0, repeats: 0 };
+    const writer = this.#writers.get(file) ?? { lengthBytes: 0, repeats: 0, requestOffset: 0 };
     this.#writers.set(file, writer);
     return writer;
   }
 
   /** Notes the length of a part, and returns whether it is that of the file's records. */
-  #countRecord({ file, data }: Part): boolean {
+  #countRecord({ file, requestOffset, data }: Part): boolean {
     const writer = this.#writerOf(file);
     writer.repeats = writer.lengthBytes === data.length ? writer.repeats + 1 : 0;
     writer.lengthBytes = data.length;
-    return writer.repeats >= recordsMin && data.length < partBytesMax;
+    writer.requestOffset = requestOffset;
+    return writer.repeats >= recordsMin && data.length < sftpWriteBytesMax;
   }
 
   #write(part: Part): Buffer[] {
@@ -160,22 +194,26 @@ export class Appends {
     if (isRecord || writer.unfinished?.offset !== part.offset) writer.unfinished = undefined;
     if (writer.unfinished) return this.#continue(writer, writer.unfinished, part);
     if (!mayContinue(part)) return this.#send(part);
-    return this.#hold(part, isRecord || part.data.length === partBytesMax, []);
+    return this.#hold(part, isRecord, []);
   }
 
-  #hold(part: Part, yields: boolean, waiting: Buffer[]): Buffer[] {
-    const cancel = this.#ports.clock.after(holdMsMax, () => {
+  #hold(part: Part, isRecord: boolean, waiting: Buffer[]): Buffer[] {
+    this.#held = { ...part, isRecord, waiting };
+    this.#flushAfter(this.#held, waiting.length > 0 ? waitMsMax : holdMsMax);
+    this.#ports.toClient(statusOf(part.id, 'ok'));
+    return [];
+  }
+
+  #flushAfter(held: Held, delayMs: number): void {
+    this.#cancelFlush?.();
+    this.#cancelFlush = this.#ports.clock.after(delayMs, () => {
       try {
-        for (const request of this.#flush(held, isLine(part.data))) this.#ports.toServer(request);
+        for (const request of this.#flush(held, isLine(held.data))) this.#ports.toServer(request);
       } catch {
         // A waiting request is malformed.
         this.#ports.abort();
       }
     });
-    const held: Held = { ...part, yields, waiting, cancel };
-    this.#held = held;
-    this.#ports.toClient(statusOf(part.id, 'ok'));
-    return [];
   }
 
   #join(held: Held, part: Part, packet: Buffer): Buffer[] {
@@ -186,10 +224,7 @@ export class Appends {
     }
     this.#countRecord(part);
     const joined = { ...part, offset: held.offset, data: Buffer.concat([held.data, part.data]) };
-    if (mayContinue(part)) {
-      held.cancel();
-      return this.#hold(joined, held.yields, held.waiting);
-    }
+    if (mayContinue(part)) return this.#hold(joined, false, held.waiting);
     this.#steps.expect(part.id, (type, body) => {
       if (!isSuccess(type, body)) this.#writerOf(part.file).failure = Buffer.from(body);
       return true;
@@ -210,8 +245,7 @@ export class Appends {
       !isWhole && held.waiting.some((it) => this.#partIn(it)?.file === held.file);
     this.#steps.expect(held.id, (type, body) => {
       if (isSuccess(type, body)) return false;
-      // Otherwise, no request is left that could report the error.
-      if (!hasSuccessor) throw new RangeError('an acknowledged SFTP write failed');
+      if (!hasSuccessor) this.#damage = 'lost';
       writer.failure = Buffer.from(body);
       return false;
     });
@@ -228,7 +262,10 @@ export class Appends {
     });
     const check = this.#measure(part, (sizeBytes) => {
       unfinished.sizeBytes += part.data.length;
-      if (sizeBytes > unfinished.sizeBytes) writer.failure ??= partsOf(statusOf(part.id, 'EIO'))[2];
+      if (sizeBytes > unfinished.sizeBytes) {
+        writer.failure ??= partsOf(statusOf(part.id, 'EIO'))[2];
+        this.#damage ??= 'divided';
+      }
       const { failure } = writer;
       this.#ports.toClient(
         failure ? packetOf(types.status, part.id, failure) : statusOf(part.id, 'ok'),
@@ -250,8 +287,8 @@ export class Appends {
     return this.#next(writePacket(id, file.handle, offset, data));
   }
 
-  #release({ waiting, cancel }: Held): Buffer[] {
-    cancel();
+  #release({ waiting }: Held): Buffer[] {
+    this.#cancelFlush?.();
     this.#held = undefined;
     return waiting.flatMap((packet) => this.request(packet));
   }

@@ -5,7 +5,7 @@
  * another version therefore waits until the first is closed, or fails. SFTP has no inode numbers, but the
  * server's sandbox has its /proc/self/fd, in which the link of a replaced file has another target.
  */
-import { descriptorsPath, exportPath } from '../../domain/nodes/shares.ts';
+import { descriptorsPath, exportPath, isInside } from '../../domain/nodes/shares.ts';
 import type { Descriptors } from './sftp-descriptors.ts';
 import {
   firstString,
@@ -24,6 +24,7 @@ import {
 /** The wait for the old version to be closed. Each retry is a request, so an outage does not count. */
 const closeMsMax = 5000;
 const retryMs = 20;
+const hiddenName = /\/\.fuse_hidden[0-9a-f]{16}$/;
 const deletedSuffix = ' (deleted)';
 
 export interface OpenFile {
@@ -53,12 +54,20 @@ const isUnique = (target: string, { path }: OpenFile) =>
 
 export class OpenFiles {
   readonly #byHandle = new Map<string, OpenFile>();
+  readonly #hidden = new Set<string>();
   readonly #waiting = new Set<Opening>();
   readonly #ports: RelayPorts;
   readonly #steps: Steps;
   readonly #descriptors: Descriptors;
+  readonly #renamed: (from: string, to: string) => void;
 
-  constructor(ports: RelayPorts, steps: Steps, descriptors: Descriptors) {
+  constructor(
+    ports: RelayPorts,
+    steps: Steps,
+    descriptors: Descriptors,
+    renamed: (from: string, to: string) => void,
+  ) {
+    this.#renamed = renamed;
     this.#ports = ports;
     this.#steps = steps;
     this.#descriptors = descriptors;
@@ -76,15 +85,27 @@ export class OpenFiles {
     return this.#at(path).filter(isReadable);
   }
 
-  /** Follows the requests that open, close and rename files. */
-  observe(packet: Buffer): void {
+  /** Follows the requests that open, close and rename files. Returns the requests to send before it. */
+  observe(packet: Buffer): Buffer[] {
     const [type, id, body] = partsOf(packet);
-    if (![types.open, types.close, types.rename, types.extended].includes(type)) return;
+    if (![types.open, types.close, types.rename, types.extended].includes(type)) return [];
     const [name, rest] = firstString(body);
+    if (type === types.close) {
+      const path = this.get(name)?.path ?? '';
+      this.#byHandle.delete(name);
+      return this.#removeIfHidden(id, path);
+    }
     if (type === types.open) this.#open(id, name, rest.readUInt32BE(0));
-    else if (type === types.close) this.#byHandle.delete(name);
     else if (type === types.rename) this.#rename(id, body);
     else if (name === 'posix-rename@openssh.com') this.#rename(id, rest);
+    return [];
+  }
+
+  /** libfuse removes a hidden file late or never if its close, which is asynchronous, overlaps the rename. */
+  #removeIfHidden(id: number, path: string): Buffer[] {
+    if (this.#at(path).length > 0 || !this.#hidden.delete(path)) return [];
+    this.#steps.expect(id, () => false);
+    return [packetOf(types.remove, id, stringOf(path))];
   }
 
   #at(path: string): OpenFile[] {
@@ -107,7 +128,10 @@ export class OpenFiles {
     this.#steps.expect(id, (type, body) => {
       if (!isSuccess(type, body)) return true;
       for (const file of this.#byHandle.values())
-        if (`${file.path}/`.startsWith(`${from}/`)) file.path = to + file.path.slice(from.length);
+        if (isInside(file.path, from)) file.path = to + file.path.slice(from.length);
+      this.#renamed(from, to);
+      if (hiddenName.test(to)) this.#hidden.add(to);
+      for (const request of this.#removeIfHidden(id, to)) this.#ports.toServer(request);
       return true;
     });
   }

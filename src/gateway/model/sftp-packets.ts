@@ -13,6 +13,7 @@ export const types = {
   fsetstat: 10,
   opendir: 11,
   readdir: 12,
+  remove: 13,
   rename: 18,
   readlink: 19,
   status: 101,
@@ -28,13 +29,18 @@ export const openFlags = { read: 0x1, append: 0x4, truncate: 0x10 };
 export const pageBytes = 4096;
 /** Each unanswered request occupies a thread of sshfs, and libfuse starts no more than these. */
 export const threadsMax = 10;
-/** The position of the size in attributes. OpenSSH always sends all fields. */
+/** Positions in the attributes. OpenSSH always sends all fields. */
 const sizeAt = 4;
+export const modifiedAt = 28;
 /** OpenSSH's limit. */
 const packetBytesMax = 256 * 1024;
 
 export interface RelayPorts {
-  readonly clock: { now(): number; after(delayMs: number, callback: () => void): () => void };
+  readonly clock: {
+    now(): number;
+    wallNow(): number;
+    after(delayMs: number, callback: () => void): () => void;
+  };
   toServer(request: Buffer): void;
   toClient(response: Buffer): void;
   /** Closes the tunnel, which loses the attempt. */
@@ -116,9 +122,11 @@ export const stringOf = (text: string) =>
 export const isSuccess = (type: number, body: Buffer) =>
   type === types.status && body.readUInt32BE(0) === 0;
 
-/** sshfs reports a status that version 3 does not define as EIO. */
-export const statusOf = (id: number, status: 'ok' | 'EIO') =>
-  packetOf(types.status, id, uint32(status === 'ok' ? 0 : 255));
+/** By the error that sshfs reports. It has EIO for a status that version 3 does not define. */
+const statusCodes = { ok: 0, EBADMSG: 5, EOPNOTSUPP: 8, EIO: 255 };
+
+export const statusOf = (id: number, status: keyof typeof statusCodes) =>
+  packetOf(types.status, id, uint32(statusCodes[status]));
 
 export const sizeOf = (attributes: Buffer) => Number(attributes.readBigUInt64BE(sizeAt));
 

@@ -107,6 +107,30 @@ test('a new size waits for a read of the last page, and for one that may lack a 
   assert.deepEqual(grow(8), [size(2, 8)]);
 });
 
+const hidden = '/share/.fuse_hidden0000000200000001';
+const hide = packetOf(types.rename, 5, stringOf('/share/log'), stringOf(hidden));
+
+test('a file that takes the name of a growing one has its own size at once', () => {
+  const { request, respond, wait } = connect();
+  const stat = about(types.lstat, 2, '/share/log');
+  request(stat, stat, hide, ...Array.from({ length: 10 }, () => lastRequest));
+  respond(size(2, 5), size(2, 5), size(2, 6), size(2, 6));
+  wait(20);
+  respond(statusOf(5, 'ok'));
+  request(stat);
+  assert.deepEqual(respond(size(2, 100)).client, [size(2, 100)]);
+});
+
+test('a hidden file is removed once it is closed, even if the close overtakes the rename', () => {
+  const close = about(types.close, 6);
+  const [early, late] = [connect(), connect()];
+  early.request(hide, close);
+  assert.deepEqual(early.respond(statusOf(5, 'ok')).server, [about(types.remove, 5, hidden)]);
+  late.request(hide);
+  assert.deepEqual(late.respond(statusOf(5, 'ok')).server, []);
+  assert.deepEqual(late.request(close).server, [about(types.remove, 6, hidden), close]);
+});
+
 test('a path has the size of the version that was opened while the request was under way', () => {
   const { request, respond } = connect();
   request(
@@ -161,13 +185,14 @@ test('the size of a file includes a held part', () => {
   assert.deepEqual(respond(size(3, 4094), size(4, 4094)).client, [size(3, 4096), size(4, 4096)]);
 });
 
-test('a lone part is written at a close or a timeout, and its failure closes the tunnel', () => {
+test('a lone part is written at a close or a timeout, and the last request reports its failure', () => {
   const expected = [append(2, 4094, 'a\n'), lastRequest];
   const close = about(types.close, 3);
   assert.deepEqual(holding('a\n').request(close).server, [...expected, close]);
-  const { respond, wait } = holding('a\n');
-  assert.deepEqual(wait(2000).server, expected);
-  assert.throws(() => respond(statusOf(2, 'EIO')), /write failed/);
+  const { request, respond, wait } = holding('a\n');
+  assert.deepEqual(wait(250).server, expected);
+  assert.deepEqual(respond(statusOf(2, 'EIO'), statusOf(9, 'ok')).client, [statusOf(9, 'EBADMSG')]);
+  assert.deepEqual(request(about(types.rename, 3)), { server: [], client: [statusOf(3, 'EIO')] });
 });
 
 test('a part that comes too late fails if another task has appended before it', () => {

@@ -108,7 +108,9 @@ export class SftpRelay {
     const ports = { ...outer, toServer, toClient };
     this.#clock = outer.clock;
     this.#listings = new Listings(ports, this.#steps);
-    this.#files = new OpenFiles(ports, this.#steps, this.#descriptors);
+    this.#files = new OpenFiles(ports, this.#steps, this.#descriptors, (from, to) =>
+      this.#sizes.rename(from, to),
+    );
     this.#appends = new Appends(ports, this.#steps, this.#files, (it) => this.#translate(it));
     this.#sizes = new Sizes(ports, this.#steps, this.#files, {
       heldBytesOf: (path) => this.#appends.heldBytesOf(path),
@@ -148,9 +150,9 @@ export class SftpRelay {
     if (type === types.lstat) return this.#sizes.lstat(packet);
     if (type === types.fstat) return this.#sizes.fstat(packet);
     this.#sizes.observe(packet);
-    this.#files.observe(packet);
+    const before = this.#files.observe(packet);
     if ([types.opendir, types.readdir, types.close].includes(type))
-      return this.#listings.request(packet);
+      return [...before, ...this.#listings.request(packet)];
     if (type !== types.setstat || !this.#hasLsetstat) return [packet];
     // The kernel has already followed the links that the program wanted followed.
     const flags = body.readUInt32BE(4 + body.readUInt32BE(0));

@@ -6,9 +6,11 @@
  * with zeros, and a concurrent read(2) would return them. Every read(2) first asks for the size, so while
  * the size changes, the processes get their answers in turn.
  */
+import { isInside } from '../../domain/nodes/shares.ts';
 import type { OpenFile, OpenFiles } from './sftp-open-files.ts';
 import {
   firstString,
+  modifiedAt,
   packetOf,
   partsOf,
   type RelayPorts,
@@ -28,6 +30,8 @@ const turnMs = 10;
 const idlePathsMax = 1024;
 /** Only a hostile client has this many unanswered requests. */
 const queuedMax = 1024;
+/** A file that was modified this recently, by either clock, may be modified again in the same second. */
+const recentMs = 60_000;
 const never = Number.NEGATIVE_INFINITY;
 
 interface MountState {
@@ -38,7 +42,7 @@ interface MountState {
 }
 
 interface PathState {
-  readonly path: string;
+  path: string;
   /** The latest size that the kernel was given. */
   sizeBytes?: number;
   cached?: {
@@ -50,6 +54,8 @@ interface PathState {
   readonly queue: { readonly id: number; readonly attributes: Buffer }[];
   /** How many further responses are sent one at a time. */
   turns: number;
+  /** The latest modification time, and when the pages that were read in its second must be dropped. */
+  modified?: { readonly seconds: number; expiresAtMs?: number | undefined };
   cancelTurn?: () => void;
   lastPageReads: number;
   respondedAtMs: number;
@@ -94,6 +100,17 @@ export class Sizes {
     state.changedAtMs = never;
   }
 
+  /** The kernel's size and pages move with a file that the task itself renames. */
+  rename(from: string, to: string): void {
+    const moved = [...this.#byPath.values()].filter(({ path }) => isInside(path, from));
+    this.#byPath.delete(to);
+    for (const state of moved) {
+      this.#byPath.delete(state.path);
+      state.path = to + state.path.slice(from.length);
+      this.#byPath.set(state.path, state);
+    }
+  }
+
   /** A process that reads the last page keeps it locked, and then needs a turn to copy it. */
   read(packet: Buffer): Buffer[] {
     const [, id, body] = partsOf(packet);
@@ -120,7 +137,8 @@ export class Sizes {
       this.#files.readersOf(file.path).includes(cached.file) &&
       this.#ports.clock.now() - cached.atMs < cacheMs &&
       this.#mount.heldBytesOf(file.path) === 0;
-    const respond = (attributes: Buffer) => this.#respond(id, file.path, attributes);
+    const respond = (attributes: Buffer) =>
+      this.#respond(id, file.path, this.#withExpiry(file.path, attributes));
     if (!isFresh) return [this.#examine(id, file, respond)];
     respond(cached.attributes);
     return [];
@@ -154,6 +172,24 @@ export class Sizes {
       return type !== types.attrs;
     });
     return requests;
+  }
+
+  /**
+   * The kernel drops a file's pages when its time changes, which misses a second write within one second.
+   * One later response therefore has another time. Programs do not see it, because fstat(2) becomes an LSTAT.
+   */
+  #withExpiry(path: string, attributes: Buffer): Buffer {
+    const { clock } = this.#ports;
+    const [state, seconds] = [this.#stateOf(path), attributes.readUInt32BE(modifiedAt)];
+    if (state.modified?.seconds !== seconds) {
+      const isRecent = Math.abs(clock.wallNow() - seconds * 1000) < recentMs;
+      state.modified = { seconds, expiresAtMs: isRecent ? clock.now() + 1000 : undefined };
+    }
+    if (clock.now() < (state.modified.expiresAtMs ?? Number.POSITIVE_INFINITY)) return attributes;
+    state.modified.expiresAtMs = undefined;
+    const changed = Buffer.from(attributes);
+    changed.writeUInt32BE(Math.abs(seconds - 1), modifiedAt);
+    return changed;
   }
 
   /** Returns an FSTAT whose result is cached. */

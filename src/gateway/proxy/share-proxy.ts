@@ -101,7 +101,7 @@ export class ShareProxy {
           try {
             return relay.fromServer(bytes);
           } catch {
-            // The other node has sent a malformed packet, or has failed to write acknowledged data.
+            // The other node has sent a malformed packet.
             tunnel.destroy();
             return [];
           }

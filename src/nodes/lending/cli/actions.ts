@@ -198,7 +198,7 @@ function servingNotes(
   { no_locks: noLocks, users = [] }: Serving,
 ) {
   const writing = noLocks
-    ? 'file locks do not work in this share: SQLite and other databases lose data if two tasks write to them'
+    ? 'file locks do not work in this share: SQLite and other databases lose data if two tasks write to them, and their appends to one file can be mixed'
     : 'tasks that write to this share run only on this node; --no-locks lets other nodes write';
   const grants = users.map(
     (user) =>
