@@ -24,6 +24,7 @@ import {
 /** The wait for the old version to be closed. Each retry is a request, so an outage does not count. */
 const closeMsMax = 5000;
 const retryMs = 20;
+const removedMax = 256;
 const hiddenName = /\/\.fuse_hidden[0-9a-f]{16}$/;
 const deletedSuffix = ' (deleted)';
 
@@ -54,7 +55,9 @@ const isUnique = (target: string, { path }: OpenFile) =>
 
 export class OpenFiles {
   readonly #byHandle = new Map<string, OpenFile>();
-  readonly #hidden = new Set<string>();
+  /** The original paths of the files that libfuse has hidden, and of the latest ones that are gone. */
+  readonly #hidden = new Map<string, string>();
+  readonly #removed = new Map<string, string>();
   readonly #waiting = new Set<Opening>();
   readonly #ports: RelayPorts;
   readonly #steps: Steps;
@@ -101,9 +104,22 @@ export class OpenFiles {
     return [];
   }
 
+  /** A process that looked up a file just before the task replaced it must get the new one, not ENOENT. */
+  redirect(packet: Buffer): Buffer {
+    const [type, id, body] = partsOf(packet);
+    if (type !== types.open && type !== types.lstat) return packet;
+    const [path, rest] = firstString(body);
+    const original = this.#removed.get(path);
+    return original === undefined ? packet : packetOf(type, id, stringOf(original), rest);
+  }
+
   /** libfuse removes a hidden file late or never if its close, which is asynchronous, overlaps the rename. */
   #removeIfHidden(id: number, path: string): Buffer[] {
-    if (this.#at(path).length > 0 || !this.#hidden.delete(path)) return [];
+    const original = this.#hidden.get(path);
+    if (original === undefined || this.#at(path).length > 0) return [];
+    this.#hidden.delete(path);
+    const [oldest = path] = this.#removed.set(path, original).keys();
+    if (this.#removed.size > removedMax) this.#removed.delete(oldest);
     this.#steps.expect(id, () => false);
     return [packetOf(types.remove, id, stringOf(path))];
   }
@@ -130,7 +146,7 @@ export class OpenFiles {
       for (const file of this.#byHandle.values())
         if (isInside(file.path, from)) file.path = to + file.path.slice(from.length);
       this.#renamed(from, to);
-      if (hiddenName.test(to)) this.#hidden.add(to);
+      if (hiddenName.test(to)) this.#hidden.set(to, from);
       for (const request of this.#removeIfHidden(id, to)) this.#ports.toServer(request);
       return true;
     });

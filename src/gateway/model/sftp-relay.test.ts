@@ -131,6 +131,14 @@ test('a hidden file is removed once it is closed, even if the close overtakes th
   assert.deepEqual(late.request(close).server, [about(types.remove, 6, hidden), close]);
 });
 
+test('a late open of a hidden file gets its replacement', () => {
+  const { request, respond } = connect();
+  request(hide, about(types.close, 6));
+  respond(statusOf(5, 'ok'));
+  const opening = (path: string) => packetOf(types.open, 7, stringOf(path), uint32(forReading));
+  assert.deepEqual(request(opening(hidden)).server, [opening('/share/log')]);
+});
+
 test('a path has the size of the version that was opened while the request was under way', () => {
   const { request, respond } = connect();
   request(

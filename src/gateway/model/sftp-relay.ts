@@ -111,7 +111,9 @@ export class SftpRelay {
     this.#files = new OpenFiles(ports, this.#steps, this.#descriptors, (from, to) =>
       this.#sizes.rename(from, to),
     );
-    this.#appends = new Appends(ports, this.#steps, this.#files, (it) => this.#translate(it));
+    this.#appends = new Appends(ports, this.#steps, this.#files, (packet) =>
+      this.#translate(packet).map((it) => this.#files.redirect(it)),
+    );
     this.#sizes = new Sizes(ports, this.#steps, this.#files, {
       heldBytesOf: (path) => this.#appends.heldBytesOf(path),
       saturatedAtMs: () =>
