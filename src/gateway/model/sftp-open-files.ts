@@ -31,12 +31,18 @@ const deletedSuffix = ' (deleted)';
 export interface OpenFile {
   readonly handle: string;
   readonly flags: number;
+  /** The id of its OPEN. */
+  readonly requestId: number;
   path: string;
+}
+
+interface FileEvents {
+  renamed(from: string, to: string): void;
+  closed(file: OpenFile): void;
 }
 
 /** An OPEN that has succeeded on the server. */
 interface Opening {
-  readonly id: number;
   readonly file: OpenFile;
   /** The open files that are known to be the same version. */
   readonly equal: Set<OpenFile>;
@@ -62,15 +68,10 @@ export class OpenFiles {
   readonly #ports: RelayPorts;
   readonly #steps: Steps;
   readonly #descriptors: Descriptors;
-  readonly #renamed: (from: string, to: string) => void;
+  readonly #events: FileEvents;
 
-  constructor(
-    ports: RelayPorts,
-    steps: Steps,
-    descriptors: Descriptors,
-    renamed: (from: string, to: string) => void,
-  ) {
-    this.#renamed = renamed;
+  constructor(ports: RelayPorts, steps: Steps, descriptors: Descriptors, events: FileEvents) {
+    this.#events = events;
     this.#ports = ports;
     this.#steps = steps;
     this.#descriptors = descriptors;
@@ -94,9 +95,11 @@ export class OpenFiles {
     if (![types.open, types.close, types.rename, types.extended].includes(type)) return [];
     const [name, rest] = firstString(body);
     if (type === types.close) {
-      const path = this.get(name)?.path ?? '';
+      const file = this.get(name);
+      if (file === undefined) return [];
       this.#byHandle.delete(name);
-      return this.#removeIfHidden(id, path);
+      this.#events.closed(file);
+      return this.#removeIfHidden(id, file.path);
     }
     if (type === types.open) this.#open(id, name, rest.readUInt32BE(0));
     else if (type === types.rename) this.#rename(id, body);
@@ -131,8 +134,8 @@ export class OpenFiles {
   #open(id: number, path: string, flags: number): void {
     this.#steps.expect(id, (type, body) => {
       if (type !== types.handle) return true;
-      const file = { handle: firstString(body)[0], path, flags };
-      this.#admit({ id, file, equal: new Set(), waitedMs: 0 });
+      const file = { handle: firstString(body)[0], path, flags, requestId: id };
+      this.#admit({ file, equal: new Set(), waitedMs: 0 });
       return false;
     });
   }
@@ -145,7 +148,7 @@ export class OpenFiles {
       if (!isSuccess(type, body)) return true;
       for (const file of this.#byHandle.values())
         if (isInside(file.path, from)) file.path = to + file.path.slice(from.length);
-      this.#renamed(from, to);
+      this.#events.renamed(from, to);
       if (hiddenName.test(to)) this.#hidden.set(to, from);
       for (const request of this.#removeIfHidden(id, to)) this.#ports.toServer(request);
       return true;
@@ -153,7 +156,8 @@ export class OpenFiles {
   }
 
   #admit(opening: Opening): void {
-    const { id, file, equal } = opening;
+    const { file, equal } = opening;
+    const id = file.requestId;
     // Writers alone cannot mix versions. A reader has been compared with all others, and stands for them.
     const others = this.#at(file.path).filter((it) => isReadable(file) || isReadable(it));
     const reader = others.find(isReadable);
@@ -181,14 +185,14 @@ export class OpenFiles {
       this.#ports.clock.after(retryMs, () => this.#admit(opening));
       return;
     }
-    const { id, file } = opening;
+    const { requestId: id, handle } = opening.file;
     this.#waiting.delete(opening);
     this.#steps.expect(id, () => false);
-    this.#ports.toServer(packetOf(types.close, id, stringOf(file.handle)));
+    this.#ports.toServer(packetOf(types.close, id, stringOf(handle)));
     this.#ports.toClient(statusOf(id, 'EIO'));
   }
 
-  /** The target is empty if the server does not tell. */
+  /** The target is empty if the server returns an error. */
   #readTarget(id: number, { handle }: OpenFile, done: (target: string) => void): void {
     this.#steps.expect(id, (type, body) => {
       done(type === types.name ? firstString(body.subarray(4))[0] : '');

@@ -24,10 +24,10 @@ export const types = {
   extended: 200,
 };
 const headerBytes = 9;
-export const openFlags = { read: 0x1, append: 0x4, truncate: 0x10 };
+export const openFlags = { read: 0x1, append: 0x4, create: 0x8, truncate: 0x10 };
 /** Every page size is a multiple of this one. */
 export const pageBytes = 4096;
-/** Each unanswered request occupies a thread of sshfs, and libfuse starts no more than these. */
+/** Each request of the kernel occupies a thread of sshfs, and libfuse starts no more than these. */
 export const threadsMax = 10;
 /** Positions in the attributes. OpenSSH always sends all fields. */
 const sizeAt = 4;

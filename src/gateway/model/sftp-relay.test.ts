@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import {
   packetOf,
+  partsOf,
   statusOf,
   stringOf,
   types,
@@ -20,8 +21,9 @@ const size = (id: number, bytes: number) =>
 const append = (id: number, offset: number, text: string) =>
   writePacket(id, 'a', offset, Buffer.from(text));
 const read = (id: number) => packetOf(types.read, id, stringOf('a'), Buffer.alloc(8), uint32(4096));
-const target = (path: string) => packetOf(types.name, 1, uint32(1), stringOf(path));
+const target = (path: string, id = 1) => packetOf(types.name, id, uint32(1), stringOf(path));
 const lastRequest = about(types.extended, 9, 'statvfs@openssh.com');
+const slowRequest = (index: number) => about(types.readlink, 100 + index);
 
 /** Opens /share/log as the handle `a`. Each action returns what the server and sshfs then receive. */
 function connect(flags = forReading) {
@@ -42,9 +44,9 @@ function connect(flags = forReading) {
     after(() => server.push(...relay.fromClient(Buffer.concat(packets))));
   const respond = (...packets: Buffer[]) =>
     after(() => client.push(...relay.fromServer(Buffer.concat(packets))));
-  const open = (handle: string, path = '/share/log') => {
-    request(packetOf(types.open, 1, stringOf(path), uint32(flags)));
-    return respond(about(types.handle, 1, handle));
+  const open = (handle: string, path = '/share/log', id = 1) => {
+    request(packetOf(types.open, id, stringOf(path), uint32(flags)));
+    return respond(about(types.handle, id, handle));
   };
   open('a');
   return { request, respond, open, wait: (ms: number) => after(() => clock.advance(ms)) };
@@ -102,9 +104,78 @@ test('a new size waits for a read of the last page, and for one that may lack a 
   respond(about(types.data, 3));
   assert.deepEqual(wait(20).client, [size(2, 6)]);
   assert.deepEqual(grow(7), [size(2, 7)]);
-  assert.deepEqual(grow(8, ...Array.from({ length: 9 }, () => lastRequest)), [size(2, 7)]);
+  assert.deepEqual(grow(8, ...Array.from({ length: 9 }, (_, index) => slowRequest(index))), [
+    size(2, 7),
+  ]);
   wait(1000);
   assert.deepEqual(grow(8), [size(2, 8)]);
+});
+
+/** Adds actions on a growing /share/log. Each returns what sshfs receives before any time has passed. */
+function growing() {
+  const relay = connect();
+  const { request, respond, open } = relay;
+  const measure = (packet: Buffer, id: number, bytes: number) => {
+    const { server, client } = request(packet);
+    return [...client, ...respond(...server.map(() => size(id, bytes))).client];
+  };
+  return {
+    ...relay,
+    lstat: (id: number, bytes: number) => measure(about(types.lstat, id, '/share/log'), id, bytes),
+    fstat: (id: number, handle: string, bytes: number) =>
+      measure(about(types.fstat, id, handle), id, bytes),
+    reopen: (id: number, handle: string) =>
+      respond(...open(handle, '/share/log', id).server.map(() => target('/share/log', id))),
+    /** Sends a request that the server accepts. */
+    complete(packet: Buffer) {
+      const { client } = request(packet);
+      respond(statusOf(partsOf(packet)[1], 'ok'));
+      return client;
+    },
+  };
+}
+
+test('processes that open, read and close a growing file wait for no timer', () => {
+  const { lstat, fstat, reopen, complete } = growing();
+  assert.deepEqual(
+    [...lstat(2, 5), ...lstat(3, 6), ...fstat(4, 'a', 6)],
+    [size(2, 5), size(3, 6), size(4, 6)],
+  );
+  reopen(5, 'b');
+  assert.deepEqual(lstat(6, 7), []);
+  assert.deepEqual(fstat(7, 'a', 7), [size(7, 6)]);
+  assert.deepEqual(complete(about(types.close, 8)), [size(6, 7)]);
+  assert.deepEqual([...fstat(9, 'b', 7), ...fstat(10, 'b', 7)], [size(9, 7), size(10, 7)]);
+});
+
+test('a handle that was opened before the last read waits for a turn after a new size', () => {
+  const { lstat, fstat, reopen, complete, wait } = growing();
+  reopen(2, 'b');
+  lstat(3, 5);
+  fstat(4, 'a', 5);
+  complete(about(types.close, 5));
+  assert.deepEqual([...lstat(6, 6), ...fstat(7, 'b', 6)], [size(6, 6)]);
+  assert.deepEqual(wait(10).client, [size(7, 6)]);
+});
+
+test('a read does not get an earlier size after the task has changed the file', () => {
+  const { lstat, fstat, complete, wait } = growing();
+  lstat(2, 5);
+  fstat(3, 'a', 5);
+  complete(about(types.fsetstat, 4));
+  assert.deepEqual([...fstat(5, 'a', 100), ...wait(10).client], [size(5, 100)]);
+});
+
+test('nine processes get the current size, although each open(2) sends two requests', () => {
+  const { lstat, request } = growing();
+  lstat(2, 5);
+  lstat(3, 6);
+  for (let id = 10; id < 26; id += 2)
+    request(
+      packetOf(types.open, id, stringOf('/share/b'), uint32(forReading)),
+      about(types.lstat, id + 1, '/share/b'),
+    );
+  assert.deepEqual(lstat(30, 7), [size(30, 7)]);
 });
 
 const hidden = '/share/.fuse_hidden0000000200000001';
@@ -113,7 +184,7 @@ const hide = packetOf(types.rename, 5, stringOf('/share/log'), stringOf(hidden))
 test('a file that takes the name of a growing one has its own size at once', () => {
   const { request, respond, wait } = connect();
   const stat = about(types.lstat, 2, '/share/log');
-  request(stat, stat, hide, ...Array.from({ length: 10 }, () => lastRequest));
+  request(stat, stat, hide, ...Array.from({ length: 10 }, (_, index) => slowRequest(index)));
   respond(size(2, 5), size(2, 5), size(2, 6), size(2, 6));
   wait(20);
   respond(statusOf(5, 'ok'));

@@ -8,16 +8,9 @@
 import { Appends } from './sftp-appends.ts';
 import { Descriptors } from './sftp-descriptors.ts';
 import { OpenFiles } from './sftp-open-files.ts';
-import {
-  Packets,
-  packetOf,
-  partsOf,
-  type RelayPorts,
-  Steps,
-  threadsMax,
-  types,
-} from './sftp-packets.ts';
+import { Packets, packetOf, partsOf, type RelayPorts, Steps, types } from './sftp-packets.ts';
 import { Sizes } from './sftp-sizes.ts';
+import { Threads } from './sftp-threads.ts';
 
 const ownerAndTimesFlags = 0x2 | 0x8;
 const lsetstat = Buffer.from('\0\0\0\x14lsetstat@openssh.com');
@@ -91,10 +84,8 @@ export class SftpRelay {
   readonly #files: OpenFiles;
   readonly #appends: Appends;
   readonly #sizes: Sizes;
-  readonly #clock: RelayPorts['clock'];
+  readonly #threads: Threads;
   #hasLsetstat = false;
-  #unanswered = 0;
-  #saturatedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(outer: RelayPorts) {
     const toServer = (request: Buffer) => {
@@ -102,28 +93,28 @@ export class SftpRelay {
       outer.toServer(request);
     };
     const toClient = (response: Buffer) => {
-      this.#countResponse();
+      this.#threads.responded(response);
       outer.toClient(response);
     };
     const ports = { ...outer, toServer, toClient };
-    this.#clock = outer.clock;
+    this.#threads = new Threads(() => outer.clock.now());
     this.#listings = new Listings(ports, this.#steps);
-    this.#files = new OpenFiles(ports, this.#steps, this.#descriptors, (from, to) =>
-      this.#sizes.rename(from, to),
-    );
+    this.#files = new OpenFiles(ports, this.#steps, this.#descriptors, {
+      renamed: (from, to) => this.#sizes.rename(from, to),
+      closed: (file) => this.#sizes.close(file),
+    });
     this.#appends = new Appends(ports, this.#steps, this.#files, (packet) =>
       this.#translate(packet).map((it) => this.#files.redirect(it)),
     );
     this.#sizes = new Sizes(ports, this.#steps, this.#files, {
       heldBytesOf: (path) => this.#appends.heldBytesOf(path),
-      saturatedAtMs: () =>
-        this.#unanswered >= threadsMax ? this.#clock.now() : this.#saturatedAtMs,
+      saturatedAtMs: () => this.#threads.saturatedAtMs(),
     });
   }
 
   fromClient(chunk: Buffer): Buffer[] {
     const packets = this.#requests.add(chunk);
-    this.#unanswered += packets.length;
+    for (const packet of packets) this.#threads.requested(packet);
     const requests = packets.flatMap((packet) => this.#appends.request(packet));
     for (const request of requests) this.#descriptors.sent(request);
     return requests;
@@ -137,13 +128,9 @@ export class SftpRelay {
       if (type === types.version) this.#hasLsetstat = body.includes(lsetstat);
       this.#descriptors.received(type, body);
       const isPassed = this.#steps.respond(type, id, body);
-      if (isPassed) this.#countResponse();
+      if (isPassed) this.#threads.responded(packet);
       return isPassed;
     });
-  }
-
-  #countResponse(): void {
-    if (this.#unanswered-- >= threadsMax) this.#saturatedAtMs = this.#clock.now();
   }
 
   #translate(packet: Buffer): Buffer[] {

@@ -2,9 +2,7 @@
  * Answers requests for attributes, so that the size in the kernel agrees with the pages that it has cached.
  *
  * A path has the size of its open version, and all handles share one cached answer, so that the size of a
- * growing file never goes back. The kernel sets a new size before it drops the last page, which is padded
- * with zeros, and a concurrent read(2) would return them. Every read(2) first asks for the size, so while
- * the size changes, the processes get their answers in turn.
+ * growing file never goes back. A `SizeQueue` decides when each response is sent.
  */
 import { isInside } from '../../domain/nodes/shares.ts';
 import type { OpenFile, OpenFiles } from './sftp-open-files.ts';
@@ -21,18 +19,12 @@ import {
   withSize,
   writeOf,
 } from './sftp-packets.ts';
+import { cacheMs, SizeQueue } from './sftp-size-queue.ts';
 
-/** Without a cache, each read(2) would cost a round trip. */
-const cacheMs = 1000;
-/** The time that a process has to act on a response. It needs microseconds once it runs. */
-const turnMs = 10;
-/** Paths that nobody reads are forgotten each time that this many have been added. */
+/** Paths without readers are forgotten each time that this many have been added. */
 const idlePathsMax = 1024;
-/** Only a hostile client has this many unanswered requests. */
-const queuedMax = 1024;
 /** A file that was modified this recently, by either clock, may be modified again in the same second. */
 const recentMs = 60_000;
-const never = Number.NEGATIVE_INFINITY;
 
 interface MountState {
   /** How much of an acknowledged append the server has not been sent. */
@@ -43,24 +35,15 @@ interface MountState {
 
 interface PathState {
   path: string;
-  /** The latest size that the kernel was given. */
-  sizeBytes?: number;
   cached?: {
     readonly file: OpenFile;
     readonly attributes: Buffer;
     readonly atMs: number;
     readonly generation: number;
   };
-  readonly queue: { readonly id: number; readonly attributes: Buffer }[];
-  /** How many further responses are sent one at a time. */
-  turns: number;
+  readonly queue: SizeQueue;
   /** The latest modification time, and when the pages that were read in its second must be dropped. */
   modified?: { readonly seconds: number; expiresAtMs?: number | undefined };
-  cancelTurn?: () => void;
-  lastPageReads: number;
-  respondedAtMs: number;
-  /** The latest turn in which another node's change of the size may have taken effect. */
-  changedAtMs: number;
 }
 
 export class Sizes {
@@ -80,24 +63,19 @@ export class Sizes {
     this.#mount = mount;
   }
 
-  /** Follows a request that may change a file, before `OpenFiles` does. */
+  /** Follows a request that may change a file. */
   observe(packet: Buffer): void {
     this.#generation++;
     const [type, , body] = partsOf(packet);
-    if (![types.write, types.setstat, types.fsetstat, types.close].includes(type)) return;
+    if (![types.write, types.setstat, types.fsetstat].includes(type)) return;
     const [name] = firstString(body);
-    const file = this.#files.get(name);
-    const state = this.#stateOf(file?.path ?? name);
-    if (type === types.close) {
-      if (this.#files.readersOf(state.path).some((it) => it !== file)) return;
-      // The next reader may open another version.
-      state.turns = 0;
-      for (const { id, attributes } of state.queue.splice(0)) this.#send(state, id, attributes);
-    } else if (type === types.write && state.sizeBytes !== undefined) {
-      const { offset, data } = writeOf(body);
-      state.sizeBytes = Math.max(state.sizeBytes, offset + data.length);
-    }
-    state.changedAtMs = never;
+    const write = type === types.write ? writeOf(body) : undefined;
+    const { queue } = this.#stateOf(this.#files.get(name)?.path ?? name);
+    queue.modify(write && write.offset + write.data.length);
+  }
+
+  close(file: OpenFile): void {
+    this.#stateOf(file.path).queue.close(file);
   }
 
   /** The kernel's size and pages move with a file that the task itself renames. */
@@ -111,19 +89,17 @@ export class Sizes {
     }
   }
 
-  /** A process that reads the last page keeps it locked, and then needs a turn to copy it. */
   read(packet: Buffer): Buffer[] {
     const [, id, body] = partsOf(packet);
     const [handle, range] = firstString(body);
-    const state = this.#stateOf(this.#files.get(handle)?.path ?? '');
-    if (Number(range.readBigUInt64BE(0)) + range.readUInt32BE(8) <= (state.sizeBytes ?? 0))
-      return [packet];
-    state.lastPageReads++;
-    this.#steps.expect(id, () => {
-      state.lastPageReads--;
-      state.respondedAtMs = this.#ports.clock.now();
-      return true;
-    });
+    const file = this.#files.get(handle);
+    const endBytes = Number(range.readBigUInt64BE(0)) + range.readUInt32BE(8);
+    const done = file && this.#stateOf(file.path).queue.read(file, endBytes);
+    if (done)
+      this.#steps.expect(id, () => {
+        done();
+        return true;
+      });
     return [packet];
   }
 
@@ -132,13 +108,16 @@ export class Sizes {
     const file = this.#files.get(firstString(body)[0]);
     if (file === undefined) return [packet];
     const { cached } = this.#stateOf(file.path);
+    const requestedAtMs = this.#ports.clock.now();
     const isFresh =
       cached?.generation === this.#generation &&
       this.#files.readersOf(file.path).includes(cached.file) &&
-      this.#ports.clock.now() - cached.atMs < cacheMs &&
+      requestedAtMs - cached.atMs < cacheMs &&
       this.#mount.heldBytesOf(file.path) === 0;
-    const respond = (attributes: Buffer) =>
-      this.#respond(id, file.path, this.#withExpiry(file.path, attributes));
+    const respond = (current: Buffer) => {
+      const attributes = this.#withExpiry(file.path, current);
+      this.#stateOf(file.path).queue.add({ id, attributes, requestedAtMs, file });
+    };
     if (!isFresh) return [this.#examine(id, file, respond)];
     respond(cached.attributes);
     return [];
@@ -148,14 +127,15 @@ export class Sizes {
     const [, id, body] = partsOf(packet);
     const [path] = firstString(body);
     const heldBytes = this.#mount.heldBytesOf(path);
+    const requestedAtMs = this.#ports.clock.now();
+    const send = (attributes: Buffer) =>
+      this.#stateOf(path).queue.add({ id, attributes, requestedAtMs });
     let known: { readonly reader: OpenFile; readonly sizeBytes: number } | undefined;
     // Files are opened and closed while a request is under way.
     const respond = (attributes: Buffer) => {
       const [reader] = this.#files.readersOf(path);
-      if (reader === undefined)
-        this.#respond(id, path, withSize(attributes, sizeOf(attributes) + heldBytes));
-      else if (reader === known?.reader)
-        this.#respond(id, path, withSize(attributes, known.sizeBytes));
+      if (reader === undefined) send(withSize(attributes, sizeOf(attributes) + heldBytes));
+      else if (reader === known?.reader) send(withSize(attributes, known.sizeBytes));
       else this.#ports.toServer(measure(reader, () => respond(attributes)));
     };
     const measure = (reader: OpenFile, done?: () => void) => {
@@ -211,70 +191,19 @@ export class Sizes {
     return packetOf(types.fstat, id, stringOf(file.handle));
   }
 
-  #respond(id: number, path: string, attributes: Buffer): void {
-    const state = this.#stateOf(path);
-    if (state.queue.push({ id, attributes }) > queuedMax) this.#ports.abort();
-    else this.#drain(state);
-  }
-
-  #drain(state: PathState): void {
-    const { clock } = this.#ports;
-    state.cancelTurn?.();
-    for (let [next] = state.queue; next; [next] = state.queue) {
-      const sizeBytes = this.#sizeToSend(state, sizeOf(next.attributes));
-      const isChange = sizeBytes !== (state.sizeBytes ?? sizeBytes);
-      const readers = isChange ? this.#files.readersOf(state.path).length : 0;
-      // The kernel ignores a response if it has applied another since the request, so every process may need
-      // a turn before the size takes effect.
-      if (readers > 0) state.turns = 2 * (readers + state.queue.length);
-      if (state.turns > 0) {
-        const waitMs =
-          state.lastPageReads > 0 ? turnMs : state.respondedAtMs + turnMs - clock.now();
-        if (waitMs > 0) {
-          state.cancelTurn = clock.after(waitMs, () => this.#drain(state));
-          return;
-        }
-        state.turns--;
-        if (readers > 0 || clock.now() - state.changedAtMs < cacheMs)
-          state.changedAtMs = clock.now();
-      }
-      state.queue.shift();
-      this.#send(state, next.id, withSize(next.attributes, sizeBytes));
-    }
-  }
-
-  /**
-   * Postpones growth while a READ may be waiting for a thread of sshfs. The previous change then waits for
-   * that page, and will clear everything in it beyond its own size.
-   */
-  #sizeToSend({ path, sizeBytes, changedAtMs }: PathState, actualBytes: number): number {
-    const nowMs = this.#ports.clock.now();
-    const isPostponed =
-      nowMs - changedAtMs < cacheMs &&
-      nowMs - this.#mount.saturatedAtMs() < 2 * turnMs &&
-      this.#mount.heldBytesOf(path) === 0;
-    return isPostponed ? Math.min(sizeBytes ?? actualBytes, actualBytes) : actualBytes;
-  }
-
-  #send(state: PathState, id: number, attributes: Buffer): void {
-    state.sizeBytes = sizeOf(attributes);
-    state.respondedAtMs = this.#ports.clock.now();
-    this.#ports.toClient(packetOf(types.attrs, id, attributes));
-  }
-
   #stateOf(path: string): PathState {
     const known = this.#byPath.get(path);
     if (known) return known;
     if (++this.#addedPaths % idlePathsMax === 0)
-      for (const [other, { queue }] of this.#byPath)
-        if (queue.length + this.#files.readersOf(other).length === 0) this.#byPath.delete(other);
-    const state = {
+      for (const other of this.#byPath.keys())
+        if (this.#files.readersOf(other).length === 0) this.#byPath.delete(other);
+    const state: PathState = {
       path,
-      queue: [],
-      turns: 0,
-      lastPageReads: 0,
-      respondedAtMs: never,
-      changedAtMs: never,
+      queue: new SizeQueue(this.#ports, {
+        readers: () => this.#files.readersOf(state.path).length,
+        heldBytes: () => this.#mount.heldBytesOf(state.path),
+        saturatedAtMs: () => this.#mount.saturatedAtMs(),
+      }),
     };
     this.#byPath.set(path, state);
     return state;

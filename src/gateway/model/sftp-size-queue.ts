@@ -1,0 +1,192 @@
+/**
+ * Orders the attribute responses for one path, so that its size never changes during a read(2).
+ *
+ * The kernel sets a new size before it drops the last cached page, which is padded with zeros, and a
+ * concurrent read(2) would return them. Every read(2) begins with an FSTAT, whereas stat(2), fstat(2) and
+ * open(2) send an LSTAT. The queue therefore works like a readers-writer lock:
+ *
+ * - A new size waits until every read has ended, which a CLOSE proves.
+ * - Reads then run one at a time until the stale page is gone. A read from a newly opened handle proves
+ *   that, because open(2) drops all cached pages.
+ *
+ * Without such proof, each response is followed by a pause of `turnMs`.
+ */
+import type { OpenFile } from './sftp-open-files.ts';
+import { openFlags, packetOf, type RelayPorts, sizeOf, types, withSize } from './sftp-packets.ts';
+
+/** How old the size of an open file may be. Without a cache, each read(2) would cost a round trip. */
+export const cacheMs = 1000;
+/** The time that a process has to act on a response. It needs microseconds once it runs. */
+const turnMs = 10;
+/** Only a hostile client has this many unanswered requests. */
+const queuedMax = 1024;
+const never = Number.NEGATIVE_INFINITY;
+
+export interface PathActivity {
+  /** The number of handles that are open for reading. */
+  readers(): number;
+  /** How much of an acknowledged append the server has not been sent. */
+  heldBytes(): number;
+  /** When sshfs last had no free thread. */
+  saturatedAtMs(): number;
+}
+
+export interface Response {
+  readonly id: number;
+  readonly attributes: Buffer;
+  readonly requestedAtMs: number;
+  /** The handle of an FSTAT. An LSTAT has none. */
+  readonly file?: OpenFile;
+}
+
+export class SizeQueue {
+  readonly #ports: RelayPorts;
+  readonly #path: PathActivity;
+  readonly #queue: (Response & { readonly queuedAtMs: number })[] = [];
+  /** The handles that may be in read(2). An LSTAT that overlaps a read may be waiting for its page. */
+  readonly #active = new Set<OpenFile | 'lstat'>();
+  #serverBytes = 0;
+  /** The latest size that was sent to the kernel. */
+  #sentBytes: number | undefined;
+  #lastPageReads = 0;
+  /** How many further reads run one at a time. */
+  #turns = 0;
+  #cancelTimer: (() => void) | undefined;
+  /** Request ids increase, and open(2) waits for an LSTAT, so no OPEN after this id has completed. */
+  #openedId = -1;
+  /** The value of `#openedId` when the kernel last cached a page. */
+  #cachedId = -1;
+  /** The value of `#cachedId` when the size last changed. */
+  #staleId = -1;
+  #respondedAtMs = never;
+  /** The latest turn in which another node's change of the size may have taken effect. */
+  #changedAtMs = never;
+  /** When `#sentBytes` was last known to be current. */
+  #confirmedAtMs = never;
+  /** When the task last changed the file, or closed its last reader. */
+  #invalidatedAtMs = never;
+
+  constructor(ports: RelayPorts, path: PathActivity) {
+    this.#ports = ports;
+    this.#path = path;
+  }
+
+  /** Sends the response, with the latest size, as soon as that is safe. */
+  add(response: Response): void {
+    this.#serverBytes = sizeOf(response.attributes);
+    if (isOpenedAfter(response.file, this.#staleId)) this.#turns = 0;
+    const length = this.#queue.push({ ...response, queuedAtMs: this.#ports.clock.now() });
+    if (length > queuedMax) this.#ports.abort();
+    else this.#drain();
+  }
+
+  /** Records a READ up to an offset. If it locks the last page, returns a callback for its response. */
+  read(file: OpenFile, endBytes: number): (() => void) | undefined {
+    this.#beginRead(file);
+    if (endBytes <= (this.#sentBytes ?? 0)) return undefined;
+    this.#lastPageReads++;
+    return () => {
+      this.#lastPageReads--;
+      this.#respondedAtMs = this.#ports.clock.now();
+    };
+  }
+
+  /** Records a change by the task itself. A write passes the offset at which it ends. */
+  modify(endBytes = 0): void {
+    if (this.#sentBytes !== undefined) this.#sentBytes = Math.max(this.#sentBytes, endBytes);
+    this.#cachedId = this.#openedId;
+    this.#invalidate();
+  }
+
+  /** Records a CLOSE, after the handle has stopped counting as a reader. */
+  close(file: OpenFile): void {
+    this.#active.delete(file);
+    // The next reader may open another version.
+    if (this.#path.readers() === 0) this.#invalidate();
+    this.#drain();
+  }
+
+  #invalidate(): void {
+    this.#changedAtMs = never;
+    this.#invalidatedAtMs = this.#ports.clock.now();
+  }
+
+  #beginRead(file: OpenFile): void {
+    this.#active.add(file);
+    this.#openedId = Math.max(this.#openedId, file.requestId);
+    this.#cachedId = this.#openedId;
+  }
+
+  #drain(): void {
+    const { clock } = this.#ports;
+    this.#cancelTimer?.();
+    for (let [first] = this.#queue; first; [first] = this.#queue) {
+      // Later responses may overtake for one turn, because they often lead to the proof that ends the wait.
+      const candidates = clock.now() - first.queuedAtMs < turnMs ? this.#queue : [first];
+      const index = candidates.findIndex((it) => this.#trySend(it));
+      if (index < 0) {
+        this.#cancelTimer = clock.after(Math.max(0, this.#turnLeftMs()), () => this.#drain());
+        return;
+      }
+      this.#queue.splice(index, 1);
+    }
+  }
+
+  #turnLeftMs(): number {
+    if (this.#lastPageReads > 0) return turnMs;
+    return this.#respondedAtMs + turnMs - this.#ports.clock.now();
+  }
+
+  #trySend({ id, attributes, requestedAtMs, file }: Response): boolean {
+    const [nowMs, readers] = [this.#ports.clock.now(), this.#path.readers()];
+    const isTurnOver = this.#turnLeftMs() <= 0;
+    if (isTurnOver) this.#active.clear();
+    const sizeBytes = this.#sizeFor(file);
+    const isChange = sizeBytes !== (this.#sentBytes ?? sizeBytes);
+    if (readers > 0 && (isChange || this.#turns > 0)) {
+      const isCacheEmpty = isOpenedAfter(file, this.#cachedId);
+      const needsTurn = file !== undefined && !isCacheEmpty;
+      if (needsTurn ? !isTurnOver : this.#active.size > 0) return false;
+      if (isChange) {
+        this.#staleId = this.#cachedId;
+        // The kernel ignores a response if it has applied another since the request, so every process may
+        // need a turn before the size takes effect.
+        this.#turns = 2 * (readers + this.#queue.length);
+      }
+      if (file) this.#turns = isCacheEmpty ? 0 : this.#turns - 1;
+      if (isChange || nowMs - this.#changedAtMs < cacheMs) this.#changedAtMs = nowMs;
+    }
+    if (file) this.#beginRead(file);
+    else {
+      this.#openedId = Math.max(this.#openedId, id);
+      if (this.#active.size > 0) this.#active.add('lstat');
+      if (readers > 0 && sizeBytes === this.#serverBytes) this.#confirmedAtMs = requestedAtMs;
+    }
+    this.#sentBytes = sizeBytes;
+    this.#respondedAtMs = nowMs;
+    this.#ports.toClient(packetOf(types.attrs, id, withSize(attributes, sizeBytes)));
+    return true;
+  }
+
+  /** Returns the server's size, unless growth is postponed. */
+  #sizeFor(file: OpenFile | undefined): number {
+    const nowMs = this.#ports.clock.now();
+    // The handle's open(2) has already brought the size up to date.
+    const canJoinReads =
+      file !== undefined &&
+      this.#active.size > 0 &&
+      this.#confirmedAtMs > Math.max(this.#invalidatedAtMs, nowMs - cacheMs);
+    // A READ may be waiting for a thread of sshfs. The previous change then waits for that page, and will
+    // clear everything in it beyond its own size.
+    const mayBeChanging =
+      nowMs - this.#changedAtMs < cacheMs && nowMs - this.#path.saturatedAtMs() < 2 * turnMs;
+    return (canJoinReads || mayBeChanging) && this.#path.heldBytes() === 0
+      ? Math.min(this.#sentBytes ?? this.#serverBytes, this.#serverBytes)
+      : this.#serverBytes;
+  }
+}
+
+/** A created file is excluded, because libfuse sends an FSTAT before open(2) has dropped the pages. */
+function isOpenedAfter(file: OpenFile | undefined, id: number): boolean {
+  return file !== undefined && file.requestId > id && (file.flags & openFlags.create) === 0;
+}
