@@ -23,7 +23,7 @@ import {
   setMountAttributes,
   shareMount,
 } from '../../lib/linux/mount-api.ts';
-import { startProgram } from '../../lib/system/programs.ts';
+import { runProgram, startProgram } from '../../lib/system/programs.ts';
 import { stagesDirectory } from './model/paths.ts';
 
 const propagatingEntry = 'propagating';
@@ -174,13 +174,7 @@ export class MountStage {
             ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
           ]
         : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
-    // A size that is cached by path would cut short the reads of a file that the host replaces.
-    const options = [
-      '--multithreaded',
-      '--enable-lock-forwarding',
-      '-o',
-      'nosuid,nodev,attr_timeout=0',
-    ];
+    const options = ['--multithreaded', '--enable-lock-forwarding', '-o', await fuseOptions()];
     const failure = await run([...command, ...options, source, target]);
     // bindfs keeps the source as its working directory.
     detachMount(source);
@@ -225,6 +219,16 @@ export class MountStage {
     else fs.writeFileSync(path, '');
     return path;
   }
+}
+
+/**
+ * Makes bindfs behave with libfuse 2 as it does with libfuse 3. A size that is cached by path would cut short
+ * the reads of a file that the host replaces, and writes would be divided into pages. libfuse 3 rejects
+ * `big_writes`.
+ */
+async function fuseOptions(): Promise<string> {
+  const version = await runProgram('bindfs', ['--fuse-version'], { cwd: '/' }).catch(() => '');
+  return `nosuid,nodev,attr_timeout=0${version.includes('version 2.') ? ',big_writes' : ''}`;
 }
 
 function pathOf(attemptDirectory: string): string {
