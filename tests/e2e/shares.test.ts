@@ -100,6 +100,30 @@ describe('shared directories', () => {
     for (const name of ['a', 'b']) await controller.expect('services', 'remove', name, '--yes');
   });
 
+  test('the processes of a service keep all their SQLite rows through bindfs', async (t) => {
+    if (spawnSync('bindfs', ['--version']).error) return t.skip('needs bindfs');
+    const [disk, mountPoint] = [await privateDirectory('disk'), await privateDirectory('fuse')];
+    await first.machine.expect('bindfs', disk, mountPoint);
+    const { stderr } = await first.muster(['share', mountPoint, '--as', 'fuse', '--write']);
+    assert.match(stderr, /through bindfs: SQLite/);
+    await untilRuns('fuse:/data:rw', 'true');
+    const script = `cd /data
+      sql() { /usr/bin/python3 -c 'import sqlite3, sys
+db = sqlite3.connect("db", timeout=60, isolation_level=None)
+for _ in range(int(sys.argv[1])): rows = db.execute(sys.argv[2]).fetchall()
+print(rows)' "$@"; }
+      sql 1 'pragma journal_mode=wal'; sql 1 'create table t(a)'
+      for writer in 1 2 3; do sql 150 'insert into t values(1)' & done; wait
+      sql 1 'select count(*) from t' >count 2>&1; exec sleep 1000`;
+    await controller.expect('deploy', 'rows', '--mount', 'fuse:/data:rw', '--', 'sh', '-c', script);
+    t.after(() => controller.expect('services', 'remove', 'rows', '--yes'));
+    const count = await until(
+      'the rows are counted',
+      async () => (await readFile(join(disk, 'count'), 'utf8').catch(() => '')) || false,
+    );
+    assert.equal(count, '[(450,)]\n');
+  });
+
   test('a service that writes to a shared file system fails over, and never runs twice', async (t) => {
     if (spawnSync('bindfs', ['--version']).error) return t.skip('needs bindfs');
     const server = await privateDirectory('server');

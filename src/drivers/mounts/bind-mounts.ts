@@ -192,7 +192,7 @@ export async function prepareBindMounts(
   for (const source of sources) {
     using opened = await openSource(source);
     const { target, isReadOnly, kind } = source;
-    const staged = await stageSource(stageOf, source, opened, mounter);
+    const staged = await stageSource(stageOf, source, opened, mounter, launch);
     const isFile = fstatSync(opened.fd).isFile();
     const bind = { source: staged ?? hostPathOf(source), target, isReadOnly, isFile, kind };
     exposesPrivateFiles ||= kind === 'share' && !source.options.share && staged === undefined;
@@ -389,6 +389,7 @@ async function stageSource(
   source: Source,
   { fd }: Descriptor,
   mounter: Mounter,
+  { losesOldest: isService = false }: Launch,
 ): Promise<string | undefined> {
   const { kind, isReadOnly, options } = source;
   if (!canStage(mounter) && mounter.kind === 'engine' && options.share !== undefined)
@@ -419,7 +420,7 @@ async function stageSource(
   using base = Directory.open(source.base);
   using parent = isFile ? base.openDirectory(dirname(source.path)) : undefined;
   const name = isFile ? basename(source.path) : '';
-  return await stageOf().addThroughFuse({ fd: parent?.fd ?? fd, isReadOnly }, name, ids);
+  return await stageOf().addThroughFuse({ fd: parent?.fd ?? fd, isReadOnly }, name, ids, isService);
 }
 
 async function hideOwners(stageOf: () => MountStage, fd: number): Promise<string | undefined> {

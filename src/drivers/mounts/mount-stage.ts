@@ -147,6 +147,7 @@ export class MountStage {
     { fd: directoryFd, isReadOnly }: StagedSource,
     name: string,
     { onDisk, shownAs, count }: IdMapping,
+    isService: boolean,
   ): Promise<string> {
     // bindfs works with paths. The kernel follows no symbolic link on this mount, so a task cannot
     // lead bindfs out of it.
@@ -174,7 +175,7 @@ export class MountStage {
             ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
           ]
         : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
-    const options = ['--multithreaded', '--enable-lock-forwarding', '-o', await fuseOptions()];
+    const options = await bindfsOptions(isService);
     const failure = await run([...command, ...options, source, target]);
     // bindfs keeps the source as its working directory.
     detachMount(source);
@@ -222,13 +223,17 @@ export class MountStage {
 }
 
 /**
- * Makes bindfs behave with libfuse 2 as it does with libfuse 3. A size that is cached by path would cut short
- * the reads of a file that the host replaces, and writes would be divided into pages. libfuse 3 rejects
- * `big_writes`.
+ * bindfs takes forwarded POSIX locks as one process, so they no longer separate the processes of an attempt.
+ * A service's database needs that more than it needs locks between attempts.
  */
-async function fuseOptions(): Promise<string> {
+async function bindfsOptions(isService: boolean): Promise<readonly string[]> {
   const version = await runProgram('bindfs', ['--fuse-version'], { cwd: '/' }).catch(() => '');
-  return `nosuid,nodev,attr_timeout=0${version.includes('version 2.') ? ',big_writes' : ''}`;
+  // A size that is cached by path would cut short the reads of a file that the host replaces.
+  const options = ['--multithreaded', '-o', 'nosuid,nodev,attr_timeout=0'];
+  const forwarding = [...options, '--enable-lock-forwarding'];
+  if (!version.includes('version 2.')) return isService ? options : forwarding;
+  // Only libfuse 2 divides writes into pages by default, and can forward flock(2) alone.
+  return [...forwarding, '-o', isService ? 'big_writes,no_remote_posix_lock' : 'big_writes'];
 }
 
 function pathOf(attemptDirectory: string): string {

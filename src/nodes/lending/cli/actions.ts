@@ -1,6 +1,6 @@
 /** Handlers for `muster lend` and `muster shares`. */
 import { existsSync } from 'node:fs';
-import { realpath } from 'node:fs/promises';
+import { realpath, statfs } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf, columnsWithin, type View } from '../../../cli/render/column.ts';
@@ -253,6 +253,18 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
   await showShares(cli, (await changeLocally(cli, change, changedShares(before, change))).rules);
   for (const note of serving ? servingNotes(name ?? '', isWritable, serving) : [])
     await cli.note(note);
+  if (isWritable && (await needsBindfs(path)))
+    await cli.note(
+      'workloads write to this file system through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed',
+    );
+}
+
+/** The statfs(2) types of NFS, FUSE, CIFS, SMB2, 9P and ramfs, which have no ID-mapped mounts. */
+const unmappedTypes = [0x6969, 0x65735546, 0xff534d42, 0xfe534d42, 0x01021997, 0x858458f6];
+
+async function needsBindfs(path: string): Promise<boolean> {
+  const { type } = await statfs(path).catch(() => ({ type: 0 }));
+  return process.getuid?.() === 0 && unmappedTypes.includes(type >>> 0);
 }
 
 export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
