@@ -163,6 +163,15 @@ for name, old in maps.items():
     assert.equal(await runDuring(script, change), 'x');
   });
 
+  test('a task is stopped if a file shrinks under its concurrent readers', async () => {
+    await replace({ shrinking: '' });
+    const script =
+      'for reader in 1 2 3 4; do while :; do cat shrinking || sleep 1; done | wc -c & done; wait';
+    const change = (round: number) =>
+      writeFile(lab.at('shrinking'), 'x'.repeat(1 + (round % 20) * 1000));
+    await assert.rejects(runDuring(script, change), /replace files by renaming them/);
+  });
+
   test('a large append stays whole, or fails the task if it is too large for one request', async () => {
     const program = `fd = os.open("records", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 for _ in range(20): os.write(fd, b"a" * 250001)

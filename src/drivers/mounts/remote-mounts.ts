@@ -62,10 +62,19 @@ interface MountRecord {
 
 const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
 const lost = (reason: string): Failure => ({ reason, interrupted: true });
-/** The errors of statfs(2) by which the gateway reports a damaged file. See sftp-appends.ts. */
-const appendFaults = [
-  [/Bad message/, 'could not be written: check the free space on the serving node'],
-  [/not supported/i, 'may be mixed with that of another writer: give each task its own file'],
+/** The errors of statfs(2) by which the gateway reports damaged data. See sftp-damage.ts. */
+const faults = [
+  [/Bad message/, 'an append to', 'could not be written: check the free space on the serving node'],
+  [
+    /not supported/i,
+    'an append to',
+    'may be mixed with that of another writer: give each task its own file',
+  ],
+  [
+    /not permitted/,
+    'a read from',
+    'failed, or the file shrank during it: check the disk of the serving node, and replace files by renaming them',
+  ],
 ] as const;
 
 export function remoteMountsOf({ mounts = {}, mountOptions = {} }: Launch) {
@@ -93,6 +102,8 @@ export async function mountRemoteShares(launch: Launch, id: number, pid?: number
       ...[requestSize, `max_write=${sftpWriteBytesMax}`, 'dir_cache=no', 'attr_timeout=0'],
       // Without `sshfs_sync`, only close(2) reports a failed write, and many programs ignore its result.
       'sshfs_sync',
+      // The kernel reads ahead by itself. sshfs would keep the old end of a growing file, followed by zeros.
+      'no_readahead',
       // Two links would have different inode numbers, so `cp` would empty the file and `git clone` fail.
       'disable_hardlink',
       // Lets the gateway recognise rewinddir(3).
@@ -150,9 +161,9 @@ async function probe(
     await runProgram('setpriv', [...asShareUser(gid), 'stat', '-f', path], { cwd: '/', timeoutMs });
     return null;
   } catch (error) {
-    const fault = appendFaults.find(([text]) => text.test(describeFailure(error)));
+    const fault = faults.find(([text]) => text.test(describeFailure(error)));
     if (fault === undefined) return lost(`the connection to ${title} was lost`);
-    return { reason: `an append to ${title} ${fault[1]}`, interrupted: false };
+    return { reason: `${fault[1]} ${title} ${fault[2]}`, interrupted: false };
   }
 }
 
@@ -228,7 +239,11 @@ export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock
     const bootId = await readBootId();
     const sendHeartbeats = async (mount: Mounted) => {
       await pause(clock, heartbeatMs, ended);
-      if (!ended.aborted) void probe(mount).then(() => sendHeartbeats(mount));
+      if (ended.aborted) return;
+      // The result is already void, and a service would keep running with a mount that rejects requests.
+      if ((await probe(mount))?.interrupted === false)
+        await succeeds(driver.signal(key, 'SIGKILL'));
+      void sendHeartbeats(mount);
     };
     for (const mount of mounts) void sendHeartbeats(mount);
     while (!ended.aborted) {

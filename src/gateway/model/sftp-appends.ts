@@ -7,6 +7,7 @@
  * shows whether the next one has followed it directly.
  */
 import { sftpWriteBytesMax } from '../../domain/nodes/shares.ts';
+import type { Damage } from './sftp-damage.ts';
 import type { OpenFile, OpenFiles } from './sftp-open-files.ts';
 import {
   firstString,
@@ -90,16 +91,16 @@ export class Appends {
   readonly #ports: RelayPorts;
   readonly #steps: Steps;
   readonly #files: OpenFiles;
+  readonly #damage: Damage;
   readonly #next: Next;
   #held: Held | undefined;
   #cancelFlush: (() => void) | undefined;
-  /** What has happened to an acknowledged part. */
-  #damage: 'lost' | 'divided' | undefined;
 
-  constructor(ports: RelayPorts, steps: Steps, files: OpenFiles, next: Next) {
+  constructor(ports: RelayPorts, steps: Steps, files: OpenFiles, damage: Damage, next: Next) {
     this.#ports = ports;
     this.#steps = steps;
     this.#files = files;
+    this.#damage = damage;
     this.#next = next;
   }
 
@@ -110,7 +111,10 @@ export class Appends {
   request(packet: Buffer): Buffer[] {
     const held = this.#held;
     const part = this.#partIn(packet);
-    if (held === undefined) return part ? this.#write(part) : this.#pass(packet);
+    if (held === undefined) {
+      if (!this.#damage.admit(packet)) return [];
+      return part ? this.#write(part) : this.#next(packet);
+    }
     if (part?.file === held.file) return this.#join(held, part, packet);
     if (this.#canOvertake(held, packet)) return this.#next(packet);
     held.waiting.push(packet);
@@ -118,22 +122,6 @@ export class Appends {
     if (held.waiting.length === 1) this.#flushAfter(held, waitMsMax);
     if (!held.isRecord && held.waiting.length < threadsMax) return [];
     return this.#flush(held, isLine(held.data));
-  }
-
-  /** A program may miss an error, so the attempt's last request reports it too. See remote-mounts.ts. */
-  #pass(packet: Buffer): Buffer[] {
-    const [type, id, body] = partsOf(packet);
-    if (type === types.extended && firstString(body)[0] === 'statvfs@openssh.com') {
-      this.#steps.expect(id, () => {
-        if (this.#damage === undefined) return true;
-        this.#ports.toClient(statusOf(id, this.#damage === 'lost' ? 'EBADMSG' : 'EOPNOTSUPP'));
-        return false;
-      });
-    } else if (this.#damage === 'lost' && ![types.lstat, types.close].includes(type)) {
-      this.#ports.toClient(statusOf(id, 'EIO'));
-      return [];
-    }
-    return this.#next(packet);
   }
 
   #partIn(packet: Buffer): Part | undefined {
@@ -245,7 +233,7 @@ export class Appends {
       !isWhole && held.waiting.some((it) => this.#partIn(it)?.file === held.file);
     this.#steps.expect(held.id, (type, body) => {
       if (isSuccess(type, body)) return false;
-      if (!hasSuccessor) this.#damage = 'lost';
+      if (!hasSuccessor) this.#damage.report('lostAppend');
       writer.failure = Buffer.from(body);
       return false;
     });
@@ -264,7 +252,7 @@ export class Appends {
       unfinished.sizeBytes += part.data.length;
       if (sizeBytes > unfinished.sizeBytes) {
         writer.failure ??= partsOf(statusOf(part.id, 'EIO'))[2];
-        this.#damage ??= 'divided';
+        this.#damage.report('dividedAppend');
       }
       const { failure } = writer;
       this.#ports.toClient(

@@ -122,8 +122,16 @@ export const stringOf = (text: string) =>
 export const isSuccess = (type: number, body: Buffer) =>
   type === types.status && body.readUInt32BE(0) === 0;
 
+const endOfFile = 1;
+
+/** The length of the data in the response to a READ, or undefined for an error. */
+export function dataBytesOf(type: number, body: Buffer): number | undefined {
+  if (type === types.data) return body.readUInt32BE(0);
+  return type === types.status && body.readUInt32BE(0) === endOfFile ? 0 : undefined;
+}
+
 /** By the error that sshfs reports. It has EIO for a status that version 3 does not define. */
-const statusCodes = { ok: 0, EBADMSG: 5, EOPNOTSUPP: 8, EIO: 255 };
+const statusCodes = { ok: 0, EPERM: 4, EBADMSG: 5, EOPNOTSUPP: 8, EIO: 255 };
 
 export const statusOf = (id: number, status: keyof typeof statusCodes) =>
   packetOf(types.status, id, uint32(statusCodes[status]));

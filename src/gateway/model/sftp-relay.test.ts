@@ -101,7 +101,7 @@ test('a new size waits for a read of the last page, and for one that may lack a 
   };
   grow(5);
   assert.deepEqual(grow(6, read(3)), []);
-  respond(about(types.data, 3));
+  respond(about(types.data, 3, 'xxxxxx'));
   assert.deepEqual(wait(20).client, [size(2, 6)]);
   assert.deepEqual(grow(7), [size(2, 7)]);
   assert.deepEqual(grow(8, ...Array.from({ length: 9 }, (_, index) => slowRequest(index))), [
@@ -176,6 +176,42 @@ test('nine processes get the current size, although each open(2) sends two reque
       about(types.lstat, id + 1, '/share/b'),
     );
   assert.deepEqual(lstat(30, 7), [size(30, 7)]);
+});
+
+test('a failed read fails the attempt, as does a short one that the kernel pads with zeros', () => {
+  const short = about(types.data, 3, 'xx');
+  for (const [response, isOverlapped, status] of [
+    [about(types.data, 3, 'xxxxx'), true, 'ok'],
+    [short, false, 'ok'],
+    [short, true, 'EPERM'],
+    [statusOf(3, 'EPERM'), false, 'EPERM'],
+  ] as const) {
+    const { fstat, request, respond } = growing();
+    fstat(2, 'a', 5);
+    request(read(3));
+    if (isOverlapped) fstat(4, 'a', 5);
+    respond(response);
+    request(lastRequest);
+    assert.deepEqual(respond(statusOf(9, 'ok')).client, [statusOf(9, status)]);
+  }
+});
+
+test('every response takes a turn while a mapped file grows', () => {
+  const { lstat, request, respond, wait } = growing();
+  lstat(2, 1);
+  request(read(3));
+  respond(about(types.data, 3, 'x'));
+  wait(10);
+  assert.deepEqual([...lstat(4, 2), ...lstat(5, 3), ...lstat(6, 4)], [size(4, 2)]);
+  assert.deepEqual(wait(10).client, [size(5, 3)]);
+});
+
+test('a new size waits for a read of an earlier page, for at most a second', () => {
+  const { lstat, fstat, request, wait } = growing();
+  fstat(2, 'a', 50_000);
+  request(read(3));
+  assert.deepEqual([...lstat(4, 50_001), ...wait(990).client], []);
+  assert.deepEqual(wait(10).client, [size(4, 50_001)]);
 });
 
 const hidden = '/share/.fuse_hidden0000000200000001';

@@ -6,6 +6,7 @@
  * sftp-open-files.ts, sftp-sizes.ts and sftp-appends.ts deal with the effects of the kernel's page cache.
  */
 import { Appends } from './sftp-appends.ts';
+import { Damage } from './sftp-damage.ts';
 import { Descriptors } from './sftp-descriptors.ts';
 import { OpenFiles } from './sftp-open-files.ts';
 import { Packets, packetOf, partsOf, type RelayPorts, Steps, types } from './sftp-packets.ts';
@@ -103,12 +104,14 @@ export class SftpRelay {
       renamed: (from, to) => this.#sizes.rename(from, to),
       closed: (file) => this.#sizes.close(file),
     });
-    this.#appends = new Appends(ports, this.#steps, this.#files, (packet) =>
+    const damage = new Damage(ports, this.#steps);
+    this.#appends = new Appends(ports, this.#steps, this.#files, damage, (packet) =>
       this.#translate(packet).map((it) => this.#files.redirect(it)),
     );
     this.#sizes = new Sizes(ports, this.#steps, this.#files, {
       heldBytesOf: (path) => this.#appends.heldBytesOf(path),
       saturatedAtMs: () => this.#threads.saturatedAtMs(),
+      reportWrongRead: () => damage.report('wrongRead'),
     });
   }
 

@@ -9,7 +9,8 @@
  * - Reads then run one at a time until the stale page is gone. A read from a newly opened handle proves
  *   that, because open(2) drops all cached pages.
  *
- * Without such proof, each response is followed by a pause of `turnMs`.
+ * Without such proof, each response is followed by a pause of `turnMs`. Page faults and sendfile(2) send no
+ * FSTAT, so no proof counts for a file that is read in those ways.
  */
 import type { OpenFile } from './sftp-open-files.ts';
 import { openFlags, packetOf, type RelayPorts, sizeOf, types, withSize } from './sftp-packets.ts';
@@ -18,6 +19,8 @@ import { openFlags, packetOf, type RelayPorts, sizeOf, types, withSize } from '.
 export const cacheMs = 1000;
 /** The time that a process has to act on a response. It needs microseconds once it runs. */
 const turnMs = 10;
+/** How long a response waits for READs of other pages than the last. */
+const readsMsMax = 1000;
 /** Only a hostile client has this many unanswered requests. */
 const queuedMax = 1024;
 const never = Number.NEGATIVE_INFINITY;
@@ -39,15 +42,23 @@ export interface Response {
   readonly file?: OpenFile;
 }
 
+type ReadOutcome = 'complete' | 'short' | 'padded';
+
 export class SizeQueue {
   readonly #ports: RelayPorts;
   readonly #path: PathActivity;
   readonly #queue: (Response & { readonly queuedAtMs: number })[] = [];
   /** The handles that may be in read(2). An LSTAT that overlaps a read may be waiting for its page. */
   readonly #active = new Set<OpenFile | 'lstat'>();
+  #responses = 0;
+  /** The value of `#responses` after the latest FSTAT of each handle. */
+  readonly #latestFstat = new WeakMap<OpenFile, number>();
+  /** Whether a handle has read without an FSTAT since the path last had no readers. */
+  #hasHiddenReads = false;
   #serverBytes = 0;
   /** The latest size that was sent to the kernel. */
   #sentBytes: number | undefined;
+  #reads = 0;
   #lastPageReads = 0;
   /** How many further reads run one at a time. */
   #turns = 0;
@@ -59,50 +70,81 @@ export class SizeQueue {
   /** The value of `#cachedId` when the size last changed. */
   #staleId = -1;
   #respondedAtMs = never;
+  #readAtMs = never;
   /** The latest turn in which another node's change of the size may have taken effect. */
   #changedAtMs = never;
   /** When `#sentBytes` was last known to be current. */
   #confirmedAtMs = never;
   /** When the task last changed the file, or closed its last reader. */
   #invalidatedAtMs = never;
+  #truncatedAtMs = never;
 
   constructor(ports: RelayPorts, path: PathActivity) {
     this.#ports = ports;
     this.#path = path;
   }
 
-  /** Sends the response, with the latest size, as soon as that is safe. */
+  /** Sends the response as soon as that is safe. */
   add(response: Response): void {
     this.#serverBytes = sizeOf(response.attributes);
-    if (isOpenedAfter(response.file, this.#staleId)) this.#turns = 0;
+    if (this.#isOpenedAfter(response.file, this.#staleId)) this.#turns = 0;
     const length = this.#queue.push({ ...response, queuedAtMs: this.#ports.clock.now() });
     if (length > queuedMax) this.#ports.abort();
     else this.#drain();
   }
 
-  /** Records a READ up to an offset. If it locks the last page, returns a callback for its response. */
-  read(file: OpenFile, endBytes: number): (() => void) | undefined {
+  /**
+   * Records a READ. The result takes the length of its data.
+   *
+   * If the file has shrunk, the kernel pads the data with zeros. It then lowers the size, unless it has
+   * applied other attributes during the READ, in which case the program gets the zeros.
+   */
+  read(file: OpenFile, offset: number, lengthBytes: number): (dataBytes: number) => ReadOutcome {
     this.#beginRead(file);
-    if (endBytes <= (this.#sentBytes ?? 0)) return undefined;
-    this.#lastPageReads++;
-    return () => {
-      this.#lastPageReads--;
-      this.#respondedAtMs = this.#ports.clock.now();
+    if (!this.#latestFstat.has(file)) this.#hasHiddenReads = true;
+    const responses = this.#latestFstat.get(file) ?? this.#responses;
+    const expectedBytes = Math.min(lengthBytes, (this.#sentBytes ?? 0) - offset);
+    const isLastPage = expectedBytes < lengthBytes;
+    this.#reads++;
+    if (isLastPage) this.#lastPageReads++;
+    return (dataBytes) => {
+      const [nowMs, isShort] = [this.#ports.clock.now(), dataBytes < expectedBytes];
+      this.#reads--;
+      this.#readAtMs = nowMs;
+      if (isLastPage) this.#lastPageReads--;
+      // The process needs a turn to copy the last page.
+      if (isLastPage || isShort) this.#respondedAtMs = nowMs;
+      if (!isShort) return 'complete';
+      this.#invalidate();
+      this.#sentBytes = Math.min(this.#sentBytes ?? 0, offset + dataBytes);
+      // A program's own truncation can overtake the readahead of a read that has already returned.
+      if (nowMs - this.#truncatedAtMs < cacheMs) return 'short';
+      const isAlone = [...this.#active].every((it) => it === file || it === 'lstat');
+      return isAlone && responses === this.#responses ? 'short' : 'padded';
     };
   }
 
-  /** Records a change by the task itself. A write passes the offset at which it ends. */
-  modify(endBytes = 0): void {
+  /** Records a write by the task itself. */
+  write(endBytes: number): void {
     if (this.#sentBytes !== undefined) this.#sentBytes = Math.max(this.#sentBytes, endBytes);
     this.#cachedId = this.#openedId;
+    this.#invalidate();
+  }
+
+  /** Records a request with which the task may set the size. */
+  truncate(): void {
+    this.#truncatedAtMs = this.#ports.clock.now();
     this.#invalidate();
   }
 
   /** Records a CLOSE, after the handle has stopped counting as a reader. */
   close(file: OpenFile): void {
     this.#active.delete(file);
-    // The next reader may open another version.
-    if (this.#path.readers() === 0) this.#invalidate();
+    if (this.#path.readers() === 0) {
+      // The next reader may open another version.
+      this.#invalidate();
+      this.#hasHiddenReads = false;
+    }
     this.#drain();
   }
 
@@ -122,7 +164,8 @@ export class SizeQueue {
     this.#cancelTimer?.();
     for (let [first] = this.#queue; first; [first] = this.#queue) {
       // Later responses may overtake for one turn, because they often lead to the proof that ends the wait.
-      const candidates = clock.now() - first.queuedAtMs < turnMs ? this.#queue : [first];
+      const canOvertake = !this.#hasHiddenReads && clock.now() - first.queuedAtMs < turnMs;
+      const candidates = canOvertake ? this.#queue : [first];
       const index = candidates.findIndex((it) => this.#trySend(it));
       if (index < 0) {
         this.#cancelTimer = clock.after(Math.max(0, this.#turnLeftMs()), () => this.#drain());
@@ -132,20 +175,26 @@ export class SizeQueue {
     }
   }
 
+  /**
+   * The kernel drops pages in order and waits for each one that is being read, so any READ keeps the stale
+   * page in place. Page faults can send READs without end, so the wait for them is limited.
+   */
   #turnLeftMs(): number {
-    if (this.#lastPageReads > 0) return turnMs;
-    return this.#respondedAtMs + turnMs - this.#ports.clock.now();
+    const nowMs = this.#ports.clock.now();
+    const awaitsReads = nowMs - (this.#queue[0]?.queuedAtMs ?? nowMs) < readsMsMax;
+    if ((awaitsReads ? this.#reads : this.#lastPageReads) > 0) return turnMs;
+    return Math.max(this.#respondedAtMs, awaitsReads ? this.#readAtMs : never) + turnMs - nowMs;
   }
 
   #trySend({ id, attributes, requestedAtMs, file }: Response): boolean {
     const [nowMs, readers] = [this.#ports.clock.now(), this.#path.readers()];
     const isTurnOver = this.#turnLeftMs() <= 0;
     if (isTurnOver) this.#active.clear();
-    const sizeBytes = this.#sizeFor(file);
+    const sizeBytes = this.#sizeFor(file, sizeOf(attributes));
     const isChange = sizeBytes !== (this.#sentBytes ?? sizeBytes);
     if (readers > 0 && (isChange || this.#turns > 0)) {
-      const isCacheEmpty = isOpenedAfter(file, this.#cachedId);
-      const needsTurn = file !== undefined && !isCacheEmpty;
+      const isCacheEmpty = this.#isOpenedAfter(file, this.#cachedId);
+      const needsTurn = this.#hasHiddenReads || (file !== undefined && !isCacheEmpty);
       if (needsTurn ? !isTurnOver : this.#active.size > 0) return false;
       if (isChange) {
         this.#staleId = this.#cachedId;
@@ -153,11 +202,15 @@ export class SizeQueue {
         // need a turn before the size takes effect.
         this.#turns = 2 * (readers + this.#queue.length);
       }
-      if (file) this.#turns = isCacheEmpty ? 0 : this.#turns - 1;
+      if (isCacheEmpty) this.#turns = 0;
+      else if (needsTurn) this.#turns--;
       if (isChange || nowMs - this.#changedAtMs < cacheMs) this.#changedAtMs = nowMs;
     }
-    if (file) this.#beginRead(file);
-    else {
+    this.#responses++;
+    if (file) {
+      this.#latestFstat.set(file, this.#responses);
+      this.#beginRead(file);
+    } else {
       this.#openedId = Math.max(this.#openedId, id);
       if (this.#active.size > 0) this.#active.add('lstat');
       if (readers > 0 && sizeBytes === this.#serverBytes) this.#confirmedAtMs = requestedAtMs;
@@ -169,7 +222,7 @@ export class SizeQueue {
   }
 
   /** Returns the server's size, unless growth is postponed. */
-  #sizeFor(file: OpenFile | undefined): number {
+  #sizeFor(file: OpenFile | undefined, measuredBytes: number): number {
     const nowMs = this.#ports.clock.now();
     // The handle's open(2) has already brought the size up to date.
     const canJoinReads =
@@ -180,13 +233,17 @@ export class SizeQueue {
     // clear everything in it beyond its own size.
     const mayBeChanging =
       nowMs - this.#changedAtMs < cacheMs && nowMs - this.#path.saturatedAtMs() < 2 * turnMs;
-    return (canJoinReads || mayBeChanging) && this.#path.heldBytes() === 0
-      ? Math.min(this.#sentBytes ?? this.#serverBytes, this.#serverBytes)
-      : this.#serverBytes;
+    const sentBytes = this.#sentBytes ?? this.#serverBytes;
+    if ((canJoinReads || mayBeChanging) && this.#path.heldBytes() === 0)
+      return Math.min(sentBytes, this.#serverBytes);
+    if (!this.#hasHiddenReads) return this.#serverBytes;
+    // A program maps as much as fstat(2) returns, even if the kernel has ignored that size.
+    return Math.min(Math.max(sentBytes, measuredBytes), this.#serverBytes);
   }
-}
 
-/** A created file is excluded, because libfuse sends an FSTAT before open(2) has dropped the pages. */
-function isOpenedAfter(file: OpenFile | undefined, id: number): boolean {
-  return file !== undefined && file.requestId > id && (file.flags & openFlags.create) === 0;
+  #isOpenedAfter(file: OpenFile | undefined, id: number): boolean {
+    if (file === undefined || this.#hasHiddenReads) return false;
+    // For a created file, libfuse sends an FSTAT before open(2) has dropped the pages.
+    return file.requestId > id && (file.flags & openFlags.create) === 0;
+  }
 }

@@ -7,8 +7,10 @@
 import { isInside } from '../../domain/nodes/shares.ts';
 import type { OpenFile, OpenFiles } from './sftp-open-files.ts';
 import {
+  dataBytesOf,
   firstString,
   modifiedAt,
+  openFlags,
   packetOf,
   partsOf,
   type RelayPorts,
@@ -25,12 +27,15 @@ import { cacheMs, SizeQueue } from './sftp-size-queue.ts';
 const idlePathsMax = 1024;
 /** A file that was modified this recently, by either clock, may be modified again in the same second. */
 const recentMs = 60_000;
+/** The kernel ignores a response that overlaps another, so an expiry is sent this many times. */
+const expiryResponses = 64;
 
 interface MountState {
   /** How much of an acknowledged append the server has not been sent. */
   heldBytesOf(path: string): number;
   /** When sshfs last had no free thread. */
   saturatedAtMs(): number;
+  reportWrongRead(): void;
 }
 
 interface PathState {
@@ -43,7 +48,7 @@ interface PathState {
   };
   readonly queue: SizeQueue;
   /** The latest modification time, and when the pages that were read in its second must be dropped. */
-  modified?: { readonly seconds: number; expiresAtMs?: number | undefined };
+  modified?: { readonly seconds: number; readonly expiresAtMs: number; expiries: number };
 }
 
 export class Sizes {
@@ -67,11 +72,13 @@ export class Sizes {
   observe(packet: Buffer): void {
     this.#generation++;
     const [type, , body] = partsOf(packet);
-    if (![types.write, types.setstat, types.fsetstat].includes(type)) return;
-    const [name] = firstString(body);
-    const write = type === types.write ? writeOf(body) : undefined;
+    if (![types.write, types.setstat, types.fsetstat, types.open].includes(type)) return;
+    const [name, rest] = firstString(body);
     const { queue } = this.#stateOf(this.#files.get(name)?.path ?? name);
-    queue.modify(write && write.offset + write.data.length);
+    if (type === types.write) {
+      const { offset, data } = writeOf(body);
+      queue.write(offset + data.length);
+    } else if (type !== types.open || rest.readUInt32BE(0) & openFlags.truncate) queue.truncate();
   }
 
   close(file: OpenFile): void {
@@ -93,13 +100,17 @@ export class Sizes {
     const [, id, body] = partsOf(packet);
     const [handle, range] = firstString(body);
     const file = this.#files.get(handle);
-    const endBytes = Number(range.readBigUInt64BE(0)) + range.readUInt32BE(8);
-    const done = file && this.#stateOf(file.path).queue.read(file, endBytes);
-    if (done)
-      this.#steps.expect(id, () => {
-        done();
-        return true;
-      });
+    if (file === undefined) return [packet];
+    const [offset, lengthBytes] = [Number(range.readBigUInt64BE(0)), range.readUInt32BE(8)];
+    const finish = this.#stateOf(file.path).queue.read(file, offset, lengthBytes);
+    this.#steps.expect(id, (type, response) => {
+      const dataBytes = dataBytesOf(type, response);
+      const outcome = finish(dataBytes ?? 0);
+      if (outcome !== 'complete') this.#generation++;
+      // sshfs turns every error of a READ into the end of the file.
+      if (dataBytes === undefined || outcome === 'padded') this.#mount.reportWrongRead();
+      return true;
+    });
     return [packet];
   }
 
@@ -156,17 +167,22 @@ export class Sizes {
 
   /**
    * The kernel drops a file's pages when its time changes, which misses a second write within one second.
-   * One later response therefore has another time. Programs do not see it, because fstat(2) becomes an LSTAT.
+   * Later responses therefore have another time. Programs do not see it, because fstat(2) becomes an LSTAT.
    */
   #withExpiry(path: string, attributes: Buffer): Buffer {
     const { clock } = this.#ports;
     const [state, seconds] = [this.#stateOf(path), attributes.readUInt32BE(modifiedAt)];
     if (state.modified?.seconds !== seconds) {
       const isRecent = Math.abs(clock.wallNow() - seconds * 1000) < recentMs;
-      state.modified = { seconds, expiresAtMs: isRecent ? clock.now() + 1000 : undefined };
+      state.modified = {
+        seconds,
+        expiresAtMs: clock.now() + 1000,
+        expiries: isRecent ? expiryResponses : 0,
+      };
     }
-    if (clock.now() < (state.modified.expiresAtMs ?? Number.POSITIVE_INFINITY)) return attributes;
-    state.modified.expiresAtMs = undefined;
+    if (state.modified.expiries === 0 || clock.now() < state.modified.expiresAtMs)
+      return attributes;
+    state.modified.expiries--;
     const changed = Buffer.from(attributes);
     changed.writeUInt32BE(Math.abs(seconds - 1), modifiedAt);
     return changed;
