@@ -25,6 +25,8 @@ export const types = {
 };
 const headerBytes = 9;
 export const openFlags = { read: 0x1, append: 0x4, create: 0x8, truncate: 0x10 };
+/** The flag of attributes that include a size. */
+export const sizeFlag = 0x1;
 /** Every page size is a multiple of this one. */
 export const pageBytes = 4096;
 /** Each request of the kernel occupies a thread of sshfs, and libfuse starts no more than these. */

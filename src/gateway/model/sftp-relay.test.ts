@@ -3,8 +3,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import {
+  modifiedAt,
   packetOf,
   partsOf,
+  sizeFlag,
   statusOf,
   stringOf,
   types,
@@ -21,6 +23,8 @@ const size = (id: number, bytes: number) =>
 const append = (id: number, offset: number, text: string) =>
   writePacket(id, 'a', offset, Buffer.from(text));
 const read = (id: number) => packetOf(types.read, id, stringOf('a'), Buffer.alloc(8), uint32(4096));
+const setAttributes = (id: number, flags: number) =>
+  packetOf(types.fsetstat, id, stringOf('a'), uint32(flags), Buffer.alloc(8));
 const target = (path: string, id = 1) => packetOf(types.name, id, uint32(1), stringOf(path));
 const lastRequest = about(types.extended, 9, 'statvfs@openssh.com');
 const slowRequest = (index: number) => about(types.readlink, 100 + index);
@@ -49,7 +53,7 @@ function connect(flags = forReading) {
     return respond(about(types.handle, id, handle));
   };
   open('a');
-  return { request, respond, open, wait: (ms: number) => after(() => clock.advance(ms)) };
+  return { clock, request, respond, open, wait: (ms: number) => after(() => clock.advance(ms)) };
 }
 
 test('packets are passed on whole, however the stream is split', () => {
@@ -162,7 +166,7 @@ test('a read does not get an earlier size after the task has changed the file', 
   const { lstat, fstat, complete, wait } = growing();
   lstat(2, 5);
   fstat(3, 'a', 5);
-  complete(about(types.fsetstat, 4));
+  complete(setAttributes(4, sizeFlag));
   assert.deepEqual([...fstat(5, 'a', 100), ...wait(10).client], [size(5, 100)]);
 });
 
@@ -196,14 +200,64 @@ test('a failed read fails the attempt, as does a short one that the kernel pads 
   }
 });
 
-test('every response takes a turn while a mapped file grows', () => {
-  const { lstat, request, respond, wait } = growing();
+test("only the task's own truncation excuses a padded read, and chmod does not", () => {
+  const permissionsFlag = 0x4;
+  for (const [flags, status] of [
+    [sizeFlag, 'ok'],
+    [permissionsFlag, 'EPERM'],
+  ] as const) {
+    const { fstat, request, respond, complete } = growing();
+    complete(setAttributes(2, flags));
+    fstat(2, 'a', 5);
+    request(read(3));
+    fstat(4, 'a', 5);
+    respond(about(types.data, 3, 'xx'));
+    request(lastRequest);
+    assert.deepEqual(respond(statusOf(9, 'ok')).client, [statusOf(9, status)]);
+  }
+});
+
+test('a second after a write, many responses have another time, so that one drops the pages', () => {
+  const { clock, request, respond, wait } = connect();
+  const seconds = Math.floor(clock.wallNow() / 1000);
+  const attributes = Buffer.alloc(32);
+  attributes.writeUInt32BE(seconds, modifiedAt);
+  const reportedSeconds = () => {
+    const [cached] = request(about(types.fstat, 2)).client;
+    const response = cached ?? Buffer.concat(respond(packetOf(types.attrs, 2, attributes)).client);
+    return partsOf(response)[2].readUInt32BE(modifiedAt);
+  };
+  assert.equal(reportedSeconds(), seconds);
+  wait(1000);
+  const times = Array.from({ length: 100 }, reportedSeconds);
+  assert.deepEqual([times[0], times[50], times[99]], [seconds - 1, seconds - 1, seconds]);
+});
+
+/** A file of one byte that a page fault has read, and whose second byte has just been reported. */
+function mapped() {
+  const relay = growing();
+  const { lstat, request, respond, wait } = relay;
   lstat(2, 1);
   request(read(3));
   respond(about(types.data, 3, 'x'));
   wait(10);
-  assert.deepEqual([...lstat(4, 2), ...lstat(5, 3), ...lstat(6, 4)], [size(4, 2)]);
-  assert.deepEqual(wait(10).client, [size(5, 3)]);
+  assert.deepEqual(lstat(4, 2), [size(4, 2)]);
+  return relay;
+}
+
+test('responses for a mapped file take turns until its last page is read again', () => {
+  const { lstat, request, wait } = mapped();
+  assert.deepEqual([...lstat(5, 2), ...lstat(6, 2), ...lstat(7, 2)], []);
+  assert.deepEqual(wait(10).client, [size(5, 2)]);
+  assert.deepEqual(request(read(8)).client, [size(6, 2), size(7, 2)]);
+});
+
+test('an overlapped response reports the size of a mapped file only after the kernel has it', () => {
+  const { lstat, wait } = mapped();
+  assert.deepEqual([...lstat(5, 3), ...lstat(6, 4), ...wait(10).client], [size(6, 4)]);
+  wait(1);
+  assert.deepEqual([...lstat(7, 4), ...wait(9).client], [size(7, 4)]);
+  assert.deepEqual([...lstat(8, 4), ...wait(10).client], [size(5, 4)]);
 });
 
 test('a new size waits for a read of an earlier page, for at most a second', () => {

@@ -10,7 +10,7 @@
  *   that, because open(2) drops all cached pages.
  *
  * Without such proof, each response is followed by a pause of `turnMs`. Page faults and sendfile(2) send no
- * FSTAT, so no proof counts for a file that is read in those ways.
+ * FSTAT, so the only proof for a file that is read in those ways is a READ of the stale page.
  */
 import type { OpenFile } from './sftp-open-files.ts';
 import { openFlags, packetOf, type RelayPorts, sizeOf, types, withSize } from './sftp-packets.ts';
@@ -21,6 +21,8 @@ export const cacheMs = 1000;
 const turnMs = 10;
 /** How long a response waits for READs of other pages than the last. */
 const readsMsMax = 1000;
+/** How long a response waits for the kernel to apply the size that it will report. */
+const overtakenMsMax = 100;
 /** Only a hostile client has this many unanswered requests. */
 const queuedMax = 1024;
 const never = Number.NEGATIVE_INFINITY;
@@ -28,6 +30,8 @@ const never = Number.NEGATIVE_INFINITY;
 export interface PathActivity {
   /** The number of handles that are open for reading. */
   readers(): number;
+  /** Whether the request opened one of those handles. */
+  isOpenRequest(id: number): boolean;
   /** How much of an acknowledged append the server has not been sent. */
   heldBytes(): number;
   /** When sshfs last had no free thread. */
@@ -42,12 +46,13 @@ export interface Response {
   readonly file?: OpenFile;
 }
 
+type Queued = Response & { readonly queuedAtMs: number };
 type ReadOutcome = 'complete' | 'short' | 'padded';
 
 export class SizeQueue {
   readonly #ports: RelayPorts;
   readonly #path: PathActivity;
-  readonly #queue: (Response & { readonly queuedAtMs: number })[] = [];
+  readonly #queue: Queued[] = [];
   /** The handles that may be in read(2). An LSTAT that overlaps a read may be waiting for its page. */
   readonly #active = new Set<OpenFile | 'lstat'>();
   #responses = 0;
@@ -62,6 +67,10 @@ export class SizeQueue {
   #lastPageReads = 0;
   /** How many further reads run one at a time. */
   #turns = 0;
+  /** The size before the changes for which `#turns` remain. */
+  #staleBytes = 0;
+  /** Whether the kernel may lack `#sentBytes`. A program that maps that much would get SIGBUS. */
+  #mayBeIgnored = false;
   #cancelTimer: (() => void) | undefined;
   /** Request ids increase, and open(2) waits for an LSTAT, so no OPEN after this id has completed. */
   #openedId = -1;
@@ -69,6 +78,7 @@ export class SizeQueue {
   #cachedId = -1;
   /** The value of `#cachedId` when the size last changed. */
   #staleId = -1;
+  #sentAtMs = never;
   #respondedAtMs = never;
   #readAtMs = never;
   /** The latest turn in which another node's change of the size may have taken effect. */
@@ -107,6 +117,10 @@ export class SizeQueue {
     const isLastPage = expectedBytes < lengthBytes;
     this.#reads++;
     if (isLastPage) this.#lastPageReads++;
+    if (this.#turns > 0 && isLastPage && offset <= this.#staleBytes) {
+      this.#turns = 0;
+      this.#drain();
+    }
     return (dataBytes) => {
       const [nowMs, isShort] = [this.#ports.clock.now(), dataBytes < expectedBytes];
       this.#reads--;
@@ -163,16 +177,24 @@ export class SizeQueue {
     const { clock } = this.#ports;
     this.#cancelTimer?.();
     for (let [first] = this.#queue; first; [first] = this.#queue) {
-      // Later responses may overtake for one turn, because they often lead to the proof that ends the wait.
-      const canOvertake = !this.#hasHiddenReads && clock.now() - first.queuedAtMs < turnMs;
-      const candidates = canOvertake ? this.#queue : [first];
-      const index = candidates.findIndex((it) => this.#trySend(it));
-      if (index < 0) {
+      const sent = this.#candidates(first).find((it) => this.#trySend(it));
+      if (sent === undefined) {
         this.#cancelTimer = clock.after(Math.max(0, this.#turnLeftMs()), () => this.#drain());
         return;
       }
-      this.#queue.splice(index, 1);
+      this.#queue.splice(this.#queue.indexOf(sent), 1);
     }
+  }
+
+  #candidates(first: Queued): readonly Queued[] {
+    const waitedMs = this.#ports.clock.now() - first.queuedAtMs;
+    // Later responses may overtake for one turn, because they often lead to the proof that ends the wait.
+    if (!this.#hasHiddenReads) return waitedMs < turnMs ? this.#queue : [first];
+    // The kernel is least likely to ignore the newest response, and its size is current for all the others.
+    const isChange = this.#sizeFor(first.file, sizeOf(first.attributes)) !== this.#sentBytes;
+    return isChange || (this.#mayBeIgnored && waitedMs < overtakenMsMax)
+      ? this.#queue.slice(-1)
+      : [first];
   }
 
   /**
@@ -198,6 +220,7 @@ export class SizeQueue {
       if (needsTurn ? !isTurnOver : this.#active.size > 0) return false;
       if (isChange) {
         this.#staleId = this.#cachedId;
+        if (this.#turns === 0) this.#staleBytes = this.#sentBytes ?? 0;
         // The kernel ignores a response if it has applied another since the request, so every process may
         // need a turn before the size takes effect.
         this.#turns = 2 * (readers + this.#queue.length);
@@ -206,6 +229,10 @@ export class SizeQueue {
       else if (needsTurn) this.#turns--;
       if (isChange || nowMs - this.#changedAtMs < cacheMs) this.#changedAtMs = nowMs;
     }
+    // sshfs follows each OPEN with an LSTAT, whose response it keeps to itself.
+    const isApplied = requestedAtMs > this.#sentAtMs && !this.#path.isOpenRequest(id - 1);
+    if (isChange || isApplied) this.#mayBeIgnored = !isApplied;
+    this.#sentAtMs = nowMs;
     this.#responses++;
     if (file) {
       this.#latestFstat.set(file, this.#responses);

@@ -15,6 +15,7 @@ import {
   partsOf,
   type RelayPorts,
   type Steps,
+  sizeFlag,
   sizeOf,
   stringOf,
   types,
@@ -78,7 +79,8 @@ export class Sizes {
     if (type === types.write) {
       const { offset, data } = writeOf(body);
       queue.write(offset + data.length);
-    } else if (type !== types.open || rest.readUInt32BE(0) & openFlags.truncate) queue.truncate();
+    } else if (rest.readUInt32BE(0) & (type === types.open ? openFlags.truncate : sizeFlag))
+      queue.truncate();
   }
 
   close(file: OpenFile): void {
@@ -217,6 +219,7 @@ export class Sizes {
       path,
       queue: new SizeQueue(this.#ports, {
         readers: () => this.#files.readersOf(state.path).length,
+        isOpenRequest: (id) => this.#files.readersOf(state.path).some((it) => it.requestId === id),
         heldBytes: () => this.#mount.heldBytesOf(state.path),
         saturatedAtMs: () => this.#mount.saturatedAtMs(),
       }),
