@@ -176,6 +176,8 @@ export interface MountOptions {
   readonly create?: boolean;
   /** The outermost directory around the host path that is shared for writing, if there is one. */
   readonly share?: string;
+  /** Whether no other attempt writes to the host path at the same time. */
+  readonly isOnlyWriter?: boolean;
   /** The project for which the machine's owner has confirmed the host path. */
   readonly project?: string;
   /** Set if another node serves the files. The host path is then ignored. */

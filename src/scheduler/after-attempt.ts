@@ -148,6 +148,9 @@ export function tieToNode(
   if (record.spec.on_disconnect === 'wait') return 'it has --on-disconnect wait';
   if (writesToShare(record.spec, 'local')) return 'it writes to a directory of the node';
   if (demand.volumes.length > 0) return 'its volumes are on the node';
+  const isOnlyWriter = node.shareWriters.exclusiveSources(node, demand).length > 0;
+  if (isOnlyWriter && record.spec.on_disconnect !== 'exclusive')
+    return 'it writes to a share that allows one writer';
   return demand.where?.names(node) ? 'it requires this node' : null;
 }
 

@@ -6,6 +6,7 @@ import { servesShares } from '../domain/nodes/served-shares.ts';
 import type { Moment, Timing } from '../domain/tasks/timing.ts';
 import type { Demand } from './placement/demand.ts';
 import { admits, type RankedNode, Rankings } from './placement/rankings.ts';
+import { ShareWriters } from './placement/share-writers.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
 import type { VolumeLocations } from './placement/volume-locations.ts';
 import { type EnrolledNode, SchedulerNode } from './scheduler-node.ts';
@@ -22,6 +23,7 @@ export class NodeSet {
   readonly #rankings = new Rankings<SchedulerNode>();
   /** The nodes that serve shares, each with the state on which the rankings of other nodes depend. */
   readonly #servers = new Map<SchedulerNode, Pick<SchedulerNode, 'online' | 'shares'>>();
+  readonly #shareWriters = new ShareWriters(() => this.#reconsiderAll());
   readonly openings = new Openings();
   readonly #onChange: (change: NodeChange) => void;
   #nextSweepMs = Number.POSITIVE_INFINITY;
@@ -55,6 +57,7 @@ export class NodeSet {
     this.#isResized = true;
     this.#rankings.delete(node);
     this.openings.delete(node);
+    this.#shareWriters.update({ id: node.id });
     if (this.#servers.delete(node)) this.#reconsiderAll();
   }
 
@@ -99,6 +102,7 @@ export class NodeSet {
     const node = new SchedulerNode(enrolled, at.nowMs, this.#timing, isNew, this.#volumes);
     this.#nodes.set(enrolled.id, node);
     node.shareServers = { [Symbol.iterator]: () => this.#servers.keys() };
+    node.shareWriters = this.#shareWriters;
     node.changed = () => {
       this.#updateServer(node);
       this.#rankings.changed(node);

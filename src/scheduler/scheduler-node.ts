@@ -34,6 +34,7 @@ import { NodeGpus } from './placement/node-gpus.ts';
 import { defaultPolicy } from './placement/node-policy.ts';
 import type { RankedNode } from './placement/rankings.ts';
 import { freeMemory } from './placement/rules.ts';
+import { ShareWriters } from './placement/share-writers.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
 
 /** Lost attempts in a row from which a node counts as faulty. */
@@ -287,6 +288,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
   readonly caches = new Set<string>();
   readonly volumes: VolumeLocations;
   shareServers: Iterable<ShareServer> = [];
+  shareWriters = new ShareWriters();
   /** The task that started here last, its start time, and the start time of the task before it. */
   #lastStart = { taskId: '', atMs: Number.NEGATIVE_INFINITY, beforeMs: Number.NEGATIVE_INFINITY };
   /** The daemon's boot id at the time of `#lastStart`. */
@@ -455,6 +457,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
 
   lend(state: LendingState): void {
     this.lending = state;
+    this.shareWriters.update(this);
     this.revision += 1;
     this.capacity = {
       milliCpus: Math.floor(state.cpus * 1000),
@@ -604,6 +607,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
     this.#countGroup(demand, 1);
     this.#touchCaches(demand);
     this.volumes.hold(taskId, demand, this.id);
+    this.shareWriters.hold(taskId, this, demand);
     this.reserved = addResources(this.reserved, demand.resources);
     if (demand.gpus) this.#reserveGpus(taskId, demand, this.gpus.pick(demand.gpus) ?? []);
     // A task with caches leaves them on the node, which makes the node a better choice for other
@@ -655,6 +659,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
     this.reserved = subtractResources(this.reserved, demand.resources);
     this.gpus.reservations.release(taskId);
     this.volumes.release(taskId, demand.volumes);
+    this.shareWriters.release(taskId, this, demand);
     this.changed();
     return true;
   }

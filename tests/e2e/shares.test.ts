@@ -1,9 +1,11 @@
 /** End-to-end tests of writable shared directories, and of failover on a shared file system. */
+
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { chown, mkdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { findProgram } from '../../src/lib/system/programs.ts';
 import type { ServiceView } from '../../src/services/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
@@ -100,28 +102,67 @@ describe('shared directories', () => {
     for (const name of ['a', 'b']) await controller.expect('services', 'remove', name, '--yes');
   });
 
-  test('the processes of a service keep all their SQLite rows through bindfs', async (t) => {
-    if (spawnSync('bindfs', ['--version']).error) return t.skip('needs bindfs');
-    const [disk, mountPoint] = [await privateDirectory('disk'), await privateDirectory('fuse')];
-    await first.machine.expect('bindfs', disk, mountPoint);
-    const { stderr } = await first.muster(['share', mountPoint, '--as', 'fuse', '--write']);
-    assert.match(stderr, /through bindfs: SQLite/);
-    await untilRuns('fuse:/data:rw', 'true');
-    const script = `cd /data
+  describe('through bindfs', { skip: !findProgram('bindfs') && 'needs bindfs' }, () => {
+    const mount = ['--cpus', '0.1', '--mount', 'fuse:/data:rw'];
+    const insertRows = (file: string) => `cd /data
       sql() { /usr/bin/python3 -c 'import sqlite3, sys
-db = sqlite3.connect("db", timeout=60, isolation_level=None)
+db = sqlite3.connect("${file}.db", timeout=60, isolation_level=None)
 for _ in range(int(sys.argv[1])): rows = db.execute(sys.argv[2]).fetchall()
 print(rows)' "$@"; }
-      sql 1 'pragma journal_mode=wal'; sql 1 'create table t(a)'
+      sql 1 'pragma journal_mode=wal'; sql 1 'create table if not exists t(a)'
       for writer in 1 2 3; do sql 150 'insert into t values(1)' & done; wait
-      sql 1 'select count(*) from t' >count 2>&1; exec sleep 1000`;
-    await controller.expect('deploy', 'rows', '--mount', 'fuse:/data:rw', '--', 'sh', '-c', script);
-    t.after(() => controller.expect('services', 'remove', 'rows', '--yes'));
-    const count = await until(
-      'the rows are counted',
-      async () => (await readFile(join(disk, 'count'), 'utf8').catch(() => '')) || false,
-    );
-    assert.equal(count, '[(450,)]\n');
+      sql 1 'select count(*) from t' >${file} 2>&1`;
+
+    async function shareFuse(name: string, ...flags: string[]) {
+      const [disk, path] = [await privateDirectory(`${name}-disk`), await privateDirectory(name)];
+      await first.machine.expect('bindfs', disk, path);
+      const { stderr } = await first.muster(['share', path, '--as', 'fuse', '--write', ...flags]);
+      await untilRuns(`${path}:/data:rw`, 'true');
+      const read = (file: string) =>
+        until(
+          `${file} is written`,
+          async () => (await readFile(join(disk, file), 'utf8').catch(() => '')) || false,
+        );
+      return { note: stderr, read };
+    }
+
+    test('tasks with several processes keep all their SQLite rows', async () => {
+      const { note, read } = await shareFuse('single');
+      assert.match(note, /only one at a time/);
+      const insert = () => controller.expect('run', ...mount, '--', 'sh', '-c', insertRows('tasks'));
+      await Promise.all([insert(), insert(), insert()]);
+      assert.equal(await read('tasks'), '[(1350,)]\n');
+      await controller.expect('run', ...mount, '--', 'ln', '-s', '.', '/data/link');
+      const linked = await controller.muster([
+        'run',
+        '--mount',
+        'fuse/link:/data:rw',
+        '--',
+        'true',
+      ]);
+      assert.match(linked.stderr, /symbolic link.*allows one writer/);
+    });
+
+    test('with --no-locks, a service keeps its rows, and locks exclude other tasks', async (t) => {
+      const { note, read } = await shareFuse('several', '--no-locks');
+      assert.match(note, /through bindfs: SQLite/);
+      const script = `${insertRows('service')}; exec sleep 1000`;
+      await controller.expect('deploy', 'rows', ...mount, '--', 'sh', '-c', script);
+      t.after(() => controller.expect('services', 'remove', 'rows', '--yes'));
+      assert.equal(await read('service'), '[(450,)]\n');
+      for (const call of ['flock', 'lockf']) {
+        const lock = (seconds: number) => [
+          ...['/usr/bin/python3', '-c'],
+          `import fcntl, time; file = open("/data/${call}", "a")
+fcntl.${call}(file, fcntl.LOCK_EX | fcntl.LOCK_NB); print("held", file=file, flush=True); time.sleep(${seconds})`,
+        ];
+        const holder = await controller.submit(mount, ...lock(1000));
+        await read(call);
+        const other = await controller.muster(['run', ...mount, '--', ...lock(0)]);
+        await controller.expect('cancel', holder);
+        assert.match(other.stderr, /BlockingIOError/, `${call} did not exclude the second task`);
+      }
+    });
   });
 
   test('a service that writes to a shared file system fails over, and never runs twice', async (t) => {

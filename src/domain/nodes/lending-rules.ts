@@ -108,6 +108,9 @@ const fields = {
   }),
   directories: directoryList('directories that tasks may read; only the owner can change this'),
   writable_directories: directoryList('those of `directories` that tasks may also write to'),
+  single_writer_directories: directoryList(
+    'those of `writable_directories` in which only one task at a time may write to a path',
+  ),
   named_directories: Type.Record(Type.String({ pattern: shareNamePattern }), HostPath, {
     additionalProperties: false,
     maxProperties: clusterLimits.sharedDirectoriesMax,
@@ -175,6 +178,7 @@ export const LendingRules = Type.Object({
   /** Absent until the owner first shares a directory. */
   directories: Type.Optional(fields.directories),
   writable_directories: Type.Optional(fields.writable_directories),
+  single_writer_directories: Type.Optional(fields.single_writer_directories),
   named_directories: Type.Optional(fields.named_directories),
   served_directories: Type.Optional(fields.served_directories),
   /** Absent until the owner first sets it. */
@@ -209,6 +213,7 @@ export const LendingChange = Type.Object(
     when_closed: Type.Optional(fields.when_closed),
     directories: Type.Optional(fields.directories),
     writable_directories: Type.Optional(fields.writable_directories),
+    single_writer_directories: Type.Optional(fields.single_writer_directories),
     named_directories: Type.Optional(fields.named_directories),
     served_directories: Type.Optional(fields.served_directories),
     privileged: Type.Optional(fields.privileged),

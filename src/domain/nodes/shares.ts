@@ -5,6 +5,8 @@ export interface Shares {
   readonly directories?: readonly string[];
   /** Those of `directories` that tasks may write to. */
   readonly writable_directories?: readonly string[];
+  /** Those of `writable_directories` in which only one task at a time may write to a path. */
+  readonly single_writer_directories?: readonly string[];
   /** Name of a shared file system → its entry in `directories`. */
   readonly named_directories?: Readonly<Record<string, string>>;
   /** Those of `directories` that other nodes can mount by name. */
@@ -77,6 +79,10 @@ export function writableShareOf(shares: Shares, path: string): string | undefine
     (directory) => isInside(path, directory) && shares.directories?.includes(directory),
   );
   return around?.toSorted((a, b) => a.length - b.length)[0];
+}
+
+export function hasSingleWriter(shares: Shares, path: string): boolean {
+  return shares.single_writer_directories?.some((it) => overlaps(path, it)) === true;
 }
 
 export function projectPathsOf({ project_paths: all = {} }: Shares, project: string) {

@@ -420,7 +420,9 @@ async function stageSource(
   using base = Directory.open(source.base);
   using parent = isFile ? base.openDirectory(dirname(source.path)) : undefined;
   const name = isFile ? basename(source.path) : '';
-  return await stageOf().addThroughFuse({ fd: parent?.fd ?? fd, isReadOnly }, name, ids, isService);
+  const hasLocalLocks = isService || options.isOnlyWriter === true;
+  const directory = { fd: parent?.fd ?? fd, isReadOnly };
+  return await stageOf().addThroughFuse(directory, name, ids, hasLocalLocks);
 }
 
 async function hideOwners(stageOf: () => MountStage, fd: number): Promise<string | undefined> {

@@ -147,7 +147,7 @@ export class MountStage {
     { fd: directoryFd, isReadOnly }: StagedSource,
     name: string,
     { onDisk, shownAs, count }: IdMapping,
-    isService: boolean,
+    hasLocalLocks: boolean,
   ): Promise<string> {
     // bindfs works with paths. The kernel follows no symbolic link on this mount, so a task cannot
     // lead bindfs out of it.
@@ -175,7 +175,7 @@ export class MountStage {
             ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
           ]
         : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
-    const options = await bindfsOptions(isService);
+    const options = await bindfsOptions(hasLocalLocks);
     const failure = await run([...command, ...options, source, target]);
     // bindfs keeps the source as its working directory.
     detachMount(source);
@@ -224,16 +224,16 @@ export class MountStage {
 
 /**
  * bindfs takes forwarded POSIX locks as one process, so they no longer separate the processes of an attempt.
- * A service's database needs that more than it needs locks between attempts.
+ * A service or an only writer needs that more than it needs locks between attempts.
  */
-async function bindfsOptions(isService: boolean): Promise<readonly string[]> {
+async function bindfsOptions(hasLocalLocks: boolean): Promise<readonly string[]> {
   const version = await runProgram('bindfs', ['--fuse-version'], { cwd: '/' }).catch(() => '');
   // A size that is cached by path would cut short the reads of a file that the host replaces.
   const options = ['--multithreaded', '-o', 'nosuid,nodev,attr_timeout=0'];
   const forwarding = [...options, '--enable-lock-forwarding'];
-  if (!version.includes('version 2.')) return isService ? options : forwarding;
+  if (!version.includes('version 2.')) return hasLocalLocks ? options : forwarding;
   // Only libfuse 2 divides writes into pages by default, and can forward flock(2) alone.
-  return [...forwarding, '-o', isService ? 'big_writes,no_remote_posix_lock' : 'big_writes'];
+  return [...forwarding, '-o', hasLocalLocks ? 'big_writes,no_remote_posix_lock' : 'big_writes'];
 }
 
 function pathOf(attemptDirectory: string): string {

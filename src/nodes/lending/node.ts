@@ -174,10 +174,12 @@ export class Lending {
     const served = Object.entries(wanted.served_directories ?? {}).flatMap(([path, serving]) =>
       real([path]).map((found) => [found, serving] as const),
     );
+    const { single_writer_directories: single } = wanted;
     return {
       ...(wanted.served_directories && { served_directories: Object.fromEntries(served) }),
       directories: real(paths),
       writable_directories: real(writable),
+      ...(single && { single_writer_directories: real(single) }),
       named_directories: Object.fromEntries(named),
     };
   }
@@ -249,6 +251,7 @@ function changesShares(change: LendingChange): boolean {
   return (
     (change.directories ??
       change.writable_directories ??
+      change.single_writer_directories ??
       change.named_directories ??
       change.served_directories) !== undefined
   );

@@ -6,6 +6,7 @@
 import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import {
+  hasSingleWriter,
   hostPathOf,
   innermostShareOf,
   isInside,
@@ -75,6 +76,11 @@ export class HostDirectories implements SharedDirectories {
     // Each share has its own grants, so a symbolic link must not lead into another one.
     if (!isInside(real, innermostShareOf(shares, requested) ?? requested))
       throw notShared(requested, 'it is a symbolic link that leaves its shared directory');
+    // The scheduler separates writers by the paths that they request.
+    if (mount.writable && path !== requested && hasSingleWriter(shares, path))
+      throw notShared(requested, `a symbolic link leads to ${path}, which allows one writer`, {
+        suggestion: 'mount that path instead',
+      });
     const share = writableShareOf(shares, real);
     // On a node that runs as root, a path in a writable share needs no further checks. The driver opens
     // it without following links, and mounts that descriptor.

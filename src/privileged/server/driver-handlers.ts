@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
+import { hasSingleWriter } from '../../domain/nodes/shares.ts';
 import { throwImageNotFound } from '../../drivers/images/model/image-errors.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { AttemptKey, DriverEvents, ImageSource } from '../../drivers/ports.ts';
@@ -82,7 +83,8 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
           isEngine,
         );
         mounts[target] = path;
-        mountOptions[target] = { ...options, ...share };
+        const isOnlyWriter = writable && hasSingleWriter(rules, path);
+        mountOptions[target] = { ...options, ...share, ...(isOnlyWriter && { isOnlyWriter }) };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());
       try {

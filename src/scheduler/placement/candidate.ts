@@ -7,6 +7,7 @@ import type { Shares } from '../../domain/nodes/shares.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { NodeObservations } from '../observations.ts';
 import type { NodeGpus } from './node-gpus.ts';
+import type { ShareWriters } from './share-writers.ts';
 import type { VolumeLocations } from './volume-locations.ts';
 
 /** A node as the scheduler sees it. */
@@ -61,6 +62,7 @@ export interface Candidate {
   /** The locations of all volumes in the cluster. Absent if there are none. */
   readonly volumes?: VolumeLocations;
   readonly shares?: Shares;
+  readonly shareWriters?: ShareWriters;
   /** All trusted nodes that serve shares. */
   readonly shareServers?: Iterable<ShareServer>;
   /** Whether the node's owner allows privileged workloads. */

@@ -1,7 +1,7 @@
 /** The placement rules: the filters that a node must pass to run a task. */
 
 import type { GpuDemand } from '../../domain/nodes/resources.ts';
-import { missingShare } from '../../domain/nodes/shares.ts';
+import { missingShare, shareNameOf } from '../../domain/nodes/shares.ts';
 import { formatLevels, isAtLeast } from '../../domain/runtimes/isolation.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -60,6 +60,14 @@ const firstMissingShare = (node: Candidate, { mounts, confirmation }: Demand) =>
       (mount.project !== undefined &&
         !(confirmation?.project === mount.project && confirmation.nodes.includes(node.id))),
   );
+
+const sourceOfSeveralRanks = (node: Candidate, demand: Demand) =>
+  demand.nodeCount > 1
+    ? node.shareWriters?.exclusiveSources(node, demand).find((it) => shareNameOf(it) !== undefined)
+    : undefined;
+
+const singleWriterAdvice =
+  'which allows one writer: if no program needs file locks in it, share it again on each node with --write --no-locks';
 
 /** Whether a task needs more disk than a pool declares. Unlike a node's free space, that cannot grow. */
 const exceedsPoolDisk = ({ isPool, diskFreeBytes }: Candidate, { diskBytes }: Demand) =>
@@ -312,6 +320,17 @@ export const rules: readonly Rule[] = [
       'no served share excludes the node',
   },
   {
+    name: 'single writer',
+    isPermanent: true,
+    passes: (node, demand) => sourceOfSeveralRanks(node, demand) === undefined,
+    describe: (node, demand) => {
+      const source = sourceOfSeveralRanks(node, demand);
+      return source === undefined
+        ? 'every share allows enough writers'
+        : `every rank would write to ${source}, ${singleWriterAdvice}`;
+    },
+  },
+  {
     name: 'volumes',
     isPermanent: true,
     passes: ({ id, volumes }, demand) => volumes?.findOnOtherNode(id, demand.volumes) === undefined,
@@ -378,6 +397,17 @@ export const rules: readonly Rule[] = [
     passes: (node) => !node.draining,
     describe: (node) =>
       node.draining ? 'the node is being drained' : 'the node accepts new tasks',
+  },
+  {
+    name: 'share in use',
+    isPermanent: false,
+    passes: (node, demand) => node.shareWriters?.conflictOf(node, demand) === undefined,
+    describe: (node, demand) => {
+      const conflict = node.shareWriters?.conflictOf(node, demand);
+      return conflict === undefined
+        ? 'no other writer excludes the task from a share'
+        : `task ${conflict.taskId} writes to ${conflict.source}, ${singleWriterAdvice}`;
+    },
   },
   {
     name: 'cpus',

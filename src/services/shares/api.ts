@@ -8,6 +8,9 @@ const Share = namedObject('Share', {
   path: Type.String({ description: 'real path of the directory on that node' }),
   name: nullable(Type.String()),
   is_writable: Type.Boolean(),
+  has_single_writer: Type.Boolean({
+    description: 'whether only one task at a time may write to a path in it',
+  }),
   is_served: Type.Boolean({ description: 'whether other nodes can mount it by its name' }),
   is_remote_writable: Type.Boolean({
     description: 'whether batch tasks on other nodes can write to it',

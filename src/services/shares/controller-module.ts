@@ -140,6 +140,7 @@ function viewsOf(nodeId: string, node: string, shares: Shares): ShareView[] {
       path,
       name: named.find(([, it]) => it === path)?.[0] ?? null,
       is_writable: isWritable,
+      has_single_writer: shares.single_writer_directories?.includes(path) === true,
       is_served: serving !== undefined,
       is_remote_writable: isWritable && serving?.no_locks === true,
       users: serving?.users ?? null,

@@ -170,8 +170,8 @@ function servingOf({
   write,
   as: name,
 }: ShareFlags): Serving | undefined {
-  if (!locks && !(serve && write))
-    throw invalid('--no-locks requires --serve and --write', 'add them, or remove --no-locks');
+  if (!locks && !write)
+    throw invalid('--no-locks requires --write', 'add it, or remove --no-locks');
   if (!serve && user.length > 0)
     throw invalid('--user requires --serve', 'add it, or use: muster shares grant');
   if (!serve) return undefined;
@@ -207,6 +207,11 @@ function servingNotes(
   return [...(isWritable ? [writing] : []), ...grants];
 }
 
+const accessText = (isWritable = false, hasSingleWriter = false) => {
+  if (!isWritable) return 'read';
+  return hasSingleWriter ? 'single writer' : 'write';
+};
+
 const servedText = (isServed: boolean, isWritten = false) => {
   if (!isServed) return 'no';
   return isWritten ? 'write' : 'read';
@@ -217,7 +222,7 @@ const shareView: View<ShareView> = {
   columns: [
     { key: 'node', value: (it) => it.node },
     { key: 'directory', value: (it) => it.path },
-    { key: 'access', value: (it) => (it.is_writable ? 'write' : 'read') },
+    { key: 'access', value: (it) => accessText(it.is_writable, it.has_single_writer) },
     { key: 'name', value: (it) => it.name ?? '' },
     { key: 'served', value: (it) => servedText(it.is_served, it.is_remote_writable) },
     { key: 'users', value: (it) => it.users?.join(' ') ?? '' },
@@ -249,15 +254,19 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
         'choose another name with --as',
       );
   }
-  const change = { share: path, isWritable, name, serving };
+  const lacksLocks = isWritable && (await needsBindfs(path));
+  const hasSingleWriter = lacksLocks && flags.locks !== false;
+  const change = { share: path, isWritable, hasSingleWriter, name, serving };
   await showShares(cli, (await changeLocally(cli, change, changedShares(before, change))).rules);
   for (const note of serving ? servingNotes(name ?? '', isWritable, serving) : [])
     await cli.note(note);
-  if (isWritable && (await needsBindfs(path)))
-    await cli.note(
-      'workloads write to this file system through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed',
-    );
+  if (lacksLocks) await cli.note(hasSingleWriter ? singleWriterNote : unlockedNote);
 }
+
+const singleWriterNote =
+  'file locks are unreliable between workloads on this file system, so only one at a time may mount a directory for writing; give each its own subdirectory, or add --no-locks';
+const unlockedNote =
+  'workloads write to this file system through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed';
 
 /** The statfs(2) types of NFS, FUSE, CIFS, SMB2, 9P and ramfs, which have no ID-mapped mounts. */
 const unmappedTypes = [0x6969, 0x65735546, 0xff534d42, 0xfe534d42, 0x01021997, 0x858458f6];
@@ -294,7 +303,11 @@ async function showShares(cli: Cli, shares: Shares): Promise<void> {
       { key: 'directory', value: String },
       {
         key: 'access',
-        value: (path: string) => (shares.writable_directories?.includes(path) ? 'write' : 'read'),
+        value: (path: string) =>
+          accessText(
+            shares.writable_directories?.includes(path),
+            shares.single_writer_directories?.includes(path),
+          ),
       },
       { key: 'name', value: (path: string) => named.find(([, it]) => it === path)?.[0] ?? '' },
       {

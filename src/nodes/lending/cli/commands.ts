@@ -94,7 +94,7 @@ function defineShares(program: MusterCommand, run: Run): void {
       'name of a served share, or of a file system that several nodes have mounted',
     )
     .option('--serve', 'let tasks on other nodes mount the directory by its name')
-    .option('--no-locks', 'with --serve and --write, let other nodes write, without file locks')
+    .option('--no-locks', 'with --write, allow writers that cannot lock each other out')
     .repeated('--user <name>', 'with --serve, admit only the work of this user, or of key:NAME')
     .action(run(async () => (await actions()).share));
   leaf(shares, 'list', 'list the shared directories', [

@@ -31,6 +31,7 @@ export type OwnerChange =
   | {
       readonly share: string;
       readonly isWritable?: boolean;
+      readonly hasSingleWriter?: boolean;
       readonly name?: string | undefined;
       readonly serving?: Serving | undefined;
     }
@@ -166,6 +167,16 @@ const comparisons: readonly Comparison[] = [
     command: 'shares create DIR --write',
   },
   {
+    name: 'single_writer_directories',
+    isWithin: (rules, { single_writer_directories: required = [] }) =>
+      required.every(
+        (path) =>
+          !rules.writable_directories?.includes(path) ||
+          rules.single_writer_directories?.includes(path),
+      ),
+    command: 'shares create DIR --write --no-locks',
+  },
+  {
     name: 'served_directories',
     isWithin: ({ directories = [], served_directories: served = {} }, approved) =>
       directories.every((path) =>
@@ -189,7 +200,12 @@ export function changedShares(
   change: Exclude<OwnerChange, { readonly rules: unknown } | ProjectChange>,
 ): CommonShares {
   const path = 'share' in change ? change.share : change.unshare;
-  const { isWritable = false, name, serving } = 'share' in change ? change : {};
+  const {
+    isWritable = false,
+    hasSingleWriter = false,
+    name,
+    serving,
+  } = 'share' in change ? change : {};
   const { [path]: _serving, ...served } = before.served_directories ?? {};
   const listWith = (paths: readonly string[] = [], isListed = false) =>
     [...paths.filter((other) => other !== path), ...(isListed ? [path] : [])].toSorted();
@@ -199,6 +215,9 @@ export function changedShares(
   return {
     directories: listWith(before.directories, 'share' in change),
     writable_directories: listWith(before.writable_directories, isWritable),
+    ...((hasSingleWriter || before.single_writer_directories) && {
+      single_writer_directories: listWith(before.single_writer_directories, hasSingleWriter),
+    }),
     ...((serving ?? before.served_directories) && {
       served_directories: { ...served, ...(serving && { [path]: serving }) },
     }),

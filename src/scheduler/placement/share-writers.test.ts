@@ -1,0 +1,81 @@
+/** Tests that the scheduler gives each path of a single-writer share to one task at a time. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import { TestCluster } from '../testing/cluster.ts';
+
+function sharing(path: string, hasSingleWriter: boolean) {
+  const rules = {
+    ...unrestrictedLending,
+    directories: ['/mnt', path],
+    writable_directories: ['/mnt', path],
+    single_writer_directories: hasSingleWriter ? [path] : [],
+    named_directories: { nfs: path },
+  };
+  const state = {
+    is_open: true,
+    reasons: [],
+    next_change_at: null,
+    cpus: 2,
+    memory_bytes: 2 ** 33,
+  };
+  return { features: ['mounts', 'files', 'nodes'], lending: { ...state, rules } };
+}
+
+const mounting = (source: string, writable = true) => ({
+  mounts: [{ source, target: '/data', writable }],
+});
+const on = (node: string) => ({ requirements: { node: `name-${node}` } });
+
+/** Only node `a` restricts the share. */
+function twoNodes() {
+  const cluster = new TestCluster();
+  cluster.join('a', sharing('/mnt/a', true));
+  cluster.join('b', sharing('/mnt/b', false));
+  return cluster;
+}
+
+test('a writer excludes the writers of overlapping paths, under any name and on any node', () => {
+  for (const [spec, state] of [
+    [mounting('nfs'), 'queued'],
+    [mounting('nfs/db/file'), 'queued'],
+    [mounting('/mnt'), 'queued'],
+    [{ ...mounting('/mnt/b/db'), ...on('b') }, 'queued'],
+    [mounting('nfs/db2'), 'assigned'],
+    [mounting('nfs/db', false), 'assigned'],
+  ] as const) {
+    const cluster = twoNodes();
+    cluster.add({ ...mounting('nfs/db'), ...on('a') });
+    assert.equal(cluster.state(cluster.add(spec)), state, JSON.stringify(spec));
+  }
+});
+
+test('waiting writers run in turn, and together once the restriction is lifted', () => {
+  const cluster = twoNodes();
+  const first = cluster.add({ ...mounting('nfs'), ...on('a') });
+  const others = [1, 2].map(() => cluster.add({ ...mounting('nfs'), ...on('b') }));
+  const states = () => others.map((id) => cluster.state(id));
+  cluster.start(first);
+  cluster.end(first);
+  assert.deepEqual(states(), ['assigned', 'queued']);
+  cluster.register('a', sharing('/mnt/a', false));
+  assert.deepEqual(states(), ['assigned', 'assigned']);
+});
+
+test('a writer on a silent node keeps its path, also after a restart of the controller', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', sharing('/mnt/a', true));
+  const [first, second] = [cluster.add(mounting('nfs')), cluster.add(mounting('nfs'))];
+  cluster.start(first);
+  cluster.join('b', sharing('/mnt/b', true));
+  cluster.restart();
+  cluster.register('b', sharing('/mnt/b', true));
+  cluster.advanceWith(['b'], 30 * 60_000);
+  assert.deepEqual([cluster.task(first).nodeId, cluster.state(second)], ['a', 'queued']);
+});
+
+test('a multi-node job that writes to such a share is refused with the next step', () => {
+  const spec = { command: ['true'], nodes: 2, ...mounting('nfs') };
+  const refusal = twoNodes().dispatcher.view.explainUnsatisfiable(spec, 'local');
+  assert.match(refusal?.summary ?? '', /every rank would write to nfs.*--no-locks/);
+});
