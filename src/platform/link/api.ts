@@ -1,6 +1,8 @@
 /** Request-response calls over the control link: dispatch and pending requests. */
+
+import { dropInvalidEntries } from '../../lib/drop-invalid-entries.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
-import { dropInvalidEntries, matches } from '../../lib/validate.ts';
+import { matches } from '../../lib/validate.ts';
 import {
   type DataOf,
   type LinkMessage,
