@@ -129,7 +129,8 @@ print(rows)' "$@"; }
     test('tasks with several processes keep all their SQLite rows', async () => {
       const { note, read } = await shareFuse('single');
       assert.match(note, /only one at a time/);
-      const insert = () => controller.expect('run', ...mount, '--', 'sh', '-c', insertRows('tasks'));
+      const insert = () =>
+        controller.expect('run', ...mount, '--', 'sh', '-c', insertRows('tasks'));
       await Promise.all([insert(), insert(), insert()]);
       assert.equal(await read('tasks'), '[(1350,)]\n');
       await controller.expect('run', ...mount, '--', 'ln', '-s', '.', '/data/link');
