@@ -1,7 +1,7 @@
 /**
  * API schemas and endpoints for controlling the local daemon: shutdown, restart, leave, lending and backup.
  */
-import { LendingChange } from '../domain/nodes/lending-rules.ts';
+import { LendingChange } from '../domain/nodes/lending-change.ts';
 import { Count, Texts, Type, type Wire } from '../lib/schema.ts';
 import { Lending } from '../nodes/api.ts';
 import {

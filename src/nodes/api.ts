@@ -3,7 +3,8 @@
 import { LocalRole, localRoleField } from '../cluster/enrolment/api.ts';
 import { clusterLimits } from '../domain/cluster/limits.ts';
 import { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../domain/nodes/inventory.ts';
-import { LendingChange, LendingRules, LendingState } from '../domain/nodes/lending-rules.ts';
+import { LendingChange } from '../domain/nodes/lending-change.ts';
+import { LendingRules, LendingState } from '../domain/nodes/lending-rules.ts';
 import { nodeStates } from '../domain/nodes/liveness.ts';
 import { nodeRoles } from '../domain/nodes/node-roles.ts';
 import { microvmModes } from '../domain/runtimes/microvm.ts';

@@ -1,10 +1,7 @@
 /** Writes root's record of the lending rules. Only the CLI and the start of a node run this code. */
 import { join } from 'node:path';
-import {
-  changedRules,
-  type LendingRules,
-  unrestrictedLending,
-} from '../domain/nodes/lending-rules.ts';
+import { changedRules } from '../domain/nodes/lending-change.ts';
+import { type LendingRules, unrestrictedLending } from '../domain/nodes/lending-rules.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { findProgram, runProgram } from '../lib/system/programs.ts';

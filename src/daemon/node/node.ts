@@ -3,7 +3,8 @@
 import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { ClusterContext } from '../../cluster/node/context.ts';
 import type { PromotionRequest, PromotionView } from '../../controllers/api.ts';
-import type { LendingChange, LendingState } from '../../domain/nodes/lending-rules.ts';
+import type { LendingChange } from '../../domain/nodes/lending-change.ts';
+import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import { MusterError, reworded, uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { LocalWork } from '../../worker/node/local-replicas.ts';

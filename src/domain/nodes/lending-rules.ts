@@ -1,14 +1,9 @@
-/** Schemas of the lending rules and state, and validation of rule changes. */
+/** Schemas of the lending rules and state. */
 
-import { formatDuration } from '../../lib/duration.ts';
-import { MusterError } from '../../lib/errors.ts';
 import { type Static, type TSchema, Type } from '../../lib/schema.ts';
-import { formatSize } from '../../lib/size.ts';
 import { WallMs } from '../../lib/wall-time.ts';
 import { clusterLimits } from '../cluster/limits.ts';
 import { taskLimits } from '../tasks/limits.ts';
-import { Hours } from './hours.ts';
-import type { Resources } from './resources.ts';
 import { type Serving, shareNamePattern, shareUserPattern } from './shares.ts';
 
 /** What happens to running tasks when lending stops, from the most lenient to the strictest. */
@@ -49,7 +44,7 @@ export const PathAccess = Type.Record(HostPath, Type.Enum(['read', 'write']), {
   maxProperties: 256,
 });
 
-const fields = {
+export const ruleFields = {
   is_on: Type.Boolean({ description: 'false turns lending off, regardless of the other rules' }),
   hours: orNull(
     Type.String({
@@ -174,56 +169,22 @@ const fields = {
  * disk.
  */
 export const LendingRules = Type.Object({
-  ...fields,
+  ...ruleFields,
   /** Absent until the owner first shares a directory. */
-  directories: Type.Optional(fields.directories),
-  writable_directories: Type.Optional(fields.writable_directories),
-  single_writer_directories: Type.Optional(fields.single_writer_directories),
-  named_directories: Type.Optional(fields.named_directories),
-  served_directories: Type.Optional(fields.served_directories),
+  directories: Type.Optional(ruleFields.directories),
+  writable_directories: Type.Optional(ruleFields.writable_directories),
+  single_writer_directories: Type.Optional(ruleFields.single_writer_directories),
+  named_directories: Type.Optional(ruleFields.named_directories),
+  served_directories: Type.Optional(ruleFields.served_directories),
   /** Absent until the owner first sets it. */
-  privileged: Type.Optional(fields.privileged),
-  confirmed_projects: Type.Optional(fields.confirmed_projects),
-  project_paths: Type.Optional(fields.project_paths),
-  sleep_after_ms: Type.Optional(fields.sleep_after_ms),
+  privileged: Type.Optional(ruleFields.privileged),
+  confirmed_projects: Type.Optional(ruleFields.confirmed_projects),
+  project_paths: Type.Optional(ruleFields.project_paths),
+  sleep_after_ms: Type.Optional(ruleFields.sleep_after_ms),
   /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
 });
 export type LendingRules = Static<typeof LendingRules>;
-
-/** A partial update of the rules. */
-export const LendingChange = Type.Object(
-  {
-    is_on: Type.Optional(fields.is_on),
-    off_for_ms: Type.Optional(
-      Type.Integer({
-        minimum: 60_000,
-        maximum: taskLimits.timeoutMsMax,
-        description: 'with `is_on: false`, resume lending after this duration',
-      }),
-    ),
-    hours: Type.Optional(fields.hours),
-    mains_only: Type.Optional(fields.mains_only),
-    battery_min: Type.Optional(fields.battery_min),
-    temperature_max: Type.Optional(fields.temperature_max),
-    idle_ms: Type.Optional(fields.idle_ms),
-    sleep_after_ms: Type.Optional(fields.sleep_after_ms),
-    cpus: Type.Optional(fields.cpus),
-    memory_bytes: Type.Optional(fields.memory_bytes),
-    when_closed: Type.Optional(fields.when_closed),
-    directories: Type.Optional(fields.directories),
-    writable_directories: Type.Optional(fields.writable_directories),
-    single_writer_directories: Type.Optional(fields.single_writer_directories),
-    named_directories: Type.Optional(fields.named_directories),
-    served_directories: Type.Optional(fields.served_directories),
-    privileged: Type.Optional(fields.privileged),
-    confirmed_projects: Type.Optional(fields.confirmed_projects),
-    project_paths: Type.Optional(fields.project_paths),
-    admins: Type.Optional(fields.admins),
-  },
-  { additionalProperties: false },
-);
-export type LendingChange = Static<typeof LendingChange>;
 
 /** Returns the digest of the version of a project that the machine's owner has confirmed. */
 export function confirmedDigest(
@@ -266,53 +227,6 @@ export const LendingState = Type.Object({
   rules: LendingRules,
 });
 export type LendingState = Static<typeof LendingState>;
-
-/**
- * Applies a change to the rules. Throws INVALID_ARGUMENT if the change is invalid.
- * @param machine The machine's total resources.
- */
-export function changedRules(
-  rules: LendingRules,
-  { off_for_ms: offForMs, ...change }: LendingChange,
-  wallMs: number,
-  machine: Resources,
-): LendingRules {
-  if (typeof change.hours === 'string') Hours.parse(change.hours);
-  checkCapacity(change, machine);
-  if (offForMs !== undefined && change.is_on !== false) {
-    throw new MusterError('INVALID_ARGUMENT', 'a duration applies only when turning lending off', {
-      details: `off_for_ms (${formatDuration(offForMs)}) requires is_on: false`,
-    });
-  }
-  const next = {
-    ...rules,
-    ...change,
-    ...(change.privileged === false && { confirmed_projects: {} }),
-  };
-  if (change.is_on === undefined) return next;
-  return { ...next, off_until: offForMs === undefined ? null : wallMs + offForMs };
-}
-
-function checkCapacity({ cpus, memory_bytes: memoryBytes }: LendingChange, machine: Resources) {
-  const cpusMax = machine.milliCpus / 1000;
-  const memoryMax = machine.memoryBytes;
-  if (typeof cpus === 'number' && cpus > cpusMax) {
-    throw capacityError(`${cpus} CPUs`, `the machine has ${cpusMax} CPUs`);
-  }
-  if (typeof memoryBytes === 'number' && memoryBytes > memoryMax) {
-    throw capacityError(
-      `${formatSize(memoryBytes)} of memory`,
-      `the machine has ${formatSize(memoryMax)}`,
-    );
-  }
-}
-
-function capacityError(what: string, details: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `the machine does not have ${what} to lend`, {
-    details,
-    suggestion: 'lend a smaller amount, or all of it',
-  });
-}
 
 /** The lowest cap. Below it, concurrent transfers could be idle for long enough to time out. */
 export const transferBytesPerSecondMin = 16 << 10;

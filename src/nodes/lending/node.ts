@@ -6,12 +6,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ZoneOffset } from '../../domain/nodes/hours.ts';
 import type { SystemMetrics } from '../../domain/nodes/inventory.ts';
-import {
-  changedRules,
-  type LendingChange,
-  type LendingRules,
-  type LendingState,
-} from '../../domain/nodes/lending-rules.ts';
+import { changedRules, type LendingChange } from '../../domain/nodes/lending-change.ts';
+import type { LendingRules, LendingState } from '../../domain/nodes/lending-rules.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
 import { type CommonShares, type Shares, unconfirmedPaths } from '../../domain/nodes/shares.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';

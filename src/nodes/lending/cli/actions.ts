@@ -4,9 +4,9 @@ import { realpath, statfs } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf, columnsWithin, type View } from '../../../cli/render/column.ts';
+import type { LendingChange } from '../../../domain/nodes/lending-change.ts';
 import {
   confirmedDigest,
-  type LendingChange,
   type LendingRules,
   projectDigestPattern,
   projectNamePattern,

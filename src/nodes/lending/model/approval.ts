@@ -4,10 +4,10 @@
  */
 
 import { Hours } from '../../../domain/nodes/hours.ts';
+import type { LendingChange } from '../../../domain/nodes/lending-change.ts';
 import {
   closeActions,
   confirmedDigest,
-  type LendingChange,
   type LendingRules,
 } from '../../../domain/nodes/lending-rules.ts';
 import {

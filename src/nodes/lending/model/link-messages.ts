@@ -1,6 +1,7 @@
 /** Control link messages for lending. */
 
-import { LendingChange, LendingState } from '../../../domain/nodes/lending-rules.ts';
+import { LendingChange } from '../../../domain/nodes/lending-change.ts';
+import { LendingState } from '../../../domain/nodes/lending-rules.ts';
 import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
 
 /** The messages by type. */
