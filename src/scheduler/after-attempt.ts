@@ -148,7 +148,9 @@ export function tieToNode(
   if (record.spec.on_disconnect === 'wait') return 'it has --on-disconnect wait';
   if (writesToShare(record.spec, 'local')) return 'it writes to a directory of the node';
   if (demand.volumes.length > 0) return 'its volumes are on the node';
-  const isOnlyWriter = node.shareWriters.exclusiveSources(node, demand).length > 0;
+  const isOnlyWriter =
+    node.shareWriters.excludesOtherNodes(record.id) ||
+    node.shareWriters.exclusiveSources(node, demand).length > 0;
   if (isOnlyWriter && record.spec.on_disconnect !== 'exclusive')
     return 'it writes to a share that allows one writer';
   return demand.where?.names(node) ? 'it requires this node' : null;
@@ -169,6 +171,8 @@ export function lossMs(node: Readonly<SchedulerNode>, task: PlacedTask, timing: 
   const onDisconnect = record.spec.on_disconnect ?? 'reschedule';
   if (onDisconnect === 'exclusive') return node.leaseUntilMs + timing.exclusiveMarginMs;
   if (node.removed) return Number.NEGATIVE_INFINITY;
+  // A silent node has not received a cancellation, and may still reach the file server.
+  if (node.shareWriters.excludesOtherNodes(record.id)) return Number.POSITIVE_INFINITY;
   if (waitsForNode(node, task) && record.cancelReason === null) return Number.POSITIVE_INFINITY;
   return absenceMs(node, record, timing);
 }

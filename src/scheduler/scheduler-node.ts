@@ -659,7 +659,7 @@ export class SchedulerNode implements RankedNode, LivenessFacts {
     this.reserved = subtractResources(this.reserved, demand.resources);
     this.gpus.reservations.release(taskId);
     this.volumes.release(taskId, demand.volumes);
-    this.shareWriters.release(taskId, this, demand);
+    this.shareWriters.release(taskId);
     this.changed();
     return true;
   }

@@ -16,9 +16,18 @@ interface Mounts {
   readonly mounts: readonly MountRequest[];
 }
 
+/** One writable mount of a placed task. It stays in place if the node renames or removes the share. */
+interface WrittenMount {
+  readonly source: string;
+  /** Undefined for a remote mount, and while a restored task's node has not reported its shares. */
+  hostPath: string | undefined;
+  /** Every location that the files have had since the task was placed. */
+  locations: readonly string[];
+}
+
 export class ShareWriters {
-  /** By task id. Paths are resolved on use, because a restored task is known before its node's shares. */
-  readonly #writers = new Map<string, { readonly node: SharingNode; readonly demand: Mounts }>();
+  /** By task id. */
+  readonly #writers = new Map<string, { nodeId: string; mounts: readonly WrittenMount[] }>();
   /** Node id → the locations of its single-writer shares, if it has any. */
   readonly #restricted = new Map<string, readonly string[]>();
   readonly #onChange: () => void;
@@ -32,43 +41,70 @@ export class ShareWriters {
   update(node: SharingNode): void {
     const directories = node.shares?.single_writer_directories ?? [];
     const locations = directories.flatMap((path) => locationsOf(node, path));
-    if (locations.join('\0') === (this.#restricted.get(node.id) ?? []).join('\0')) return;
+    let hasChanged = locations.join('\0') !== (this.#restricted.get(node.id) ?? []).join('\0');
     if (locations.length > 0) this.#restricted.set(node.id, locations);
     else this.#restricted.delete(node.id);
-    this.#onChange();
+    for (const { nodeId, mounts } of this.#writers.values()) {
+      for (const mount of nodeId === node.id ? mounts : []) {
+        mount.hostPath ??= hostPathOf(node.shares ?? {}, mount.source);
+        const all = new Set([
+          ...mount.locations,
+          ...locationsOf(node, mount.hostPath ?? mount.source),
+        ]);
+        hasChanged ||= all.size > mount.locations.length && this.#restricted.size > 0;
+        mount.locations = [...all];
+      }
+    }
+    if (hasChanged) this.#onChange();
   }
 
   hold(taskId: string, node: SharingNode, demand: Mounts): void {
     if (!demand.mounts.some(({ writable }) => writable)) return;
-    this.#writers.set(taskId, { node, demand });
-    if (this.exclusiveSources(node, demand).length > 0) this.#onChange();
+    const mounts = writtenSources(demand).map((source) => ({
+      source,
+      hostPath: hostPathOf(node.shares ?? {}, source),
+      locations: locationsOf(node, source),
+    }));
+    this.#writers.set(taskId, { nodeId: node.id, mounts });
+    if (this.#heldBy(taskId).length > 0) this.#onChange();
   }
 
-  release(taskId: string, node: SharingNode, demand: Mounts): void {
-    if (this.#writers.delete(taskId) && this.exclusiveSources(node, demand).length > 0)
-      this.#onChange();
+  release(taskId: string): void {
+    if (!this.#writers.has(taskId)) return;
+    const wasExclusive = this.#heldBy(taskId).length > 0;
+    this.#writers.delete(taskId);
+    if (wasExclusive) this.#onChange();
+  }
+
+  /** Whether a placed task is the only writer of files that other nodes can reach by a name. */
+  excludesOtherNodes(taskId: string): boolean {
+    return this.#heldBy(taskId).some((location) => !location.startsWith('/'));
   }
 
   /** The sources that the task must write alone. One node's restriction applies to all nodes. */
   exclusiveSources(node: SharingNode, demand: Mounts): readonly string[] {
     if (this.#restricted.size === 0) return [];
-    return writtenSources(demand).filter((source) => {
-      const locations = locationsOf(node, source);
-      return this.#restricted.values().some((restricted) => anyOverlap(restricted, locations));
-    });
+    return writtenSources(demand).filter((source) => this.#isRestricted(locationsOf(node, source)));
   }
 
   /** Returns a task that already writes to a part of an exclusive source. */
   conflictOf(node: SharingNode, demand: Mounts) {
     for (const source of this.exclusiveSources(node, demand)) {
       const locations = locationsOf(node, source);
-      for (const [taskId, other] of this.#writers) {
-        const theirs = this.exclusiveSources(other.node, other.demand);
-        if (theirs.some((it) => anyOverlap(locationsOf(other.node, it), locations)))
-          return { source, taskId };
-      }
+      const taskId = this.#writers.keys().find((id) => anyOverlap(this.#heldBy(id), locations));
+      if (taskId !== undefined) return { source, taskId };
     }
     return undefined;
+  }
+
+  /** The locations that a placed task writes alone. */
+  #heldBy(taskId: string): readonly string[] {
+    const { mounts = [] } = this.#writers.get(taskId) ?? {};
+    return mounts.flatMap(({ locations }) => (this.#isRestricted(locations) ? locations : []));
+  }
+
+  #isRestricted(locations: readonly string[]): boolean {
+    return this.#restricted.values().some((restricted) => anyOverlap(restricted, locations));
   }
 }
 
