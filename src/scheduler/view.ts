@@ -9,6 +9,7 @@ import type { Shares } from './fair-share.ts';
 import { chooseDistinct } from './gang.ts';
 import type { NodeSet } from './node-set.ts';
 import type { Outbox } from './outbox.ts';
+import type { Candidate } from './placement/candidate.ts';
 import {
   type Demand,
   demandKey,
@@ -22,10 +23,10 @@ import type { Explanation } from './placement/explanation.ts';
 import { gapText, gapWithoutConsent } from './placement/isolation-gap.ts';
 import { networkDemandOf } from './placement/node-policy.ts';
 import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
+import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
 import { type Estimate, kindOf } from './placement/run-history.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import { mayPreempt, type Preemption } from './preemption.ts';
-import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
 import type { Reservation } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 import { explainPreemption, whyWaiting } from './wait-reason.ts';
@@ -204,6 +205,15 @@ export class DispatcherView {
   /** Whether the task must wait until other tasks of its account have ended. */
   isHeldByQuota({ account, demand }: Readonly<ActiveTask>): boolean {
     return this.#state.shares.reachedLimitOf(account, demand) !== null;
+  }
+
+  /** Whether another writer of a single-writer share keeps a queued task off every node that could run it. */
+  isHeldByWriter(taskId: string): boolean {
+    const { demand } = this.#state.tasks.get(taskId) ?? {};
+    if (demand === undefined) return false;
+    const nodes = [...this.#state.nodeSet.values()];
+    const isHeld = (node: Candidate) => node.shareWriters?.conflictOf(node, demand) !== undefined;
+    return nodes.some(isHeld) && nodesFor(nodes, demand).every(isHeld);
   }
 
   countRejectedByPolicy(): number {

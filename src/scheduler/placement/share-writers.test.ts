@@ -79,3 +79,40 @@ test('a multi-node job that writes to such a share is refused with the next step
   const refusal = twoNodes().dispatcher.view.explainUnsatisfiable(spec, 'local');
   assert.match(refusal?.summary ?? '', /every rank would write to nfs.*--no-locks/);
 });
+
+test('a writer that is cancelled on a silent node keeps its path until the node reports or is removed', () => {
+  const cluster = twoNodes();
+  const first = cluster.add({ ...mounting('nfs'), ...on('a') });
+  const second = cluster.add({ ...mounting('nfs'), ...on('b') });
+  cluster.start(first);
+  cluster.cancel(first);
+  cluster.advanceWith(['b'], 30 * 60_000);
+  assert.deepEqual([cluster.state(first), cluster.state(second)], ['running', 'queued']);
+  cluster.handle({ type: 'remove', nodeId: 'a' });
+  cluster.commit();
+  assert.deepEqual([cluster.state(first), cluster.state(second)], ['cancelled', 'assigned']);
+});
+
+test('a writer keeps its path when its share is renamed or removed', () => {
+  const named = (path: string, names: readonly string[]) => {
+    const { features, lending } = sharing(path, true);
+    const named_directories = Object.fromEntries(names.map((name) => [name, path]));
+    return { features, lending: { ...lending, rules: { ...lending.rules, named_directories } } };
+  };
+  for (const [source, nameOnA, nameOnB] of [
+    ['nfs/db', ['new'], 'new'],
+    ['/mnt/a/db', [], 'nfs'],
+  ] as const) {
+    const cluster = twoNodes();
+    const first = cluster.add({ ...mounting(source), ...on('a') });
+    cluster.start(first);
+    const attempts = [{ task_id: first, attempt: 1, state: 'running' as const }];
+    cluster.register('a', { ...named('/mnt/a', nameOnA), attempts });
+    cluster.register('b', named('/mnt/b', [nameOnB]));
+    const second = cluster.add({ ...mounting(nameOnB), ...on('b') });
+    assert.deepEqual([cluster.state(first), cluster.state(second)], ['running', 'queued'], source);
+    assert.ok(cluster.dispatcher.view.isHeldByWriter(second));
+    cluster.end(first);
+    assert.equal(cluster.state(second), 'assigned');
+  }
+});

@@ -145,9 +145,11 @@ async function elementRows(
   return { rows, count: end - start, next: end < array.count ? numberAt(end) : null };
 }
 
-function rowOf({ tasks, context }: SlurmDeps, job: JobRecord, task: TaskRecord): JobView {
+function rowOf({ tasks, queue, context }: SlurmDeps, job: JobRecord, task: TaskRecord): JobView {
   const { resources = {}, env = {}, timeout_ms: timeoutMs = null } = timedSpec(task);
-  const [state, reason] = jobStateOf(task, context.clock.wallNow());
+  const [state, usualReason] = jobStateOf(task, context.clock.wallNow());
+  const isHeld = task.state === 'queued' && queue.dispatcher.isHeldByWriter(task.id);
+  const reason = isHeld ? 'ShareInUse' : usualReason;
   const { node, exit_code, signal, usage, ended_at } = tasks.view(task);
   const isPending = state === 'PENDING';
   const details = Object.entries(detailVariables).map(

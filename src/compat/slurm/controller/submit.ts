@@ -70,6 +70,10 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
         )
     : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
   const warnings = [...(work.policy_warnings ?? [])];
+  for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
+    warnings.push(
+      `jobs that write to ${source} run one at a time; if they need no file locks, share it again on each node with --write --no-locks`,
+    );
   if (!spec.host_network)
     warnings.push(
       'the job cannot accept connections, as Dask workers must; that requires the operator role, or worker.host_network = "everyone" on the nodes',
