@@ -1,6 +1,7 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
 
 import type { Duplex, Readable, Writable } from 'node:stream';
+import type { Writers } from '../domain/nodes/shares.ts';
 import type { BuildOptions } from '../domain/runtimes/build-options.ts';
 import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
@@ -176,8 +177,8 @@ export interface MountOptions {
   readonly create?: boolean;
   /** The outermost directory around the host path that is shared for writing, if there is one. */
   readonly share?: string;
-  /** Whether no other attempt writes to the host path at the same time. */
-  readonly isOnlyWriter?: boolean;
+  /** The owner's choice for the host path, which applies only if it needs bindfs. */
+  readonly writers?: Writers;
   /** The project for which the machine's owner has confirmed the host path. */
   readonly project?: string;
   /** Set if another node serves the files. The host path is then ignored. */

@@ -128,6 +128,7 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
   );
   const {
     writable_directories: _writable,
+    no_locks_directories: _unlocked,
     served_directories: _served,
     privileged: _privileged,
     confirmed_projects: _projects,

@@ -86,7 +86,7 @@ export async function checkWritableShare(
   if (isRoot) execFileSync('chown', ['-hR', `${owner}:23456`, disk]);
   if (isFuse) execFileSync('bindfs', [disk, mounted]);
   const share = isFuse ? mounted : disk;
-  const write = { writable: true, share };
+  const write = { writable: true, share, writers: 'single' };
   const run = (script: string, mounts: Record<string, string>, mount: object = write) => {
     const mountOptions = Object.fromEntries(Object.keys(mounts).map((target) => [target, mount]));
     return world.run(['sh', '-ec', script], { ...base, mounts, mountOptions });

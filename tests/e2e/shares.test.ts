@@ -144,6 +144,59 @@ print(rows)' "$@"; }
       assert.match(linked.stderr, /symbolic link.*allows one writer/);
     });
 
+    test('overlapping mounts of one task share their locks', async () => {
+      const { read } = await shareFuse('overlapping');
+      const script = `import fcntl, os
+fcntl.lockf(os.open("/data/db/file", os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
+if os.fork() == 0:
+  try: fcntl.lockf(os.open("/db/file", os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB); result = "not excluded"
+  except BlockingIOError: result = "excluded"
+  open("/db/result", "w").write(result)
+else: os.wait()`;
+      await controller.expect('run', ...mount, '--', 'mkdir', '/data/db');
+      const inner = ['--mount', 'fuse/db:/db:rw', '--mount', 'fuse/db:/ro'];
+      const check = `/usr/bin/python3 -c '${script}'; cat /ro/result; ! touch /ro/other`;
+      await controller.expect('run', ...inner, ...mount, '--', 'sh', '-ec', check);
+      assert.equal(await read('db/result'), 'excluded');
+    });
+
+    test('a file system that is mounted in a share later admits no task and only one service', async (t) => {
+      const [disk, share] = [await privateDirectory('late-disk'), await privateDirectory('late')];
+      const below = await privateDirectory('late/nfs');
+      await first.expect('share', share, '--write');
+      await untilRuns(`${below}:/data:rw`, 'true');
+      await first.machine.expect('bindfs', disk, below);
+      const { stderr } = await run(`${below}:/data:rw`, 'true');
+      assert.ok(stderr.includes(`muster shares create ${share} --write`), stderr);
+
+      const service = ['--cpus', '0.1', '--mount', `${below}:/data:rw`, '--', 'sleep', '1000'];
+      await controller.expect('deploy', 'alone', ...service);
+      await controller.expect('deploy', 'other', '--detach', ...service);
+      t.after(() => controller.expect('services', 'remove', 'other', '--yes'));
+      await until('the second service is refused', async () =>
+        /writes to \S+, where file locks are unreliable/.test(
+          await controller.expect('services', 'show', 'other'),
+        ),
+      );
+      await controller.expect('services', 'remove', 'alone', '--yes');
+
+      assert.match(await first.expect('share', share, '--write'), /late +single writer/);
+      await untilRuns(`${share}/local:/data:rw,create`, 'true');
+    });
+
+    test('sbatch warns that jobs run in turn, and squeue shows why one waits', async () => {
+      await shareFuse('slurm');
+      const bin = join(bed.directory, 'bin');
+      await first.expect('slurm', 'install', bin);
+      const script = `exec 2>&1; sbatch --wrap 'sleep 1000'; sbatch --wrap true
+        squeue -h -j 2 -o %r; scancel 1 2`;
+      const { stdout } = await first.machine.execute('sh', ['-c', script], {
+        cwd: join(bed.directory, 'slurm'),
+        env: { PATH: `${bin}:/usr/bin:/bin`, USER: 'ann', MUSTER_HOME: first.home },
+      });
+      assert.match(stdout, /warning: jobs that write to fuse run one at a time.*^ShareInUse$/ms);
+    });
+
     test('with --no-locks, a service keeps its rows, and locks exclude other tasks', async (t) => {
       const { note, read } = await shareFuse('several', '--no-locks');
       assert.match(note, /through bindfs: SQLite/);

@@ -48,6 +48,8 @@ interface CommandsModule {
     change: OwnerChange,
     apply: () => Promise<Result>,
   ): Promise<Result>;
+  /** Whether workloads would write to a host path through bindfs. False unless the caller is root. */
+  needsBindfs(path: string): Promise<boolean>;
   removeState(home: string): Promise<void>;
   /** Deletes a data directory whose node has stopped. */
   removeData(home: string): Promise<void>;

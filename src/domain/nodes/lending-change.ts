@@ -32,6 +32,7 @@ export const LendingChange = Type.Object(
     directories: Type.Optional(fields.directories),
     writable_directories: Type.Optional(fields.writable_directories),
     single_writer_directories: Type.Optional(fields.single_writer_directories),
+    no_locks_directories: Type.Optional(fields.no_locks_directories),
     named_directories: Type.Optional(fields.named_directories),
     served_directories: Type.Optional(fields.served_directories),
     privileged: Type.Optional(fields.privileged),

@@ -106,6 +106,9 @@ export const ruleFields = {
   single_writer_directories: directoryList(
     'those of `writable_directories` in which only one task at a time may write to a path',
   ),
+  no_locks_directories: directoryList(
+    'those of `writable_directories` in which writers may run together even if locks are unreliable',
+  ),
   named_directories: Type.Record(Type.String({ pattern: shareNamePattern }), HostPath, {
     additionalProperties: false,
     maxProperties: clusterLimits.sharedDirectoriesMax,
@@ -174,6 +177,7 @@ export const LendingRules = Type.Object({
   directories: Type.Optional(ruleFields.directories),
   writable_directories: Type.Optional(ruleFields.writable_directories),
   single_writer_directories: Type.Optional(ruleFields.single_writer_directories),
+  no_locks_directories: Type.Optional(ruleFields.no_locks_directories),
   named_directories: Type.Optional(ruleFields.named_directories),
   served_directories: Type.Optional(ruleFields.served_directories),
   /** Absent until the owner first sets it. */

@@ -7,6 +7,8 @@ export interface Shares {
   readonly writable_directories?: readonly string[];
   /** Those of `writable_directories` in which only one task at a time may write to a path. */
   readonly single_writer_directories?: readonly string[];
+  /** Those of `writable_directories` in which writers may run together even if locks are unreliable. */
+  readonly no_locks_directories?: readonly string[];
   /** Name of a shared file system → its entry in `directories`. */
   readonly named_directories?: Readonly<Record<string, string>>;
   /** Those of `directories` that other nodes can mount by name. */
@@ -81,8 +83,18 @@ export function writableShareOf(shares: Shares, path: string): string | undefine
   return around?.toSorted((a, b) => a.length - b.length)[0];
 }
 
-export function hasSingleWriter(shares: Shares, path: string): boolean {
-  return shares.single_writer_directories?.some((it) => overlaps(path, it)) === true;
+/** How many workloads at a time may write to a path on which file locks are unreliable. */
+export type Writers = 'single' | 'concurrent';
+
+/** Undefined if the owner has made no choice: the share is older, or its file system has changed. */
+export function writersOf(shares: Shares, path: string): Writers | undefined {
+  if (shares.single_writer_directories?.some((it) => overlaps(path, it))) return 'single';
+  const served = Object.entries(shares.served_directories ?? {});
+  const unlocked = served.flatMap(([directory, { no_locks }]) => (no_locks ? directory : []));
+  const isUnlocked = unlocked
+    .concat(shares.no_locks_directories ?? [])
+    .some((directory) => isInside(path, directory));
+  return isUnlocked ? 'concurrent' : undefined;
 }
 
 export function projectPathsOf({ project_paths: all = {} }: Shares, project: string) {

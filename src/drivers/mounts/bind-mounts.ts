@@ -17,6 +17,7 @@ import { containerIdMax } from '../images/model/accounts.ts';
 import type { Launch, MountOptions } from '../ports.ts';
 import { checkNestedMounts } from '../process/check-mounts.ts';
 import { isCache, type VolumeDirectories } from '../process/volumes.ts';
+import { BindfsMounts } from './bindfs-mounts.ts';
 import { MountStage, run } from './mount-stage.ts';
 import { mountRemoteShares, remoteMountsOf } from './remote-mounts.ts';
 
@@ -186,13 +187,14 @@ export async function prepareBindMounts(
   let stage: MountStage | undefined;
   const gid = mounter.kind === 'sandbox' ? (mounter.uid ?? 0) : 0;
   const stageOf = () => (stage ??= MountStage.create(launch.directory, gid));
+  const bindfs = new BindfsMounts(stageOf, launch, volumes.claims);
   const binds: BindMount[] = [];
   const checked = [];
   let exposesPrivateFiles = false;
-  for (const source of sources) {
+  for (const source of sources.toSorted(outermostWritableFirst)) {
     using opened = await openSource(source);
     const { target, isReadOnly, kind } = source;
-    const staged = await stageSource(stageOf, source, opened, mounter, launch);
+    const staged = await stageSource(stageOf, source, opened, mounter, bindfs);
     const isFile = fstatSync(opened.fd).isFile();
     const bind = { source: staged ?? hostPathOf(source), target, isReadOnly, isFile, kind };
     exposesPrivateFiles ||= kind === 'share' && !source.options.share && staged === undefined;
@@ -201,7 +203,7 @@ export async function prepareBindMounts(
   }
   const remoteBinds = remote.length === 0 ? [] : await mountRemote(launch, mounter);
   binds.push(...remoteBinds);
-  binds.sort((a, b) => a.target.length - b.target.length);
+  for (const list of [binds, checked]) list.sort((a, b) => a.target.length - b.target.length);
   await checkNestedMounts(
     launch.directory,
     [...checked, ...remoteBinds],
@@ -274,6 +276,10 @@ interface Source extends Pick<BindMount, 'target' | 'isReadOnly' | 'kind'> {
 function hostPathOf({ base, path }: Source): string {
   return join(base, path);
 }
+
+/** The order that `BindfsMounts` requires. */
+const outermostWritableFirst = (a: Source, b: Source) =>
+  Number(a.isReadOnly) - Number(b.isReadOnly) || hostPathOf(a).length - hostPathOf(b).length;
 
 function sourcesOf(volumes: VolumeDirectories, launch: Launch): readonly Source[] {
   const optionsOf = (target: string) => launch.mountOptions?.[target] ?? {};
@@ -389,7 +395,7 @@ async function stageSource(
   source: Source,
   { fd }: Descriptor,
   mounter: Mounter,
-  { losesOldest: isService = false }: Launch,
+  bindfs: BindfsMounts,
 ): Promise<string | undefined> {
   const { kind, isReadOnly, options } = source;
   if (!canStage(mounter) && mounter.kind === 'engine' && options.share !== undefined)
@@ -419,10 +425,9 @@ async function stageSource(
   const isFile = fstatSync(fd).isFile();
   using base = Directory.open(source.base);
   using parent = isFile ? base.openDirectory(dirname(source.path)) : undefined;
-  const name = isFile ? basename(source.path) : '';
-  const hasLocalLocks = isService || options.isOnlyWriter === true;
-  const directory = { fd: parent?.fd ?? fd, isReadOnly };
-  return await stageOf().addThroughFuse(directory, name, ids, hasLocalLocks);
+  const path = hostPathOf(source);
+  const directory = { fd: parent?.fd ?? fd, path: isFile ? dirname(path) : path };
+  return await bindfs.add({ path, isReadOnly, options }, directory, ids);
 }
 
 async function hideOwners(stageOf: () => MountStage, fd: number): Promise<string | undefined> {

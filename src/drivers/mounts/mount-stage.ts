@@ -139,13 +139,10 @@ export class MountStage {
 
   /**
    * Like `addMapped`, but translates the owners with bindfs(1), which works on network and FUSE file
-   * systems. bindfs exits when its last mount is gone.
-   *
-   * @param directoryFd The directory that contains the source, or the source itself if `name` is empty.
+   * systems. The source must be a directory. bindfs exits when its last mount is gone.
    */
   async addThroughFuse(
     { fd: directoryFd, isReadOnly }: StagedSource,
-    name: string,
     { onDisk, shownAs, count }: IdMapping,
     hasLocalLocks: boolean,
   ): Promise<string> {
@@ -179,7 +176,7 @@ export class MountStage {
     const failure = await run([...command, ...options, source, target]);
     // bindfs keeps the source as its working directory.
     detachMount(source);
-    if (failure === undefined) return join(target, name);
+    if (failure === undefined) return target;
     throw new MusterError('UNSATISFIABLE', 'cannot translate file owners for a shared directory', {
       details: `its file system has no ID-mapped mounts, so the node needs bindfs (apt install bindfs): ${failure}`,
     });

@@ -170,12 +170,13 @@ export class Lending {
     const served = Object.entries(wanted.served_directories ?? {}).flatMap(([path, serving]) =>
       real([path]).map((found) => [found, serving] as const),
     );
-    const { single_writer_directories: single } = wanted;
+    const { single_writer_directories: single, no_locks_directories: unlocked } = wanted;
     return {
       ...(wanted.served_directories && { served_directories: Object.fromEntries(served) }),
       directories: real(paths),
       writable_directories: real(writable),
       ...(single && { single_writer_directories: real(single) }),
+      ...(unlocked && { no_locks_directories: real(unlocked) }),
       named_directories: Object.fromEntries(named),
     };
   }
@@ -248,6 +249,7 @@ function changesShares(change: LendingChange): boolean {
     (change.directories ??
       change.writable_directories ??
       change.single_writer_directories ??
+      change.no_locks_directories ??
       change.named_directories ??
       change.served_directories) !== undefined
   );

@@ -6,7 +6,6 @@
 import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import {
-  hasSingleWriter,
   hostPathOf,
   innermostShareOf,
   isInside,
@@ -14,6 +13,7 @@ import {
   missingShare,
   type Shares,
   writableShareOf,
+  writersOf,
 } from '../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -77,7 +77,7 @@ export class HostDirectories implements SharedDirectories {
     if (!isInside(real, innermostShareOf(shares, requested) ?? requested))
       throw notShared(requested, 'it is a symbolic link that leaves its shared directory');
     // The scheduler separates writers by the paths that they request.
-    if (mount.writable && path !== requested && hasSingleWriter(shares, path))
+    if (mount.writable && path !== requested && writersOf(shares, path) === 'single')
       throw notShared(requested, `a symbolic link leads to ${path}, which allows one writer`, {
         suggestion: 'mount that path instead',
       });

@@ -1,6 +1,6 @@
 /** Handlers for `muster lend` and `muster shares`. */
 import { existsSync } from 'node:fs';
-import { realpath, statfs } from 'node:fs/promises';
+import { realpath } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf, columnsWithin, type View } from '../../../cli/render/column.ts';
@@ -17,6 +17,7 @@ import {
   type Shares,
   shareNamePattern,
   shareUserPattern,
+  unconfirmedPaths,
 } from '../../../domain/nodes/shares.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -134,10 +135,12 @@ export async function withdrawProject(cli: Cli, [project = '']: Arguments): Prom
 }
 
 export async function changeProject(cli: Cli, change: ProjectChange): Promise<LendingView> {
-  const { withApproval } = await cli.daemonCode.commands();
+  const { withApproval, needsBindfs } = await cli.daemonCode.commands();
   return await withApproval(cli.home, change, async () => {
     const client = await ownNodeClient(cli);
     const { rules } = await client.request('GET /node/lending');
+    for (const [path, access] of unconfirmedPaths(rules, change.project, change.paths ?? {}))
+      if (access === 'write' && (await needsBindfs(path))) await cli.note(projectNote(path));
     const known = confirmedDigest(rules, change.project) ?? projectPathsOf(rules, change.project);
     if (change.digest === null && known === undefined) {
       throw new MusterError('NOT_FOUND', `the project ${change.project} is not confirmed`, {
@@ -254,9 +257,14 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
         'choose another name with --as',
       );
   }
+  const { needsBindfs } = await cli.daemonCode.commands();
   const lacksLocks = isWritable && (await needsBindfs(path));
   const hasSingleWriter = lacksLocks && flags.locks !== false;
-  const change = { share: path, isWritable, hasSingleWriter, name, serving };
+  const change: OwnerChange = {
+    ...{ share: path, isWritable, name, serving },
+    ...(hasSingleWriter && { writers: 'single' }),
+    ...(flags.locks === false && { writers: 'concurrent' }),
+  };
   await showShares(cli, (await changeLocally(cli, change, changedShares(before, change))).rules);
   for (const note of serving ? servingNotes(name ?? '', isWritable, serving) : [])
     await cli.note(note);
@@ -268,13 +276,8 @@ const singleWriterNote =
 const unlockedNote =
   'workloads write to this file system through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed';
 
-/** The statfs(2) types of NFS, FUSE, CIFS, SMB2, 9P and ramfs, which have no ID-mapped mounts. */
-const unmappedTypes = [0x6969, 0x65735546, 0xff534d42, 0xfe534d42, 0x01021997, 0x858458f6];
-
-async function needsBindfs(path: string): Promise<boolean> {
-  const { type } = await statfs(path).catch(() => ({ type: 0 }));
-  return process.getuid?.() === 0 && unmappedTypes.includes(type >>> 0);
-}
+const projectNote = (path: string) =>
+  `file locks are unreliable between services in ${path}: keep a database that several of them open, such as SQLite, in a volume`;
 
 export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const change = { unshare: resolve(directory) };

@@ -17,6 +17,7 @@ import {
   type Serving,
   type Shares,
   unconfirmedPaths,
+  type Writers,
 } from '../../../domain/nodes/shares.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { withExpiredPause } from './clock-rules.ts';
@@ -31,7 +32,7 @@ export type OwnerChange =
   | {
       readonly share: string;
       readonly isWritable?: boolean;
-      readonly hasSingleWriter?: boolean;
+      readonly writers?: Writers | undefined;
       readonly name?: string | undefined;
       readonly serving?: Serving | undefined;
     }
@@ -177,6 +178,12 @@ const comparisons: readonly Comparison[] = [
     command: 'shares create DIR --write --no-locks',
   },
   {
+    name: 'no_locks_directories',
+    isWithin: ({ no_locks_directories: unlocked = [] }, approved) =>
+      unlocked.every((path) => approved.no_locks_directories?.includes(path)),
+    command: 'shares create DIR --write --no-locks',
+  },
+  {
     name: 'served_directories',
     isWithin: ({ directories = [], served_directories: served = {} }, approved) =>
       directories.every((path) =>
@@ -200,12 +207,7 @@ export function changedShares(
   change: Exclude<OwnerChange, { readonly rules: unknown } | ProjectChange>,
 ): CommonShares {
   const path = 'share' in change ? change.share : change.unshare;
-  const {
-    isWritable = false,
-    hasSingleWriter = false,
-    name,
-    serving,
-  } = 'share' in change ? change : {};
+  const { isWritable = false, writers, name, serving } = 'share' in change ? change : {};
   const { [path]: _serving, ...served } = before.served_directories ?? {};
   const listWith = (paths: readonly string[] = [], isListed = false) =>
     [...paths.filter((other) => other !== path), ...(isListed ? [path] : [])].toSorted();
@@ -215,8 +217,11 @@ export function changedShares(
   return {
     directories: listWith(before.directories, 'share' in change),
     writable_directories: listWith(before.writable_directories, isWritable),
-    ...((hasSingleWriter || before.single_writer_directories) && {
-      single_writer_directories: listWith(before.single_writer_directories, hasSingleWriter),
+    ...((writers === 'single' || before.single_writer_directories) && {
+      single_writer_directories: listWith(before.single_writer_directories, writers === 'single'),
+    }),
+    ...((writers === 'concurrent' || before.no_locks_directories) && {
+      no_locks_directories: listWith(before.no_locks_directories, writers === 'concurrent'),
     }),
     ...((serving ?? before.served_directories) && {
       served_directories: { ...served, ...(serving && { [path]: serving }) },
@@ -247,6 +252,7 @@ export function corrections(
     confirmed_projects: {},
     project_paths: {},
     served_directories: {},
+    no_locks_directories: [],
     sleep_after_ms: null,
     ...approved,
     directories,
