@@ -42,10 +42,10 @@ import type { MigratedStore, StoreMigration } from './model/store-migration.ts';
 import { createNodeDeps } from './node-deps.ts';
 import type { scanOperations } from './scan/protocol.ts';
 
-export { needsBindfs } from '../drivers/mounts/needs-bindfs.ts';
 export { pinKey, readPinnedKey } from '../install/pinned-key.ts';
 export { hashOf as hashOfFile, verifyExecutable } from '../install/signed-file.ts';
 export { localBuildPublicKey } from '../install/signing-keys.ts';
+export { needsBindfs } from '../nodes/lending/needs-bindfs.ts';
 export { withApproval } from '../privileged/approve-rules.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 
