@@ -296,7 +296,7 @@ test("the script uses the remembered Bun, and falls back to the system's Node", 
   const [, missing, status] = runScript(program, '/', { PATH });
   assert.match(String(missing), /^muster: setup requires Node.js 18 or newer and npm/);
   assert.equal(status, 3);
-  rememberRuntime(clone, '/nonexistent');
+  rememberRuntime(clone, join(clone, 'missing'));
   assert.equal(runScript(program, '/', { PATH })[2], 3);
   rememberRuntime(clone, process.execPath);
   assert.deepEqual(runScript(program, '/', { PATH }), ['hello there\n', '', 0]);
