@@ -60,6 +60,14 @@ describe('job arrays', () => {
     assert.deepEqual(stdout.trim().split('\n').toSorted(), ['controller: here', 'other: here']);
   });
 
+  test('a file that one node of an --each array lacks fails the task that reads it', async () => {
+    const script = 'mkdir out; touch out/$MUSTER_NODE';
+    const each = ['run', '--detach', '--each', '--output', 'out', '--', 'sh', '-c', script];
+    const input = `${(await controller.expect(...each)).trim()}:out/other`;
+    const { stderr } = await controller.muster(['run', '--input', input, '--', 'true']);
+    assert.match(stderr, /did not produce out\/other/);
+  });
+
   test('map accepts an index range, and fetch fails when no outputs were declared', async () => {
     const count = ['--array', '1-3', '--keep-order', 'echo "n$MUSTER_INDEX"'];
     const { stdout } = await controller.muster(['map', ...count]);

@@ -125,7 +125,8 @@ export class Pipelines {
         ...(directory && { path: joinPaths(path, directory, source) }),
       });
       // A result that is computed from only some of the elements would look complete.
-      const isExpected = array && filesBy(array) === 'index' && state === 'completed';
+      const isExpected =
+        array && ['index', 'node'].includes(filesBy(array)) && state === 'completed';
       if (isExpected && source !== '.' && files.length === 0) throw notProduced(task, source, task);
       merged.add(files, task);
       found.tasks += 1;
