@@ -252,6 +252,11 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) => {
           node.isAsleep ||= node.id === input.nodeId;
         });
+      case 'remembered_shares': {
+        const node = this.#nodes.get(input.nodeId);
+        if (node?.lending === null) node.shareWriters.update({ id: node.id, shares: input.shares });
+        return;
+      }
       case 'lease_expired':
         return this.#applyEvidence(at, (node) => {
           if (node.id === input.nodeId && !node.hasRegistered) node.leaseUntilMs = input.atMs;

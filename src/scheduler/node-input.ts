@@ -1,6 +1,7 @@
 /** The facts about nodes that the node directory passes to the scheduler. */
 
 import type { GossipVerdict } from '../domain/nodes/liveness.ts';
+import type { Shares } from '../domain/nodes/shares.ts';
 import type { DataOf, LinkMessage } from '../platform/link/model/messages.ts';
 import type { EnrolledNode } from './scheduler-node.ts';
 import type { SignedState } from './signed-state.ts';
@@ -34,6 +35,8 @@ export type NodeInput =
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
   /** The node is about to suspend, or was asleep when the controller started. */
   | { readonly type: 'asleep'; readonly nodeId: string }
+  /** The shares that a node had before the controller started. They apply until the node registers. */
+  | { readonly type: 'remembered_shares'; readonly nodeId: string; readonly shares: Shares }
   /** Replaces the estimate of when the lease from a previous leader expired. `atMs` is monotonic. */
   | { readonly type: 'lease_expired'; readonly nodeId: string; readonly atMs: number }
   /** The result of a ping on a node's control link. Null means that it was not acknowledged. */

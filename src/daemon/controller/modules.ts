@@ -63,11 +63,13 @@ import {
   recoveryModule,
 } from '../../services/recovery/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
+import { rememberedSharesModule } from '../../services/shares/controller/remembered-shares.ts';
 import { sharesModule } from '../../services/shares/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { sleepModule } from '../../sleep/controller-module.ts';
 import type { Admission } from '../../tasks/admission/admission.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
 import { queueModule, type TasksAdapters, tasksModule } from '../../tasks/controller-module.ts';
 import { taskInsightsModule } from '../../tasks/insights/controller-module.ts';
 import { receiptsModule } from '../../tasks/receipts/controller-module.ts';
@@ -225,6 +227,10 @@ export function createControllerModules(
     nodeNameOf: (nodeId) => enrolment.node(nodeId)?.name ?? nodeId,
   });
   const shares = sharesModule({ nodeDirectory, links, tasks: (): DispatcherView => dispatcher });
+  const rememberedShares = rememberedSharesModule({
+    store: context.store,
+    queue: (): Queue => queue,
+  });
   const scheduler = queueModule(context, {
     nodeDirectory,
     links,
@@ -235,6 +241,7 @@ export function createControllerModules(
       schedules.schedules,
       notifications,
       shares.reconciler,
+      rememberedShares.reconciler,
     ],
     volumes: volumes.volumes,
     users: accounts.users,
@@ -481,6 +488,8 @@ export function createControllerModules(
       grants: accounts.grants,
     }),
     shares,
+    // `rememberedShares` starts before `link`, so that no writer is placed without them.
+    rememberedShares,
     volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.
