@@ -216,6 +216,18 @@ export class DispatcherView {
     return nodes.some(isHeld) && nodesFor(nodes, demand).every(isHeld);
   }
 
+  /**
+   * Returns a source that keeps two tasks with this spec from running together on any of their nodes.
+   * @param areApart Whether the tasks would run on different nodes.
+   */
+  singleWriterSource(spec: TaskSpec, owner: string, areApart: boolean): string | undefined {
+    const demand = this.demandFor(spec, owner);
+    const sources = this.nodesFor(spec, owner).map(
+      (node) => node.shareWriters[areApart ? 'sharedSources' : 'exclusiveSources'](node, demand)[0],
+    );
+    return sources.includes(undefined) ? undefined : sources[0];
+  }
+
   countRejectedByPolicy(): number {
     return this.#state.tasks
       .values()

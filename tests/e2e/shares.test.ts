@@ -184,6 +184,11 @@ else: os.wait()`;
       await untilRuns(`${share}/local:/data:rw,create`, 'true');
     });
 
+    test('a service cannot have more replicas than the share has writers', async () => {
+      const deploy = ['deploy', 'pair', '--replicas', '2', ...mount, '--', 'sleep', '1000'];
+      assert.match((await controller.muster(deploy)).stderr, /only one replica of pair could run/);
+    });
+
     test('sbatch warns that jobs run in turn, and squeue shows why one waits', async () => {
       await shareFuse('slurm');
       const bin = join(bed.directory, 'bin');

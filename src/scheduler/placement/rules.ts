@@ -1,7 +1,7 @@
 /** The placement rules: the filters that a node must pass to run a task. */
 
 import type { GpuDemand } from '../../domain/nodes/resources.ts';
-import { missingShare, shareNameOf } from '../../domain/nodes/shares.ts';
+import { missingShare } from '../../domain/nodes/shares.ts';
 import { formatLevels, isAtLeast } from '../../domain/runtimes/isolation.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -62,11 +62,9 @@ const firstMissingShare = (node: Candidate, { mounts, confirmation }: Demand) =>
   );
 
 const sourceOfSeveralRanks = (node: Candidate, demand: Demand) =>
-  demand.nodeCount > 1
-    ? node.shareWriters?.exclusiveSources(node, demand).find((it) => shareNameOf(it) !== undefined)
-    : undefined;
+  demand.nodeCount > 1 ? node.shareWriters?.sharedSources(node, demand)[0] : undefined;
 
-const singleWriterAdvice =
+export const singleWriterAdvice =
   'which allows one writer: if no program needs file locks in it, share it again on each node with --write --no-locks';
 
 /** Whether a task needs more disk than a pool declares. Unlike a node's free space, that cannot grow. */

@@ -75,9 +75,11 @@ test('a writer on a silent node keeps its path, also after a restart of the cont
 });
 
 test('a multi-node job that writes to such a share is refused with the next step', () => {
-  const spec = { command: ['true'], nodes: 2, ...mounting('nfs') };
-  const refusal = twoNodes().dispatcher.view.explainUnsatisfiable(spec, 'local');
-  assert.match(refusal?.summary ?? '', /every rank would write to nfs.*--no-locks/);
+  for (const source of ['nfs', '/mnt']) {
+    const spec = { command: ['true'], nodes: 2, ...mounting(source) };
+    const refusal = twoNodes().dispatcher.view.explainUnsatisfiable(spec, 'local');
+    assert.match(refusal?.summary ?? '', /every rank would write to \S+, .*--no-locks/, source);
+  }
 });
 
 test('a writer that is cancelled on a silent node keeps its path until the node reports or is removed', () => {

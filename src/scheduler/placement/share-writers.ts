@@ -78,13 +78,18 @@ export class ShareWriters {
 
   /** Whether a placed task is the only writer of files that other nodes can reach by a name. */
   excludesOtherNodes(taskId: string): boolean {
-    return this.#heldBy(taskId).some((location) => !location.startsWith('/'));
+    return this.#heldBy(taskId).some(isNamed);
   }
 
   /** The sources that the task must write alone. One node's restriction applies to all nodes. */
   exclusiveSources(node: SharingNode, demand: Mounts): readonly string[] {
     if (this.#restricted.size === 0) return [];
     return writtenSources(demand).filter((source) => this.#isRestricted(locationsOf(node, source)));
+  }
+
+  /** Those of `exclusiveSources` that other nodes can reach by a name. */
+  sharedSources(node: SharingNode, demand: Mounts): readonly string[] {
+    return this.exclusiveSources(node, demand).filter((it) => locationsOf(node, it).some(isNamed));
   }
 
   /** Returns a task that already writes to a part of an exclusive source. */
@@ -110,6 +115,8 @@ export class ShareWriters {
 
 const writtenSources = ({ mounts }: Mounts) =>
   mounts.flatMap(({ source, writable }) => (writable ? source : []));
+
+const isNamed = (location: string) => !location.startsWith('/');
 
 const anyOverlap = (a: readonly string[], b: readonly string[]) =>
   a.some((one) => b.some((other) => overlaps(one, other)));

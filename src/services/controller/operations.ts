@@ -70,7 +70,12 @@ import {
   stateOf,
   withNewVersion,
 } from '../model/service.ts';
-import { checkDataNotSplit, checkStorageKept, swappedVolumes } from '../model/storage-changes.ts';
+import {
+  checkDataNotSplit,
+  checkSingleWriter,
+  checkStorageKept,
+  swappedVolumes,
+} from '../model/storage-changes.ts';
 import { withoutFields } from '../model/unset-fields.ts';
 import type { VolumeRecord, Volumes } from '../volumes/controller.ts';
 import {
@@ -691,6 +696,7 @@ export class ServiceOperations {
   #checkRecord(caller: AuthenticatedCaller, service: ServiceRecord, batch?: ProjectBatch): void {
     rejectEachNodeVolumes(service);
     checkDataNotSplit(service, this.#deps.services.find(service.name));
+    checkSingleWriter(service, this.#deps.queue.dispatcher);
     if (!service.isStopped && service.replicas > 0) {
       for (const spec of replicaSpecs(service))
         this.#deps.admission.check(['restart'], spec, { caller, work: service });

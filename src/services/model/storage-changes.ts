@@ -9,6 +9,8 @@ import {
   writtenVolumesOf,
 } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { singleWriterAdvice } from '../../scheduler/placement/rules.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { ServiceRecord } from './service.ts';
 
 interface Storage {
@@ -107,4 +109,17 @@ export function checkDataNotSplit(next: ServiceRecord, stored: ServiceRecord | u
       suggestion: `keep one replica, or store the data in a shared directory. If each replica should have its own data, ${step}`,
     },
   );
+}
+
+/** Throws CONFLICT if only one of the replicas could ever run, which would also block every update. */
+export function checkSingleWriter(service: ServiceRecord, tasks: DispatcherView): void {
+  const { name, spec, owner, replicas, isStopped, isEach = false } = service;
+  if (isStopped || (replicas < 2 && !isEach) || !hostMountsOf(spec).some((it) => it.writable))
+    return;
+  const source = tasks.singleWriterSource(spec, owner, isEach);
+  if (source === undefined) return;
+  throw new MusterError('CONFLICT', `only one replica of ${name} could run`, {
+    details: `every replica would write to ${source}, ${singleWriterAdvice}`,
+    suggestion: 'or keep one replica',
+  });
 }
