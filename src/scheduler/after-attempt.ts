@@ -8,7 +8,7 @@ import { taskLimits } from '../domain/tasks/limits.ts';
 import type { TaskRecord } from '../domain/tasks/records.ts';
 import type { AttemptState } from '../domain/tasks/states.ts';
 import { writesToShare } from '../domain/tasks/storage-spec.ts';
-import type { Timing } from '../domain/tasks/timing.ts';
+import { leaseExtensionMs, type Timing } from '../domain/tasks/timing.ts';
 import { backoffMs } from '../lib/backoff.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
@@ -169,7 +169,8 @@ export function mayRunElsewhere(node: Readonly<SchedulerNode>, task: PlacedTask)
 export function lossMs(node: Readonly<SchedulerNode>, task: PlacedTask, timing: Timing): number {
   const { record } = task;
   const onDisconnect = record.spec.on_disconnect ?? 'reschedule';
-  if (onDisconnect === 'exclusive') return node.leaseUntilMs + timing.exclusiveMarginMs;
+  const leaseEndMs = node.leaseUntilMs + leaseExtensionMs(record.spec);
+  if (onDisconnect === 'exclusive') return leaseEndMs + timing.exclusiveMarginMs;
   if (node.removed) return Number.NEGATIVE_INFINITY;
   // A silent node has not received a cancellation, and may still reach the file server.
   if (node.shareWriters.excludesOtherNodes(record.id)) return Number.POSITIVE_INFINITY;

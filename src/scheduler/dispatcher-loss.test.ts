@@ -72,6 +72,15 @@ test('exclusive: an attempt is replaced only after the lease and its margin', ()
   assert.deepEqual(where(), ['assigned', 'b']);
 });
 
+test('exclusive: replace_after_ms postpones the replacement', () => {
+  const { cluster, where } = running({ on_disconnect: 'exclusive', replace_after_ms: 60_000 });
+  cluster.disconnect('a');
+  cluster.advanceWith(['b'], 99_999);
+  assert.deepEqual(where(), ['running', 'a']);
+  cluster.advance(1);
+  assert.deepEqual(where(), ['assigned', 'b']);
+});
+
 test('wait: an attempt is never replaced, and continues when its node reconnects', () => {
   const { cluster, id, where } = running({ on_disconnect: 'wait' });
   cluster.disconnect('a');

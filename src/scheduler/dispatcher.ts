@@ -17,7 +17,12 @@ import type { AttemptOutcome } from '../domain/tasks/outcome.ts';
 import { isAdoptable, publicTitle, type TaskRecord } from '../domain/tasks/records.ts';
 import type { TaskState } from '../domain/tasks/states.ts';
 import { mountedVolumesOf } from '../domain/tasks/storage-spec.ts';
-import { defaultTiming, type Moment, type Timing } from '../domain/tasks/timing.ts';
+import {
+  defaultTiming,
+  leaseExtensionMs,
+  type Moment,
+  type Timing,
+} from '../domain/tasks/timing.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../platform/link/model/messages.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
 import { ActiveTasks } from './active-tasks.ts';
@@ -883,7 +888,8 @@ export class Dispatcher {
     const draft = cancelDraft(task.ref, 'SIGKILL', true);
     if (node.session !== null)
       this.#outbox.sendImmediately({ nodeId: node.id, session: node.session, draft });
-    const expiredMs = node.trustedLeaseUntilMs + this.#timing.exclusiveMarginMs;
+    const marginMs = leaseExtensionMs(task.record.spec) + this.#timing.exclusiveMarginMs;
+    const expiredMs = node.trustedLeaseUntilMs + marginMs;
     if (task.record.spec.on_disconnect === 'exclusive' && at.nowMs < expiredMs) {
       return this.#nodes.sweepBefore(expiredMs);
     }

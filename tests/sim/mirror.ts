@@ -214,7 +214,8 @@ export class Mirror {
   #policyDueMs(sight: NodeObservation, { spec, cancelReason }: Readonly<TaskRecord>): number {
     const { leaseMs, reconnectMs, exclusiveMarginMs, stoppingMs } = this.#timing;
     const leaseEndMs = sight.lastSeenMs + (sight.wasSeen ? leaseMs : reconnectMs);
-    if (spec.on_disconnect === 'exclusive') return leaseEndMs + exclusiveMarginMs;
+    if (spec.on_disconnect === 'exclusive')
+      return leaseEndMs + (spec.replace_after_ms ?? 0) + exclusiveMarginMs;
     if (sight.removed) return 0;
     if (mustWait(spec) && cancelReason === null) return Number.POSITIVE_INFINITY;
     const deadMs = Math.min(leaseEndMs, this.#deadMs(sight));

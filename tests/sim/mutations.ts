@@ -124,8 +124,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'the safety margin after lease expiry is ignored',
     file: after,
-    from: 'node.leaseUntilMs + timing.exclusiveMarginMs',
-    to: 'node.leaseUntilMs - 1000',
+    from: 'leaseEndMs + timing.exclusiveMarginMs',
+    to: 'leaseEndMs - 1000',
   },
   {
     name: 'exclusive is treated as reschedule',

@@ -127,7 +127,7 @@ export class Referee {
     }
     if (onDisconnect === 'exclusive') {
       const { overdueMs } = sight;
-      if (overdueMs < this.#timing.exclusiveMarginMs)
+      if (overdueMs < (replaceMs ?? 0) + this.#timing.exclusiveMarginMs)
         failEarlyLoss(`${overdueMs} ms after lease expiry`);
       return;
     }

@@ -105,7 +105,7 @@ export class Workload {
   #spec(): TaskSpec {
     const { random } = this.#world;
     const onDisconnect = random.pick(['reschedule', 'exclusive', 'exclusive', 'wait'] as const);
-    const mayReplace = onDisconnect === 'reschedule' && random.chance(0.3);
+    const mayReplace = onDisconnect !== 'wait' && random.chance(0.3);
     const priority = random.pick(['low', 'normal', 'normal', 'high', 'urgent'] as const);
     return {
       command: commandOf({

@@ -1,4 +1,5 @@
 /** Timeouts and intervals of the task life cycle. */
+import type { TaskSpec } from './spec.ts';
 
 /** The durations of the task life cycle, in ms. */
 export interface Timing {
@@ -62,6 +63,18 @@ export const defaultTiming: Timing = {
   killGraceMs: 10_000,
   retryDelayMaxMs: 3_600_000,
 };
+
+/**
+ * How long an `exclusive` attempt may outlive the lease of its node. The worker and the controller both add
+ * it. The failover of services and volumes relies on the node's own lease, so they get none.
+ */
+export function leaseExtensionMs({
+  replace_after_ms: ms = 0,
+  lifetime,
+  volumes,
+}: TaskSpec): number {
+  return lifetime === 'service' || volumes !== undefined ? 0 : ms;
+}
 
 /**
  * One instant on two clocks: `nowMs` is monotonic and drives deadlines; `wallMs` is for timestamps.

@@ -141,7 +141,11 @@ test('paths with empty or dot segments are rejected', () => {
   assert.match(details({ outputs: ['out/{a,b}'] }) ?? '', /contains a brace/);
 });
 
-test('replace_after_ms requires on_disconnect reschedule', () => {
+test('replace_after_ms applies to a rescheduled task, and to an exclusive one without volumes', () => {
+  const exclusive = { on_disconnect: 'exclusive', replace_after_ms: 5000 } as const;
+  assert.equal(details(exclusive), undefined);
+  for (const other of [{ lifetime: 'service' }, { volumes: { data: '/data' } }] as const)
+    assert.match(details({ ...exclusive, ...other }) ?? '', /extend its lease/);
   assert.match(
     details({ on_disconnect: 'wait', replace_after_ms: 5000 }) ?? '',
     /replace_after_ms .*"wait"/,

@@ -17,6 +17,7 @@ import { checkMultiNode } from '../../domain/tasks/multi-node.ts';
 import { registryTargetOf, registryTargetPrefix } from '../../domain/tasks/registry-secret.ts';
 import { inputOfImage, isRelativePath, type TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf, writesToShare } from '../../domain/tasks/storage-spec.ts';
+import { leaseExtensionMs } from '../../domain/tasks/timing.ts';
 import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
@@ -494,15 +495,11 @@ function checkTimes(spec: TaskSpec): Violation | undefined {
   if (spec.start_at !== undefined && Number.isNaN(Date.parse(spec.start_at))) {
     return violation('start_at', `${quote(spec.start_at)} is not a valid time`);
   }
-  if (
-    spec.replace_after_ms !== undefined &&
-    (spec.on_disconnect ?? 'reschedule') !== 'reschedule'
-  ) {
-    return violation(
-      'replace_after_ms',
-      `this field requires on_disconnect "reschedule", not ${quote(spec.on_disconnect ?? '')}`,
-    );
-  }
+  if (spec.replace_after_ms === undefined) return undefined;
+  if (spec.on_disconnect === 'wait')
+    return violation('replace_after_ms', 'this field contradicts on_disconnect "wait"');
+  if (spec.on_disconnect === 'exclusive' && leaseExtensionMs(spec) === 0)
+    return violation('replace_after_ms', 'only a task without volumes can extend its lease');
   return undefined;
 }
 

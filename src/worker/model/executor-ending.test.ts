@@ -231,6 +231,20 @@ test('an exclusive attempt is killed and reported as lost when the lease expires
   assert.deepEqual(worker.done(), ['lost t/1: the lease expired while the node was disconnected']);
 });
 
+test('replace_after_ms extends the lease of an exclusive task, but not that of a service', () => {
+  const extended = { ...exclusive, replace_after_ms: 60_000 };
+  for (const [spec, leaseMs] of [
+    [extended, 90_000],
+    [{ ...extended, lifetime: 'service' }, 30_000],
+  ] as const) {
+    const worker = running(spec);
+    worker.advance(leaseMs - 1);
+    assert.deepEqual(worker.done(), []);
+    worker.advance(1);
+    assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  }
+});
+
 test('non-exclusive attempts keep running after the lease expires', () => {
   for (const onDisconnect of ['reschedule', 'wait'] as const) {
     const worker = running({ on_disconnect: onDisconnect });

@@ -25,7 +25,7 @@ import {
 } from '../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { accessConflicts } from '../../domain/tasks/storage-spec.ts';
-import { defaultTiming, type Timing } from '../../domain/tasks/timing.ts';
+import { defaultTiming, leaseExtensionMs, type Timing } from '../../domain/tasks/timing.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { parseTraceContext } from '../../lib/request-context.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
@@ -52,13 +52,13 @@ import {
 } from '../../scheduler/placement/gpu-reservations.ts';
 import { gapText, gapWithoutConsent } from '../../scheduler/placement/isolation-gap.ts';
 import { networkRefusal, roleRefusal } from '../../scheduler/placement/node-policy.ts';
+import { type FenceOf, fenceReason } from './fence.ts';
 import {
   blockedRetryMs,
   canRestartLocally,
   type LocalReplicaStatus,
   offlineMsMin,
 } from './local-restart.ts';
-import { type FenceOf, fenceReason } from './fence.ts';
 import { nextToStop, staysDuringReboot } from './stop-order.ts';
 
 export const shutdownReason = 'the node is shutting down';
@@ -355,7 +355,8 @@ export class Executor {
     // A restarted daemon has no lease yet. Until it gets one, the attempt's supervisor process
     // enforces the previous lease.
     const isLeased = isExclusive(tracked) && Number.isFinite(this.#leaseUntilMs);
-    return isLeased ? this.#leaseUntilMs : Number.POSITIVE_INFINITY;
+    if (!isLeased) return Number.POSITIVE_INFINITY;
+    return this.#leaseUntilMs + leaseExtensionMs(tracked.assignment.spec);
   }
 
   #message(nowMs: number, message: LinkMessage): void {
