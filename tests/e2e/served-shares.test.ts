@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import {
   appendFile,
+  chown,
   lstat,
   readFile,
   rename,
@@ -189,6 +190,16 @@ except OSError: pass`;
     const script = `for it in /a:64k /b:128k; do dd if=/dev/zero bs=\${it#*:} count=50 >>\${it%:*}/blocks & done; wait`;
     await run('lab:/a:rw', script, '--mount', 'lab:/b:rw');
     assert.equal((await stat(lab.at('blocks'))).size, 50 * 192 * 1024);
+  });
+
+  test('a file that was opened for appending can be mapped, truncated and written at an offset', async () => {
+    await replace({ patched: 'a'.repeat(10) });
+    const program = `import fcntl
+f = open("patched", "a+b", 0); m = mmap.mmap(f.fileno(), 0); m[:3] = b"XYZ"; m.flush(); m.close()
+f.truncate(5); f.write(b"end"); fcntl.fcntl(f, fcntl.F_SETFL, 0); os.pwrite(f.fileno(), b"-", 3)`;
+    await chown(lab.at('patched'), shareOwner, shareOwner);
+    await run('lab:/lab:rw', `cd /lab; ${python(program)}`);
+    assert.equal(await readFile(lab.at('patched'), 'utf8'), 'XYZ-aend');
   });
 
   test('an open file shows a second write within one second', async () => {

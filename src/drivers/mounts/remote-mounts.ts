@@ -75,6 +75,11 @@ const faults = [
     'a read from',
     'failed, or the file shrank during it: check the disk of the serving node, and replace files by renaming them',
   ],
+  [
+    /Permission denied/,
+    'a write to',
+    'could have been misplaced: open a file without O_APPEND to map it or to write at an offset',
+  ],
 ] as const;
 
 export function remoteMountsOf({ mounts = {}, mountOptions = {} }: Launch) {

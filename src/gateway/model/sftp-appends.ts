@@ -71,8 +71,12 @@ interface Writer {
   failure?: Buffer;
 }
 
-/** Returns the packets that the server gets for a request. */
-type Next = (packet: Buffer) => Buffer[];
+interface Relay {
+  /** Returns the packets that the server gets for a request. */
+  next(packet: Buffer): Buffer[];
+  /** Takes a WRITE to a handle with O_APPEND. */
+  isAppend(packet: Buffer): boolean;
+}
 
 function mayContinue({ offset, requestOffset, data }: Part): boolean {
   const end = offset + data.length;
@@ -92,16 +96,16 @@ export class Appends {
   readonly #steps: Steps;
   readonly #files: OpenFiles;
   readonly #damage: Damage;
-  readonly #next: Next;
+  readonly #relay: Relay;
   #held: Held | undefined;
   #cancelFlush: (() => void) | undefined;
 
-  constructor(ports: RelayPorts, steps: Steps, files: OpenFiles, damage: Damage, next: Next) {
+  constructor(ports: RelayPorts, steps: Steps, files: OpenFiles, damage: Damage, relay: Relay) {
     this.#ports = ports;
     this.#steps = steps;
     this.#files = files;
     this.#damage = damage;
-    this.#next = next;
+    this.#relay = relay;
   }
 
   heldBytesOf(path: string): number {
@@ -113,10 +117,10 @@ export class Appends {
     const part = this.#partIn(packet);
     if (held === undefined) {
       if (!this.#damage.admit(packet)) return [];
-      return part ? this.#write(part) : this.#next(packet);
+      return part ? this.#write(part) : this.#relay.next(packet);
     }
     if (part?.file === held.file) return this.#join(held, part, packet);
-    if (this.#canOvertake(held, packet)) return this.#next(packet);
+    if (this.#canOvertake(held, packet)) return this.#relay.next(packet);
     held.waiting.push(packet);
     if (this.#provesWhole(held, packet)) return this.#flush(held, true);
     if (held.waiting.length === 1) this.#flushAfter(held, waitMsMax);
@@ -130,6 +134,7 @@ export class Appends {
     const { handle, offset, data } = writeOf(body);
     const file = this.#files.get(handle);
     if (file === undefined || !(file.flags & openFlags.append)) return undefined;
+    if (!this.#relay.isAppend(packet)) return undefined;
     const writer = this.#writerOf(file);
     const requestOffset = writer.lengthBytes === sftpWriteBytesMax ? writer.requestOffset : offset;
     return { id, file, offset, requestOffset, data };
@@ -272,7 +277,7 @@ export class Appends {
   }
 
   #send({ id, file, offset, data }: Part): Buffer[] {
-    return this.#next(writePacket(id, file.handle, offset, data));
+    return this.#relay.next(writePacket(id, file.handle, offset, data));
   }
 
   #release({ waiting }: Held): Buffer[] {

@@ -12,7 +12,12 @@ import {
   types,
 } from './sftp-packets.ts';
 
-const errors = { lostAppend: 'EBADMSG', dividedAppend: 'EOPNOTSUPP', wrongRead: 'EPERM' } as const;
+const errors = {
+  lostAppend: 'EBADMSG',
+  dividedAppend: 'EOPNOTSUPP',
+  wrongRead: 'EPERM',
+  refusedWrite: 'EACCES',
+} as const;
 type Kind = keyof typeof errors;
 
 export class Damage {
@@ -27,7 +32,7 @@ export class Damage {
 
   /** Whether the task must not go on to publish results. */
   get #isFatal(): boolean {
-    return this.#kind === 'lostAppend' || this.#kind === 'wrongRead';
+    return this.#kind !== undefined && this.#kind !== 'dividedAppend';
   }
 
   report(kind: Kind): void {

@@ -1,4 +1,5 @@
 /** Derives the SFTP server's file descriptor for each handle. POSIX assigns the lowest free one. */
+import { descriptorsPath } from '../../domain/nodes/shares.ts';
 import { firstString, partsOf, types } from './sftp-packets.ts';
 
 /** The server starts with only its standard streams. */
@@ -11,8 +12,9 @@ export class Descriptors {
   #requestCount = 0;
   #responseCount = 0;
 
-  of(handle: string): number {
-    return firstDescriptor + this.#handles.indexOf(handle);
+  /** The path of the handle's link in the server's sandbox. It leads to the file even after a rename. */
+  linkOf(handle: string): string {
+    return `${descriptorsPath}/${firstDescriptor + this.#handles.indexOf(handle)}`;
   }
 
   sent(request: Buffer): void {

@@ -5,7 +5,7 @@
  * another version therefore waits until the first is closed, or fails. SFTP has no inode numbers, but the
  * server's sandbox has its /proc/self/fd, in which the link of a replaced file has another target.
  */
-import { descriptorsPath, exportPath, isInside } from '../../domain/nodes/shares.ts';
+import { exportPath, isInside } from '../../domain/nodes/shares.ts';
 import type { Descriptors } from './sftp-descriptors.ts';
 import {
   firstString,
@@ -85,8 +85,12 @@ export class OpenFiles {
     return this.get(file.handle) === file;
   }
 
+  at(path: string): OpenFile[] {
+    return [...this.#byHandle.values()].filter((file) => file.path === path);
+  }
+
   readersOf(path: string): OpenFile[] {
-    return this.#at(path).filter(isReadable);
+    return this.at(path).filter(isReadable);
   }
 
   /** Follows the requests that open, close and rename files. Returns the requests to send before it. */
@@ -119,16 +123,12 @@ export class OpenFiles {
   /** libfuse removes a hidden file late or never if its close, which is asynchronous, overlaps the rename. */
   #removeIfHidden(id: number, path: string): Buffer[] {
     const original = this.#hidden.get(path);
-    if (original === undefined || this.#at(path).length > 0) return [];
+    if (original === undefined || this.at(path).length > 0) return [];
     this.#hidden.delete(path);
     const [oldest = path] = this.#removed.set(path, original).keys();
     if (this.#removed.size > removedMax) this.#removed.delete(oldest);
     this.#steps.expect(id, () => false);
     return [packetOf(types.remove, id, stringOf(path))];
-  }
-
-  #at(path: string): OpenFile[] {
-    return [...this.#byHandle.values()].filter((file) => file.path === path);
   }
 
   #open(id: number, path: string, flags: number): void {
@@ -159,7 +159,7 @@ export class OpenFiles {
     const { file, equal } = opening;
     const id = file.requestId;
     // Writers alone cannot mix versions. A reader has been compared with all others, and stands for them.
-    const others = this.#at(file.path).filter((it) => isReadable(file) || isReadable(it));
+    const others = this.at(file.path).filter((it) => isReadable(file) || isReadable(it));
     const reader = others.find(isReadable);
     const other = (reader ? [reader] : others).find((it) => !equal.has(it));
     if (other === undefined) {
@@ -198,7 +198,7 @@ export class OpenFiles {
       done(type === types.name ? firstString(body.subarray(4))[0] : '');
       return false;
     });
-    const link = `${descriptorsPath}/${this.#descriptors.of(handle)}`;
+    const link = this.#descriptors.linkOf(handle);
     this.#ports.toServer(packetOf(types.readlink, id, stringOf(link)));
   }
 }

@@ -24,7 +24,7 @@ export const types = {
   extended: 200,
 };
 const headerBytes = 9;
-export const openFlags = { read: 0x1, append: 0x4, create: 0x8, truncate: 0x10 };
+export const openFlags = { read: 0x1, write: 0x2, append: 0x4, create: 0x8, truncate: 0x10 };
 /** The flag of attributes that include a size. */
 export const sizeFlag = 0x1;
 /** Every page size is a multiple of this one. */
@@ -133,7 +133,7 @@ export function dataBytesOf(type: number, body: Buffer): number | undefined {
 }
 
 /** By the error that sshfs reports. It has EIO for a status that version 3 does not define. */
-const statusCodes = { ok: 0, EPERM: 4, EBADMSG: 5, EOPNOTSUPP: 8, EIO: 255 };
+const statusCodes = { ok: 0, EACCES: 3, EPERM: 4, EBADMSG: 5, EOPNOTSUPP: 8, EIO: 255 };
 
 export const statusOf = (id: number, status: keyof typeof statusCodes) =>
   packetOf(types.status, id, uint32(statusCodes[status]));

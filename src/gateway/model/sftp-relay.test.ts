@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { sftpWriteBytesMax } from '../../domain/nodes/shares.ts';
 import {
   modifiedAt,
+  openFlags,
   packetOf,
   partsOf,
   sizeFlag,
@@ -116,8 +118,8 @@ test('a new size waits for a read of the last page, and for one that may lack a 
 });
 
 /** Adds actions on a growing /share/log. Each returns what sshfs receives before any time has passed. */
-function growing() {
-  const relay = connect();
+function growing(flags = forReading) {
+  const relay = connect(flags);
   const { request, respond, open } = relay;
   const measure = (packet: Buffer, id: number, bytes: number) => {
     const { server, client } = request(packet);
@@ -374,5 +376,71 @@ test('a part that comes too late fails if another task has appended before it', 
     respond(size(2, 5000), statusOf(2, 'ok'), statusOf(9, 'ok'));
     request(append(3, 4096, 'c'));
     assert.deepEqual(respond(statusOf(3, 'ok'), size(3, sizeBytes)).client, [statusOf(3, status)]);
+  }
+});
+
+/** A file with ten bytes that is open for reading and appending. */
+function appending() {
+  const relay = growing(forReading | forAppending);
+  relay.complete(append(2, 0, 'a'.repeat(10)));
+  return relay;
+}
+const reopening = packetOf(types.open, 5, stringOf('/fd/3'), uint32(2), uint32(0));
+
+test('a write below every size that the kernel can have bypasses O_APPEND', () => {
+  const { request, respond } = appending();
+  assert.deepEqual(request(append(5, 0, 'XYZ')).server, [reopening]);
+  assert.deepEqual(respond(about(types.handle, 5, 'b')), {
+    server: [writePacket(5, 'b', 0, Buffer.from('XYZ')), about(types.close, 5, 'b')],
+    client: [],
+  });
+  assert.deepEqual(respond(statusOf(5, 'ok'), statusOf(5, 'EIO')).client, [statusOf(5, 'ok')]);
+});
+
+test('all parts of a positioned write bypass O_APPEND, even beyond the end of the file', () => {
+  const parts = [
+    append(5, 1, 'x'.repeat(sftpWriteBytesMax)),
+    append(5, 1 + sftpWriteBytesMax, 'y'),
+  ];
+  assert.deepEqual(appending().request(...parts).server, [reopening, reopening]);
+});
+
+test('a write that cannot bypass O_APPEND, or that may be an append, fails the attempt', () => {
+  const [denied, grown] = [appending(), appending()];
+  denied.request(append(5, 0, 'XYZ'));
+  assert.deepEqual(denied.respond(statusOf(5, 'EACCES')).client, [statusOf(5, 'EIO')]);
+  grown.lstat(3, 0);
+  grown.request(read(4));
+  grown.respond(about(types.data, 4, 'other'));
+  assert.deepEqual(grown.request(append(5, 0, 'XYZ')), {
+    server: [],
+    client: [statusOf(5, 'EIO')],
+  });
+  for (const { request, respond } of [denied, grown]) {
+    request(lastRequest);
+    assert.deepEqual(respond(statusOf(9, 'ok')).client, [statusOf(9, 'EACCES')]);
+  }
+});
+
+test('an append stays one at every size that the kernel can have', () => {
+  const cases: [number, (relay: ReturnType<typeof appending>) => unknown][] = [
+    [10, ({ lstat }) => lstat(3, 50)],
+    [0, ({ lstat }) => lstat(3, 0)],
+    [0, ({ complete }) => complete(setAttributes(3, sizeFlag))],
+    [2, ({ request, respond }) => [request(read(3)), respond(about(types.data, 3, 'xx'))]],
+    [10, ({ request, respond }) => [request(append(3, 10, 'x')), respond(statusOf(3, 'EPERM'))]],
+    [
+      1,
+      ({ request, respond, complete }) => {
+        request(packetOf(types.open, 3, stringOf('/share/log'), uint32(openFlags.truncate)));
+        respond(...respond(about(types.handle, 3, 'b')).server.map(() => target('/share/log', 3)));
+        complete(append(4, 10, 'overtakes the truncation'));
+      },
+    ],
+  ];
+  for (const [offset, prepare] of cases) {
+    const relay = appending();
+    prepare(relay);
+    assert.deepEqual(relay.request(append(5, offset, 'x')).server, [append(5, offset, 'x')]);
   }
 });

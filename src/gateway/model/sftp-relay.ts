@@ -3,15 +3,29 @@
  *
  * sshfs sets the owner and times of a symbolic link with a request that follows the link. And after
  * rewinddir(3), it reads on at the end of the directory, which then appears empty.
- * sftp-open-files.ts, sftp-sizes.ts and sftp-appends.ts deal with the effects of the kernel's page cache.
+ * sftp-open-files.ts, sftp-sizes.ts, sftp-appends.ts and sftp-write-kinds.ts deal with the effects of the
+ * kernel's page cache.
  */
 import { Appends } from './sftp-appends.ts';
 import { Damage } from './sftp-damage.ts';
 import { Descriptors } from './sftp-descriptors.ts';
 import { OpenFiles } from './sftp-open-files.ts';
-import { Packets, packetOf, partsOf, type RelayPorts, Steps, types } from './sftp-packets.ts';
+import {
+  firstString,
+  openFlags,
+  Packets,
+  packetOf,
+  partsOf,
+  type RelayPorts,
+  Steps,
+  statusOf,
+  stringOf,
+  types,
+  uint32,
+} from './sftp-packets.ts';
 import { Sizes } from './sftp-sizes.ts';
 import { Threads } from './sftp-threads.ts';
+import { WriteKinds } from './sftp-write-kinds.ts';
 
 const ownerAndTimesFlags = 0x2 | 0x8;
 const lsetstat = Buffer.from('\0\0\0\x14lsetstat@openssh.com');
@@ -86,6 +100,9 @@ export class SftpRelay {
   readonly #appends: Appends;
   readonly #sizes: Sizes;
   readonly #threads: Threads;
+  readonly #writeKinds: WriteKinds;
+  readonly #damage: Damage;
+  readonly #ports: RelayPorts;
   #hasLsetstat = false;
 
   constructor(outer: RelayPorts) {
@@ -94,30 +111,39 @@ export class SftpRelay {
       outer.toServer(request);
     };
     const toClient = (response: Buffer) => {
-      this.#threads.responded(response);
+      this.#responded(response);
       outer.toClient(response);
     };
     const ports = { ...outer, toServer, toClient };
+    this.#ports = ports;
     this.#threads = new Threads(() => outer.clock.now());
     this.#listings = new Listings(ports, this.#steps);
     this.#files = new OpenFiles(ports, this.#steps, this.#descriptors, {
-      renamed: (from, to) => this.#sizes.rename(from, to),
+      renamed: (from, to) => {
+        this.#sizes.rename(from, to);
+        this.#writeKinds.rename(from, to);
+      },
       closed: (file) => this.#sizes.close(file),
     });
-    const damage = new Damage(ports, this.#steps);
-    this.#appends = new Appends(ports, this.#steps, this.#files, damage, (packet) =>
-      this.#translate(packet).map((it) => this.#files.redirect(it)),
-    );
+    this.#writeKinds = new WriteKinds(this.#files);
+    this.#damage = new Damage(ports, this.#steps);
+    this.#appends = new Appends(ports, this.#steps, this.#files, this.#damage, {
+      next: (packet) => this.#translate(packet).map((it) => this.#files.redirect(it)),
+      isAppend: (packet) => this.#writeKinds.of(packet) === undefined,
+    });
     this.#sizes = new Sizes(ports, this.#steps, this.#files, {
       heldBytesOf: (path) => this.#appends.heldBytesOf(path),
       saturatedAtMs: () => this.#threads.saturatedAtMs(),
-      reportWrongRead: () => damage.report('wrongRead'),
+      reportWrongRead: () => this.#damage.report('wrongRead'),
     });
   }
 
   fromClient(chunk: Buffer): Buffer[] {
     const packets = this.#requests.add(chunk);
-    for (const packet of packets) this.#threads.requested(packet);
+    for (const packet of packets) {
+      this.#threads.requested(packet);
+      this.#writeKinds.requested(packet);
+    }
     const requests = packets.flatMap((packet) => this.#appends.request(packet));
     for (const request of requests) this.#descriptors.sent(request);
     return requests;
@@ -131,9 +157,14 @@ export class SftpRelay {
       if (type === types.version) this.#hasLsetstat = body.includes(lsetstat);
       this.#descriptors.received(type, body);
       const isPassed = this.#steps.respond(type, id, body);
-      if (isPassed) this.#threads.responded(packet);
+      if (isPassed) this.#responded(packet);
       return isPassed;
     });
+  }
+
+  #responded(response: Buffer): void {
+    this.#threads.responded(response);
+    this.#writeKinds.responded(response);
   }
 
   #translate(packet: Buffer): Buffer[] {
@@ -142,6 +173,12 @@ export class SftpRelay {
     if (type === types.lstat) return this.#sizes.lstat(packet);
     if (type === types.fstat) return this.#sizes.fstat(packet);
     this.#sizes.observe(packet);
+    const kind = this.#writeKinds.of(packet);
+    if (kind === 'positioned') return [this.#writeAtOffset(packet)];
+    if (kind === 'ambiguous') {
+      this.#refuseWrite(id);
+      return [];
+    }
     const before = this.#files.observe(packet);
     if ([types.opendir, types.readdir, types.close].includes(type))
       return [...before, ...this.#listings.request(packet)];
@@ -149,5 +186,32 @@ export class SftpRelay {
     // The kernel has already followed the links that the program wanted followed.
     const flags = body.readUInt32BE(4 + body.readUInt32BE(0));
     return [flags & ~ownerAndTimesFlags ? packet : packetOf(types.extended, id, lsetstat, body)];
+  }
+
+  /** Opens the file again without O_APPEND, for this one WRITE. */
+  #writeAtOffset(packet: Buffer): Buffer {
+    const [, id, body] = partsOf(packet);
+    const [appending, rest] = firstString(body);
+    this.#steps.expect(id, (type, handle) => {
+      if (type !== types.handle) {
+        this.#refuseWrite(id);
+        return false;
+      }
+      // A size that was cached during the OPEN is outdated.
+      this.#sizes.observe(packet);
+      this.#steps.expect(id, () => true);
+      this.#steps.expect(id, () => false);
+      this.#ports.toServer(packetOf(types.write, id, handle, rest));
+      this.#ports.toServer(packetOf(types.close, id, handle));
+      return false;
+    });
+    const link = stringOf(this.#descriptors.linkOf(appending));
+    return packetOf(types.open, id, link, uint32(openFlags.write), uint32(0));
+  }
+
+  /** Also fails the attempt, because munmap(2) does not return the error. */
+  #refuseWrite(id: number): void {
+    this.#damage.report('refusedWrite');
+    this.#ports.toClient(statusOf(id, 'EIO'));
   }
 }

@@ -1,5 +1,6 @@
 /** Runs volume jobs on nodes, and connects the output of one job to the input of another. */
 import { PassThrough, type Readable } from 'node:stream';
+import { gossipSuspicionMs } from '../../../domain/nodes/liveness.ts';
 import {
   hasInput,
   JobOutputDecoder,
@@ -10,7 +11,6 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { NodeDirectory } from '../../../nodes/controller/directory.ts';
 import { unexpectedCallbackError } from '../../../platform/link/controller/links.ts';
-import { gossipSuspicionMs } from '../../../domain/nodes/liveness.ts';
 import type { Logs } from '../../../tasks/controller/logs/logs.ts';
 
 export interface PlacedJob {
