@@ -288,6 +288,18 @@ for names in "012", "345":
     assert.equal(await run('lab:/lab:rw', script), '150 149 148 147 146 145 ');
   });
 
+  test('a directory does not appear empty if it cannot be searched, or has been renamed', async () => {
+    const program = `os.makedirs("closed/entry"); fd = os.open("closed", 0); os.rename("closed", "shut")
+print(os.listdir(fd), os.listdir(fd)); os.chmod("shut", 0o644)
+try: os.listdir("shut")
+except OSError as error: print(error.strerror)
+os.chmod("shut", 0o755); os.rmdir("shut/entry"); print(os.listdir("shut"))`;
+    assert.equal(
+      await run('lab:/lab:rw', `cd /lab; ${python(program)}`),
+      "['entry'] ['entry']\nPermission denied\n[]\n",
+    );
+  });
+
   test('a symbolic link does not lead out of a served share', async () => {
     const [models, outside] = [
       await bed.sharedDirectory('models'),

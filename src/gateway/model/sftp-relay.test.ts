@@ -444,3 +444,24 @@ test('an append stays one at every size that the kernel can have', () => {
     assert.deepEqual(relay.request(append(5, offset, 'x')).server, [append(5, offset, 'x')]);
   }
 });
+
+test('a listing without any entry is repeated through its descriptor, which reveals a denial', () => {
+  const end = packetOf(types.status, 3, uint32(1));
+  const listWithoutEntries = () => {
+    const relay = connect();
+    relay.request(about(types.opendir, 2, '/share/d'));
+    relay.respond(about(types.handle, 2, 'd'));
+    relay.request(about(types.readdir, 3, 'd'));
+    assert.deepEqual(relay.respond(end), {
+      server: [about(types.opendir, 3, '/fd/4/.')],
+      client: [],
+    });
+    return relay;
+  };
+  assert.deepEqual(listWithoutEntries().respond(statusOf(3, 'EACCES')).client, [
+    statusOf(3, 'EACCES'),
+  ]);
+  const { respond } = listWithoutEntries();
+  assert.deepEqual(respond(about(types.handle, 3, 'e')).server, [about(types.readdir, 3, 'e')]);
+  assert.deepEqual(respond(end), { server: [], client: [end] });
+});

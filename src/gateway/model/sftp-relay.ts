@@ -1,14 +1,14 @@
 /**
  * Makes up for shortcomings of sshfs in the SFTP stream of a mount.
  *
- * sshfs sets the owner and times of a symbolic link with a request that follows the link. And after
- * rewinddir(3), it reads on at the end of the directory, which then appears empty.
+ * sshfs sets the owner and times of a symbolic link with a request that follows the link.
  * sftp-open-files.ts, sftp-sizes.ts, sftp-appends.ts and sftp-write-kinds.ts deal with the effects of the
  * kernel's page cache.
  */
 import { Appends } from './sftp-appends.ts';
 import { Damage } from './sftp-damage.ts';
 import { Descriptors } from './sftp-descriptors.ts';
+import { Listings } from './sftp-listings.ts';
 import { OpenFiles } from './sftp-open-files.ts';
 import {
   firstString,
@@ -31,63 +31,6 @@ const ownerAndTimesFlags = 0x2 | 0x8;
 const lsetstat = Buffer.from('\0\0\0\x14lsetstat@openssh.com');
 /** The relay keeps handles and attributes. This is the protocol's limit for a handle. */
 const keptBytesMax = 260;
-
-interface Listing {
-  readonly path: Buffer;
-  /** The handle that is read after a rewind. The first one stays open, so that the server cannot reuse it. */
-  reopened?: Buffer | undefined;
-  isAtEnd?: boolean;
-}
-
-/** Opens a directory again if it is read past its end. With `sync_readdir`, only a rewind does that. */
-class Listings {
-  readonly #byHandle = new Map<string, Listing>();
-  readonly #ports: RelayPorts;
-  readonly #steps: Steps;
-
-  constructor(ports: RelayPorts, steps: Steps) {
-    this.#ports = ports;
-    this.#steps = steps;
-  }
-
-  request(packet: Buffer): Buffer[] {
-    const [type, id, body] = partsOf(packet);
-    if (type === types.opendir) {
-      const path = Buffer.from(body);
-      this.#steps.expect(id, (result, handle) => {
-        if (result === types.handle) this.#byHandle.set(handle.toString('latin1'), { path });
-        return true;
-      });
-      return [packet];
-    }
-    const listing = this.#byHandle.get(body.toString('latin1'));
-    if (listing === undefined) return [packet];
-    if (type === types.readdir && !listing.isAtEnd)
-      return [this.#read(id, listing, listing.reopened ?? body)];
-    const closing = listing.reopened ? [packetOf(types.close, id, listing.reopened)] : [];
-    if (listing.reopened) this.#steps.expect(id, () => false);
-    listing.reopened = undefined;
-    if (type === types.close) {
-      this.#byHandle.delete(body.toString('latin1'));
-      return [...closing, packet];
-    }
-    this.#steps.expect(id, (result, handle) => {
-      if (result !== types.handle) return true;
-      listing.reopened = Buffer.from(handle);
-      this.#ports.toServer(this.#read(id, listing, handle));
-      return false;
-    });
-    return [...closing, packetOf(types.opendir, id, listing.path)];
-  }
-
-  #read(id: number, listing: Listing, handle: Buffer): Buffer {
-    this.#steps.expect(id, (result) => {
-      listing.isAtEnd = result === types.status;
-      return true;
-    });
-    return packetOf(types.readdir, id, handle);
-  }
-}
 
 /** Both methods return whole packets, and throw a RangeError if the tunnel must close. */
 export class SftpRelay {
@@ -117,7 +60,7 @@ export class SftpRelay {
     const ports = { ...outer, toServer, toClient };
     this.#ports = ports;
     this.#threads = new Threads(() => outer.clock.now());
-    this.#listings = new Listings(ports, this.#steps);
+    this.#listings = new Listings(ports, this.#steps, this.#descriptors);
     this.#files = new OpenFiles(ports, this.#steps, this.#descriptors, {
       renamed: (from, to) => {
         this.#sizes.rename(from, to);
