@@ -133,6 +133,18 @@ for name, old in maps.items():
     assert.equal(await output, `${refused}\n2\n${refused}\n1\n`);
   });
 
+  test('changes to an open file do not reach its replacement', async () => {
+    const program = `open("/a/v", "w").write("old"); fd = os.open("/a/v", os.O_RDWR); os.fchmod(fd, 0o640)
+open("/b/w", "w").write("newer"); os.utime("/b/w", (1000, 1000)); os.rename("/b/w", "/b/v"); os.ftruncate(fd, 1)
+for change in lambda: os.fchmod(fd, 0o600), lambda: os.utime(fd, (5, 5)):
+  try: change()
+  except OSError as error: print(error.strerror)`;
+    const output = await run('lab:/a:rw', `umask 22; ${python(program)}`, '--mount', 'lab:/b:rw');
+    assert.equal(output, 'Input/output error\n'.repeat(2));
+    const { size, mode, mtimeMs } = await stat(lab.at('v'));
+    assert.deepEqual([size, mode & 0o777, mtimeMs], [5, 0o644, 1_000_000]);
+  });
+
   test('a task replaces its own open files', async () => {
     const script = `cd /lab; mkdir own; echo 1 >own/f; exec 3<own/f; echo 22 >own/g; mv own/g own/f
       exec 5<own/f; mv own moved; mkdir own; echo 0 >own/f; exec 6<own/f; echo 333 >own/f; cat - own/f <&3; cat <&5`;

@@ -15,6 +15,7 @@ import {
   partsOf,
   type RelayPorts,
   type Steps,
+  sizeFlag,
   statusOf,
   stringOf,
   threadsMax,
@@ -120,6 +121,33 @@ export class OpenFiles {
     return original === undefined ? packet : packetOf(type, id, stringOf(original), rest);
   }
 
+  /**
+   * Takes a SETSTAT, and returns the requests to send instead, if its path is open.
+   *
+   * fchmod(2) and futimens(2) arrive with a path, exactly like chmod(2). If the open file has been replaced,
+   * the program could mean either version, so the request fails.
+   */
+  checkChange(packet: Buffer, send: (request: Buffer) => void): Buffer[] | undefined {
+    const [, id, body] = partsOf(packet);
+    const [path, attributes] = firstString(body);
+    const files = this.at(path);
+    // ftruncate(2) has a handle, and the mount of a single file keeps its version.
+    if (files.length === 0 || attributes.readUInt32BE(0) & sizeFlag || path === exportPath)
+      return undefined;
+    const targets = new Map<OpenFile, string>();
+    const finish = () => {
+      const open = files.filter((it) => this.isOpen(it));
+      if (open.some((it) => targets.get(it) !== path)) this.#ports.toClient(statusOf(id, 'EIO'));
+      else if (open[0] === undefined) send(packet);
+      else send(packetOf(types.fsetstat, id, stringOf(open[0].handle), attributes));
+    };
+    return files.map((file) =>
+      this.#readTarget(id, file, (target) => {
+        if (targets.set(file, target).size === files.length) finish();
+      }),
+    );
+  }
+
   /** libfuse removes a hidden file late or never if its close, which is asynchronous, overlaps the rename. */
   #removeIfHidden(id: number, path: string): Buffer[] {
     const original = this.#hidden.get(path);
@@ -169,12 +197,13 @@ export class OpenFiles {
       return;
     }
     let opened: string | undefined;
-    this.#readTarget(id, file, (target) => (opened = target));
-    this.#readTarget(id, other, (target) => {
+    this.#ports.toServer(this.#readTarget(id, file, (target) => (opened = target)));
+    const comparison = this.#readTarget(id, other, (target) => {
       if (target === opened && isUnique(target, file)) equal.add(other);
       if (equal.has(other) || !this.isOpen(other)) this.#admit(opening);
       else this.#wait(opening, other);
     });
+    this.#ports.toServer(comparison);
   }
 
   #wait(opening: Opening, blocker: OpenFile): void {
@@ -192,13 +221,13 @@ export class OpenFiles {
     this.#ports.toClient(statusOf(id, 'EIO'));
   }
 
-  /** The target is empty if the server returns an error. */
-  #readTarget(id: number, { handle }: OpenFile, done: (target: string) => void): void {
+  /** Returns a READLINK. The target is empty if the server returns an error. */
+  #readTarget(id: number, { handle }: OpenFile, done: (target: string) => void): Buffer {
     this.#steps.expect(id, (type, body) => {
       done(type === types.name ? firstString(body.subarray(4))[0] : '');
       return false;
     });
     const link = this.#descriptors.linkOf(handle);
-    this.#ports.toServer(packetOf(types.readlink, id, stringOf(link)));
+    return packetOf(types.readlink, id, stringOf(link));
   }
 }

@@ -465,3 +465,18 @@ test('a listing without any entry is repeated through its descriptor, which reve
   assert.deepEqual(respond(about(types.handle, 3, 'e')).server, [about(types.readdir, 3, 'e')]);
   assert.deepEqual(respond(end), { server: [], client: [end] });
 });
+
+test('chmod changes the open version of a file, and fails if that has been replaced', () => {
+  const mode = Buffer.concat([uint32(0x4), uint32(0o600)]);
+  const responseTo = (link: string) => {
+    const { request, respond } = connect();
+    const { server } = request(packetOf(types.setstat, 2, stringOf('/share/log'), mode));
+    assert.deepEqual(server, [about(types.readlink, 2, '/fd/3')]);
+    return respond(target(link, 2));
+  };
+  assert.deepEqual(responseTo('/share/log').server, [
+    packetOf(types.fsetstat, 2, stringOf('a'), mode),
+  ]);
+  for (const link of ['/share/log (deleted)', '/share/log.1'])
+    assert.deepEqual(responseTo(link), { server: [], client: [statusOf(2, 'EIO')] });
+});

@@ -125,7 +125,14 @@ export class SftpRelay {
     const before = this.#files.observe(packet);
     if ([types.opendir, types.readdir, types.close].includes(type))
       return [...before, ...this.#listings.request(packet)];
-    if (type !== types.setstat || !this.#hasLsetstat) return [packet];
+    if (type !== types.setstat) return [packet];
+    const checks = this.#files.checkChange(packet, (change) => {
+      // Attributes that were cached during the check are outdated.
+      this.#sizes.observe(change);
+      this.#ports.toServer(change);
+    });
+    if (checks) return checks;
+    if (!this.#hasLsetstat) return [packet];
     // The kernel has already followed the links that the program wanted followed.
     const flags = body.readUInt32BE(4 + body.readUInt32BE(0));
     return [flags & ~ownerAndTimesFlags ? packet : packetOf(types.extended, id, lsetstat, body)];
