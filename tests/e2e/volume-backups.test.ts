@@ -114,6 +114,60 @@ describe('volume transfers and backups', () => {
     assert.equal(listing(filesOf(nas, 'copy')), expected);
   });
 
+  test('only the users of a restricted share reach it with backups and replication', {
+    skip,
+  }, async () => {
+    const own = await bed.sharedDirectory('own');
+    await chown(own, 12_345, 12_345);
+    const key = await controller.expect(
+      'keys',
+      'create',
+      '--name',
+      'ann',
+      '--role',
+      'operator',
+      '-q',
+    );
+    const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: '127.0.0.1' };
+    const asAnn = async (...args: readonly string[]) => {
+      const { exitCode, stderr } = await controller.muster(args, { env });
+      if (exitCode !== 0) throw new Error(stderr);
+    };
+    const admit = (user: string) =>
+      nas.expect('shares', 'create', own, '--as', 'own', '--serve', '--write', '--user', user);
+    await admit('key:ann');
+    await asAnn(
+      'deploy',
+      'notes',
+      '--mount',
+      `${own}:/own:rw`,
+      '--volume',
+      'notes:/v',
+      '--',
+      'sleep',
+      '1000',
+    );
+    const to = ['--password-secret', 'ANN', '--to', `${own}/restic`];
+    await controller.muster(['secrets', 'set', 'ANN'], { env, stdin: 'pw' });
+    await asAnn('volumes', 'backup', 'notes', ...to);
+    await asAnn('volumes', 'snapshots', 'notes');
+
+    const refusal = /only key:\w+ may mount/;
+    const restore = ['restore', 'notes', '--into', 'stolen', '--on', 'nas'];
+    assert.match(await failure('backup', 'data', '--to', `${own}/other`), refusal);
+    assert.match(await failure(...restore, '--from', `${own}/restic`), refusal);
+    assert.match(await failure(...restore), refusal);
+
+    await admit('key:bob');
+    await assert.rejects(asAnn('volumes', 'backup', 'notes'), refusal);
+    await assert.rejects(asAnn('volumes', 'replicate', 'notes', '--to', 'controller'), refusal);
+    await admit('key:ann');
+    await asAnn('volumes', 'replicate', 'notes', '--to', 'controller');
+    await volumes('replicate', 'notes', '--off');
+    await controller.expect('services', 'remove', 'notes', '--yes');
+    await volumes('backup', 'notes', '--off');
+  });
+
   test('a service is stopped for a move, and starts again on the new node', async () => {
     const script = 'echo start $MUSTER_NODE >>/v/log; exec sleep 1000';
     await controller.expect('deploy', 'db', '--volume', 'live:/v', '--', 'sh', '-c', script);

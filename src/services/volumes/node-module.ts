@@ -1,6 +1,7 @@
 /** Node module that runs the controller's jobs on this node's volumes. */
 
 import { pipeline, Readable, Transform } from 'node:stream';
+import { userRefusal } from '../../domain/nodes/served-shares.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
 import type { NodeImages, VolumeJobs } from '../../drivers/ports.ts';
 import {
@@ -9,7 +10,7 @@ import {
   JobOutputDecoder,
   withResolvedPaths,
 } from '../../drivers/volumes/model/jobs.ts';
-import { toMusterError } from '../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { SharedDirectories } from '../../nodes/inventory/ports.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { ControllerClient } from '../../platform/link/ports.ts';
@@ -41,10 +42,18 @@ export function volumeJobsModule(
     readonly shares: () => Shares;
   },
 ): NodeModule {
-  async function start({ job, stream_id: streamId }: DataOf<'volume_job'>): Promise<Readable> {
-    const resolved = await withResolvedPaths(job, (mount) =>
-      sharedDirectories.find(mount, shares(), false),
-    );
+  async function start(request: DataOf<'volume_job'>): Promise<Readable> {
+    const { job, stream_id: streamId, accounts = [] } = request;
+    const resolved = await withResolvedPaths(job, async (mount) => {
+      const found = await sharedDirectories.find(mount, shares(), false);
+      // The node's owner has confirmed the paths of a project, and `find` reads no files.
+      if (mount.project !== undefined || job.action === 'find') return found;
+      for (const account of accounts.length > 0 ? accounts : ['']) {
+        const refusal = userRefusal(shares(), found.path, account);
+        if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
+      }
+      return found;
+    });
     const input = hasInput(job) ? await client.openVolumeInput(streamId) : Readable.from([]);
     const output = await volumeJobs.run(resolved.job, input, resolved.share);
     return job.action === 'snapshot' ? watchPause(output, job.pause_ms_max) : output;

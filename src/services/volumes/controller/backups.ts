@@ -1,5 +1,6 @@
 /** Backs up volumes with restic, on request and on their schedules, and restores them. */
 import { createHash } from 'node:crypto';
+import { userRefusal } from '../../../domain/nodes/served-shares.ts';
 import { missingShare } from '../../../domain/nodes/shares.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
@@ -14,6 +15,7 @@ import {
   commitWith,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import type { AccountOf } from '../../../scheduler/active-tasks.ts';
 import { nextRun } from '../../../tasks/schedules/model/schedule.ts';
 import { adminReason } from '../../compose/admission.ts';
 import type { GrantedAccess } from '../../grants/controller.ts';
@@ -47,6 +49,7 @@ import {
 interface BackupDeps extends TransferDeps {
   readonly store: Store;
   readonly clusterId: string;
+  readonly accountOf: AccountOf;
   readonly granted: Pick<GrantedAccess, 'requireShare'>;
   readonly transfers: VolumeTransfers;
   readonly secrets: Pick<Secrets, 'find' | 'open'>;
@@ -318,8 +321,12 @@ export class VolumeBackups {
     const { name, lending } = nodeDirectory.find(nodeId);
     const mount = { source: destination.path, writable: true };
     this.#deps.granted.requireShare(mount, { caller });
+    const account = this.#deps.accountOf(caller.principal.actor);
+    const refusal = userRefusal(lending?.rules ?? {}, destination.path, account);
+    if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
     const command = missingShare(lending?.rules ?? {}, mount);
-    if (command === undefined) return { kind, location: destination.path, nodeId, password };
+    if (command === undefined)
+      return { kind, location: destination.path, nodeId, password, account };
     throw new MusterError(
       'INVALID_ARGUMENT',
       `${name} does not share ${destination.path} for writing`,
@@ -406,22 +413,24 @@ export class VolumeBackups {
   async #run(record: BackupRecord, volume: VolumeRecord): Promise<Warnings> {
     const { jobs, transfers, stopping, clusterId } = this.#deps;
     const { name, keep, stops } = record;
-    const { nodeId = volume.nodeId } = record.repository;
+    const repository = { account: this.#deps.accountOf(record.owner), ...record.repository };
+    const place = placeOf(repository, volume.nodeId);
+    const { nodeId } = place;
     const common = {
       name,
-      repository: this.#opened(record.repository),
+      repository: this.#opened(repository),
       host: `muster-${clusterId.slice(0, 8)}`,
     };
     const isRemote = nodeId !== volume.nodeId;
     const backup = { action: 'backup', ...common, has_input: isRemote } as const;
     const save = (source: { readonly copy?: string } = {}) => {
-      if (!isRemote) return jobs.run({ nodeId, job: { ...backup, ...source } }, stopping);
+      if (!isRemote) return jobs.run({ ...place, job: { ...backup, ...source } }, stopping);
       const job = { action: 'export', name, must_be_idle: false, ...source } as const;
-      return jobs.pipe({ nodeId: volume.nodeId, job }, { nodeId, job: backup }, stopping);
+      return jobs.pipe({ nodeId: volume.nodeId, job }, { ...place, job: backup }, stopping);
     };
     // Do not stop the services again while the repository is still unavailable.
     if (stops && record.error !== undefined)
-      await this.#listSnapshots(name, record.repository, nodeId).catch((error: unknown) => {
+      await this.#listSnapshots(name, repository, nodeId).catch((error: unknown) => {
         if (toMusterError(error).code === 'UNAVAILABLE' || isUnusable(error)) throw error;
       });
     const skipped = await this.#runPreCommand(record);
@@ -432,7 +441,7 @@ export class VolumeBackups {
         : transfers.readConsistently(volume, options, stopping, save);
     const warnings = await (stops ? transfers.exclusively(name, save) : saveRunning());
     await jobs
-      .run({ nodeId, job: { action: 'forget', ...common, keep } }, stopping)
+      .run({ ...place, job: { action: 'forget', ...common, keep } }, stopping)
       .catch((error: unknown) => {
         throw new MusterError(
           'CONFLICT',
@@ -479,7 +488,8 @@ export class VolumeBackups {
     if (from === undefined) {
       if ((password_secret ?? s3_region ?? s3_key_id_secret ?? s3_key_secret) !== undefined)
         throw needsDestination('--from');
-      return this.#saved(caller, name).repository;
+      const account = this.#deps.accountOf(caller.principal.actor);
+      return { ...this.#saved(caller, name).repository, account };
     }
     const known = this.#deps.volumes.find(name);
     const { owner = caller.principal.actor } = known ?? this.#records.get(name) ?? {};
@@ -504,7 +514,7 @@ export class VolumeBackups {
   async #listSnapshots(name: string, source: RepositoryRef, defaultNodeId: string) {
     const { jobs, stopping } = this.#deps;
     const job = { action: 'snapshots', name, repository: this.#opened(source) } as const;
-    const text = await jobs.read({ nodeId: source.nodeId ?? defaultNodeId, job }, stopping);
+    const text = await jobs.read({ ...placeOf(source, defaultNodeId), job }, stopping);
     const parsed: unknown = await Promise.try((): unknown => JSON.parse(text) ?? []).catch(
       () => undefined,
     );
@@ -548,7 +558,7 @@ export class VolumeBackups {
     } as const;
     // The volume may have changed while the snapshots were listed.
     const volume = plan();
-    const from = { nodeId: source.nodeId ?? volume.nodeId, job: dump };
+    const from = { ...placeOf(source, volume.nodeId), job: dump };
     if (from.nodeId === volume.nodeId && !snapshot.isArchive) {
       const local = { ...from, job: { ...dump, into: name } };
       return transfers.replace('restore', volume, () => jobs.run(local, stopping));
@@ -559,6 +569,11 @@ export class VolumeBackups {
     } as const;
     return transfers.replace('restore', volume, () => jobs.pipe(from, to, stopping));
   }
+}
+
+/** Where and on whose behalf the jobs of a repository run. */
+function placeOf({ nodeId, account }: RepositoryRef, defaultNodeId: string) {
+  return { nodeId: nodeId ?? defaultNodeId, accounts: account === undefined ? [] : [account] };
 }
 
 /** Whether a program is missing or the password is wrong. restic reports the latter only as text. */

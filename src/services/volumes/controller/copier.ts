@@ -24,6 +24,8 @@ interface Source {
   readonly fromId: string;
   readonly names: readonly string[];
   readonly paths?: readonly CopiedPath[];
+  /** The accounts whose services mount `paths`. */
+  readonly accounts?: readonly string[];
   readonly pauseMsMax?: number | undefined;
   /** The source will be deleted, so no writer may be left. */
   readonly isFinal?: boolean;
@@ -70,12 +72,13 @@ export class Copier {
 
   async snapshot(source: Source, signal: AbortSignal): Promise<Copy> {
     const { id, fromId, names, paths = [], pauseMsMax = serviceLimits.copyPauseMsDefault } = source;
+    const { accounts = [] } = source;
     const { jobs, clock } = this.#deps;
     const job = { action: 'snapshot', id, names, paths, pause_ms_max: pauseMsMax } as const;
     const omissions: string[] = [];
     const startedAt = clock.wallNow();
     const { pausing, taken } = parseSnapshotReport(
-      await jobs.read({ nodeId: fromId, job }, signal, omissions),
+      await jobs.read({ nodeId: fromId, job, accounts }, signal, omissions),
     );
     if (!pausing || !taken)
       throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');

@@ -16,6 +16,8 @@ import type { Logs } from '../../../tasks/controller/logs/logs.ts';
 export interface PlacedJob {
   readonly nodeId: string;
   readonly job: VolumeJob;
+  /** See the message `volume_job`. */
+  readonly accounts?: readonly string[];
 }
 
 export interface JobStreams {
@@ -42,7 +44,11 @@ export class NodeJobs {
   }
 
   /** Resolves with the job's warnings. Rejects with its error, or with UNAVAILABLE if it does not finish. */
-  async run({ nodeId, job }: PlacedJob, signal: AbortSignal, { input, output }: JobStreams = {}) {
+  async run(
+    { nodeId, job, accounts = [] }: PlacedJob,
+    signal: AbortSignal,
+    { input, output }: JobStreams = {},
+  ) {
     const decoder = new JobOutputDecoder();
     const silent = new AbortController();
     const watch = () => this.#clock.after(silenceMsMax, () => silent.abort());
@@ -58,7 +64,8 @@ export class NodeJobs {
     const request = (id: string) => {
       streamId = id;
       if (input) this.#inputs.set(id, { nodeId, input });
-      return { message_type: 'volume_job', data: { job, stream_id: id } } as const;
+      const data = { job, stream_id: id, accounts: [...accounts] };
+      return { message_type: 'volume_job', data } as const;
     };
     try {
       await this.#logs.receive(

@@ -323,7 +323,10 @@ export class VolumeReplications {
     });
     if (names.length + paths.length === 0)
       throw refusal('it has no volume or bind mount with data');
-    return { names, paths };
+    const accounts = application.services
+      .filter(({ spec }) => hostMountsOf(spec).length > 0)
+      .map(({ owner }) => this.#deps.accountOf(owner));
+    return { names, paths, accounts };
   }
 
   /** The volumes and paths of the application that the copy lacks. */

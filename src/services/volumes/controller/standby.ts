@@ -1,7 +1,7 @@
 /** Checks that a node could take over an application, and has it fetch the images. */
 import { overlaps } from '../../../domain/nodes/shares.ts';
-import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
 import { inputOfImage } from '../../../domain/tasks/spec.ts';
+import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';

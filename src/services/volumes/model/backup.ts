@@ -37,6 +37,8 @@ export interface RepositoryRef {
   readonly location: string;
   /** The node that has the repository. Absent for S3. */
   readonly nodeId?: string;
+  /** The account that a share with `--user` must admit. Absent in the settings of an earlier release. */
+  readonly account?: string;
   readonly password: SecretRef;
   readonly s3?: { readonly keyId: SecretRef; readonly key: SecretRef; readonly region?: string };
 }

@@ -22,7 +22,12 @@ export const volumeMessages = defineMessages({
    * output to `/internal/streams/{stream_id}`.
    */
   volume_job: {
-    data: { job: VolumeJob, stream_id: Id },
+    data: {
+      job: VolumeJob,
+      stream_id: Id,
+      /** On whose behalf the job uses host paths. A share with `--user` must admit all of them. */
+      accounts: Type.Optional(Type.Array(text(512))),
+    },
   },
 
   /** Starts to fetch an image that a failover would need. The request is repeated until it is ready. */
