@@ -15,12 +15,15 @@ describe('Slurm’s commands', () => {
   let desk: MusterNode;
   let home: string;
   let project: string;
+  let outside: string;
 
   useTestBed(async (testBed) => {
     bed = testBed;
     [controller, desk] = await bed.cluster(['controller', 'desk'], start);
     home = bed.directory;
     project = join(home, 'project');
+    outside = join(home, 'srv');
+    await mkdir(outside);
     await mkdir(project);
     await chown(project, 4800, 4800);
     await desk.expect('slurm', 'install', join(home, 'bin'));
@@ -78,7 +81,7 @@ describe('Slurm’s commands', () => {
     for (const [script, expected] of [
       ["HOME=/home/ann sbatch --wrap '. ~/venv/bin/activate; true'", /uses \/home\/ann\/venv/],
       ['srun mkdir -p /work/ann/results', /uses \/work\/ann\/results/],
-      ["ln -s /home sets; sbatch --wrap 'cat sets/a | wc'", /uses \/home\/a,/],
+      ["ln -s /home sets; sbatch --wrap 'cat sets/a | wc'; rm sets", /uses \/home\/a,/],
       ['ln -s /tmp/lost link; sbatch -o link --wrap true', /could not write to \/tmp$/m],
       ['sbatch -J ../lost -o %x.out --wrap true', /could not write to/],
       [
@@ -88,6 +91,72 @@ describe('Slurm’s commands', () => {
       ["MODULESHOME=/usr/share/modules sbatch --wrap 'module load R'", /no module command/],
     ] as const)
       assert.match(await shell(script), expected, script);
+  });
+
+  test('a job does not run other software than its search paths select', async () => {
+    await shell(`mkdir ~/lib ~/tools; printf '#!/bin/sh\necho own' >~/tools/sort; chmod +x ~/tools/sort
+      cp ~/tools/sort ~/tools/python3`);
+    const [library, tools] = ['PYTHONPATH=~/lib:~/absent', 'PATH=~/tools:$PATH'];
+    assert.match(await shell(`${library} srun true`), /PYTHONPATH.*shares create \S+\/lib --as/s);
+    assert.equal(await shell(`${library} MUSTER_SLURM_IGNORE=~/lib srun echo ran`), 'ran\n');
+    assert.match(await shell(`${tools} srun sh -c sort`), /shares create \S+\/tools --as/);
+    assert.match(
+      await shell(`${tools} srun echo sort python3`),
+      /^srun: warning: .*\nsort python3\n$/,
+    );
+    await desk.expect('shares', 'create', join(home, 'tools'));
+    await shell('echo sort >indirect');
+    await until(
+      'the shared entry is mounted',
+      async () =>
+        (await shell(`rm ~/tools/python3 2>&-; ${tools} srun sh indirect </dev/null`)) === 'own\n',
+    );
+  });
+
+  test('a job sees the shares to which its links, variables and source files point, if it can afford them', async () => {
+    const [lab, sets, local] = [
+      join(outside, 'lab'),
+      join(outside, 'sets'),
+      join(outside, 'local'),
+    ];
+    await shell(`cd ${outside}; mkdir lab sets local; echo rows | tee sets/a >local/a
+      echo 'cat "$(printenv CORPUS || echo data)/a"' >lab/read; echo 'cat ${sets}/a' >lab/read.sh
+      chown -R 4800:4800 .`);
+    await desk.expect('shares', 'create', local);
+    await desk.expect('shares', 'create', sets, '--as', 'sets', '--serve');
+    await desk.expect('shares', 'create', lab, '--as', 'lab', '--serve', '--write', '--no-locks');
+    const run = (script: string, env = {}) => shell(`cd ${lab}; ${script}`, env);
+    await until('the shares are known', async () => (await run('srun -w controller true')) === '');
+    assert.equal(await run(`CORPUS=${sets} srun -w controller sh read`), 'rows\n');
+    assert.equal(await run('srun sh read.sh'), 'rows\n');
+    assert.equal(await run(`ln -s ${sets} data; srun sh read; rm data`), 'rows\n');
+
+    // This share would keep the job on one node.
+    assert.equal(await run(`CORPUS=${local} srun -w desk sh read`), 'rows\n');
+    assert.match(
+      await run(`DATA_DIR=${local} INPUT=~/lib NVM_DIR=~/lib srun true`),
+      /^srun: warning: the job cannot see .*MUSTER_SLURM_PATHS.*\n$/,
+    );
+    assert.equal(await run(`NVM_DIR=~/lib OTHER=${local} srun -w controller true`), '');
+
+    const key = await controller.expect(
+      'keys',
+      'create',
+      '--name',
+      'eve',
+      '--role',
+      'submitter',
+      '--quiet',
+    );
+    await controller.expect('shares', 'grant', 'lab', 'key:eve', '--write');
+    assert.match(
+      await run(`DATA_DIR=${sets} srun echo ran`, {
+        MUSTER_SERVER: 'localhost',
+        MUSTER_API_KEY: key.trim(),
+      }),
+      /cannot see \S+\/sets, to which DATA_DIR refers.*\nran\n$/,
+    );
+    assert.match(await shell('sbatch --help'), /MUSTER_SLURM_PATHS/);
   });
 
   test('another account neither reads nor cancels a job, and its own job gets no API key', async () => {

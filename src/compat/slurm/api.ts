@@ -61,7 +61,14 @@ export const slurm = defineEndpoints('tasks', {
       }),
       paths: Type.Array(
         Type.Object(
-          { path: Path, real_path: Path, need: Type.Enum(['write', 'read', 'optional', 'named']) },
+          {
+            path: Path,
+            real_path: Path,
+            need: Type.Enum(['write', 'read', 'optional', 'named', 'software', 'hint']),
+            variable: Type.Optional(
+              Type.String({ maxLength: 64, description: 'the search path that has the software' }),
+            ),
+          },
           closed,
         ),
         { maxItems: slurmLimits.slurmPathsMax },

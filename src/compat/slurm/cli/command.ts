@@ -9,6 +9,8 @@ export interface SlurmCommand {
   readonly options: string;
   /** The operands in the usage line. Absent if the command has none. */
   readonly operands?: string;
+  /** Text that follows the options in `--help`. */
+  readonly epilogue?: string;
   run(
     cli: Cli,
     options: Options,

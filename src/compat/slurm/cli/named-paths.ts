@@ -3,8 +3,6 @@ import { existsSync, readlinkSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isInside } from '../../../domain/nodes/shares.ts';
 import { isMountPoint, type JobPath } from '../model/mounts.ts';
-import type { Options } from '../model/options.ts';
-import { pathsIn } from '../model/script-paths.ts';
 
 /** The path need not exist, because an earlier job may create it. */
 export function realPathOf(path: string): string {
@@ -25,33 +23,29 @@ export function linkTargetOf(path: string): string {
 }
 
 /** Temporary and system directories belong to each node in Slurm too. */
-const isUserPath = (path: string) =>
+export const isUserPath = (path: string) =>
   path.startsWith('/opt/') || (isMountPoint(path) && !/^(\/var)?\/tmp(\/|$)/.test(path));
 
 /** Other words that start with a slash are patterns or parts of URLs. */
 const isPlausible = (path: string) =>
   /^\/(work|scratch|data)\//.test(path) || existsSync(path.split('/', 2).join('/'));
 
-/** Returns the paths outside the working directory that the commands or arguments name. */
-export function namedPaths(
-  job: { readonly commands: string; readonly args: readonly string[]; readonly directory: string },
-  env: Options,
-  ignored: readonly string[],
-): readonly JobPath[] {
+/** Returns the paths outside the working directory among the words of the commands and arguments. */
+export function namedPaths(job: {
+  readonly commands: string;
+  readonly words: readonly string[];
+  readonly directory: string;
+}): readonly JobPath[] {
   const directory = realPathOf(job.directory);
   const staysInDirectory = !/\b(cd|pushd) (?!"?\$\{?SLURM_SUBMIT_DIR\}?"?$)/m.test(job.commands);
-  const words = [
-    ...pathsIn(job.commands, env),
-    ...job.args.map((arg) => arg.replace(/^[\w.-]+=/, '')),
-  ];
-  const paths = words
+  const paths = job.words
     .filter((word) => word.length <= 512)
     .flatMap((word) => {
       if (word.startsWith('/')) return isPlausible(word) ? resolve(word) : [];
       return staysInDirectory ? realPathOf(resolve(directory, word)) : [];
     });
   return [...new Set(paths)]
-    .filter((path) => isUserPath(path) && !ignored.some((one) => isInside(path, resolve(one))))
+    .filter(isUserPath)
     .map((path) => ({ path, real_path: locationOf(path), need: 'named' as const }))
     .filter(({ real_path: real }) => isUserPath(real))
     .filter(

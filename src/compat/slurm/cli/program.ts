@@ -55,10 +55,10 @@ export async function runSlurmCommand(
   }
 }
 
-function helpOf(name: string, { options, operands = '' }: SlurmCommand): string {
+function helpOf(name: string, { options, operands = '', epilogue }: SlurmCommand): string {
   const lines = declaredOptions(options).map(
     ({ long, short, kind }) =>
       `  ${short ? `-${short},` : '   '} --${long}${kind ? '=VALUE' : ''}\n`,
   );
-  return `Usage: ${name} [OPTIONS] ${operands}\n\nThis is Muster's ${name}. It supports these options of Slurm, and rejects all others:\n\n${lines.join('')}`;
+  return `Usage: ${name} [OPTIONS] ${operands}\n\nThis is Muster's ${name}. It supports these options of Slurm, and rejects all others:\n\n${lines.join('')}${epilogue ? `\n${epilogue}` : ''}`;
 }

@@ -9,13 +9,14 @@ import { isArrayId } from '../../../lib/ids.ts';
 import { declaredOptions, directivesOf, type Options, parseOptions } from '../model/options.ts';
 import { invalid } from '../model/values.ts';
 import { type SlurmCommand, usage } from './command.ts';
-import { jobOptions, submit } from './submit.ts';
+import { jobOptions, jobVariablesHelp, submit } from './submit.ts';
 
 const declaration = `${jobOptions} array/a= wrap= parsable wait/W requeue no-requeue`;
 
 export const sbatch: SlurmCommand = {
   options: declaration,
   operands: '[SCRIPT [ARGUMENT...]]',
+  epilogue: jobVariablesHelp,
   async run(cli, given, [file, ...args]) {
     const { wrap } = given;
     if (wrap !== undefined && file !== undefined)

@@ -5,11 +5,12 @@ import { endNotice, signalExitCode, taskExitCode } from '../../../tasks/cli/noti
 import { stayAttachedToTask } from '../../../tasks/terminals/cli/actions.ts';
 import { invalid } from '../model/values.ts';
 import type { SlurmCommand } from './command.ts';
-import { jobOptions, submit } from './submit.ts';
+import { jobOptions, jobVariablesHelp, submit } from './submit.ts';
 
 export const srun: SlurmCommand = {
   options: `${jobOptions} pty label/l unbuffered/u kill-on-bad-exit/K`,
   operands: 'COMMAND [ARGUMENT...]',
+  epilogue: jobVariablesHelp,
   async run(cli, options, command) {
     const [program] = command;
     if (program === undefined) throw invalid('No command given to execute.');

@@ -3,16 +3,19 @@ import { existsSync, readlinkSync, realpathSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { dirname, join, normalize, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { printable } from '../../../lib/printable.ts';
+import { quoteWord } from '../../../tasks/arrays/model/placeholders.ts';
 import { slurmLimits } from '../limits.ts';
 import { allocationOf, definedVariables, exportedVariables } from '../model/allocation.ts';
 import type { JobPath } from '../model/mounts.ts';
 import type { Options } from '../model/options.ts';
-import { commandsOf } from '../model/script-paths.ts';
+import { commandsOf, isShellScript, pathsIn } from '../model/script-paths.ts';
 import { invalid } from '../model/values.ts';
 import { defaultAccount, loginName, usage } from './command.ts';
+import { hintedDirectories, softwareDirectories, sourcesOf } from './implied-paths.ts';
 import jobScript from './job.sh' with { type: 'text' };
 import { linkTargetOf, namedPaths, realPathOf } from './named-paths.ts';
 import redirectScript from './redirect.sh' with { type: 'text' };
@@ -23,6 +26,12 @@ export const jobOptions = `job-name/J= chdir/D= input/i= output/o= error/e= open
   dependency/d= nodes/N= ntasks/n= ntasks-per-node= cpus-per-task/c= cpus-per-gpu= mem= mem-per-cpu= mem-per-gpu= tmp=
   gres= gpus/G= gpus-per-node= gpus-per-task= exclusive partition/p= constraint/C= nodelist/w= exclude/x=
   account/A= comment= wckey= quiet/Q`;
+
+export const jobVariablesHelp = `Environment variables, each a list of paths separated by colons:
+
+  MUSTER_SLURM_PATHS   Shared directories that the job reads, but that its script does not name
+  MUSTER_SLURM_IGNORE  Paths that the job does not need, and that must not cause a rejection
+`;
 
 interface Job {
   readonly name: string;
@@ -74,6 +83,16 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
   const commands = commandsOf(job.script);
   rejectModules(commands, cli.env);
   const ignored = cli.env['MUSTER_SLURM_IGNORE']?.split(':').filter(Boolean) ?? [];
+  const isWanted = ({ path }: { readonly path: string }) =>
+    !ignored.some((one) => isInside(path, resolve(one)));
+  const words = [
+    ...pathsIn(commands, exported),
+    ...job.args.map((arg) => arg.replace(/^[\w.-]+=/, '')),
+  ];
+  const commandLines = commands.replaceAll('"$@"', () => job.args.map(quoteWord).join(' '));
+  const software = softwareDirectories(commandLines, directory, exported).filter(isWanted);
+  const sources = `${isShellScript(job.script) ? '' : job.script}\n${sourcesOf(words, directory)}`;
+  const hints = hintedDirectories(sources, directory, exported).filter(isWanted);
   const [input, ...outputs] = ['input', 'output', 'error'].map((stream) =>
     parentsOf(directory, options[stream], { x: name, u: user }),
   );
@@ -95,7 +114,14 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
         ...(cli.env['MUSTER_SLURM_PATHS']?.split(':') ?? []),
       ]),
       ...jobPaths('optional', [exported['HOME'], process.cwd(), python]),
-      ...namedPaths({ commands, args: job.args, directory }, exported, ignored),
+      ...namedPaths({ commands, words, directory }).filter(isWanted),
+      ...software.flatMap(({ path, variable }) =>
+        jobPaths('software', [path]).map((one) => ({ ...one, variable })),
+      ),
+      ...jobPaths(
+        'hint',
+        hints.map(({ path }) => path),
+      ),
     ].slice(0, slurmLimits.slurmPathsMax),
     ...{ user, host, array, dependency, exclusive: 'exclusive' in options },
     idempotency_key: crypto.randomUUID(),
@@ -103,6 +129,13 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
   const warnings = [...submitted.warnings];
   if (python && submitted.invisible_paths.includes(resolve(python)))
     warnings.push(`${python} is not shared, so python3 in the job is that of the node`);
+  const lost = hints.find(
+    ({ path, referrer }) => referrer && submitted.invisible_paths.includes(path),
+  );
+  if (lost)
+    warnings.push(
+      `the job cannot see ${lost.path}, to which ${lost.referrer} refers; list it in MUSTER_SLURM_PATHS or MUSTER_SLURM_IGNORE`,
+    );
   if (/(^|[;&|(`]|\bthen|\bdo)[ \t]*(sbatch|scancel|scontrol requeue) /m.test(commands))
     warnings.push('the script submits or changes jobs, which fails inside a job; use --dependency');
   for (const warning of warnings) await cli.note(`${program}: warning: ${printable(warning)}`);

@@ -1,5 +1,6 @@
 /** Completes the spec of a Slurm job, and submits it as the caller's task or job array. */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { DependencyCondition, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { elementId } from '../../../lib/ids.ts';
@@ -13,7 +14,13 @@ import { quoteWord } from '../../../tasks/arrays/model/placeholders.ts';
 import type { slurm } from '../api.ts';
 import { slurmLimits } from '../limits.ts';
 import { definedVariables } from '../model/allocation.ts';
-import { ignoreAdvice, type JobPath, planMounts, privateParentsOf } from '../model/mounts.ts';
+import {
+  canMountAll,
+  ignoreAdvice,
+  type JobPath,
+  planMounts,
+  privateParentsOf,
+} from '../model/mounts.ts';
 import { invalid, parseDependency, parseJobId } from '../model/values.ts';
 import type { SlurmDeps } from './deps.ts';
 
@@ -27,22 +34,31 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
   const { caller } = call;
   const array = input.array === undefined ? undefined : elementsOf(input.array);
   const origin = submittingNode(deps, caller, input.host);
-  const { mounts, invisible, isLocal } = planMounts(
-    origin.shares,
-    input.paths.filter((path) => !optDirectoryOf(path)),
-    caller.principal.actor,
-    origin.policy.is_rootless !== true,
-  );
+  const paths = input.paths.filter(({ need }) => need !== 'hint');
+  const hints = input.paths.filter(({ need }) => need === 'hint');
+  const plan = (extra: readonly JobPath[]) =>
+    planMounts(
+      origin.shares,
+      [...paths.filter((path) => !optDirectoryOf(path)), ...extra],
+      caller.principal.actor,
+      origin.policy.is_rootless !== true,
+    );
+  const required = plan([]);
   // The request type is a read-only TaskSpec, and it is not modified.
   const requested = input.spec as TaskSpec;
   const connected = withNetwork(deps, caller, {
     ...requested,
-    mounts,
-    ...(isLocal && { requirements: pinned(requested, origin.id) }),
+    mounts: required.mounts,
+    ...(required.isLocal && { requirements: pinned(requested, origin.id) }),
     ...(await dependenciesOf(deps, caller, input)),
   });
-  const { equipped, missing } = withSoftware(deps, caller, connected, input.paths);
-  const placed = input.exclusive ? onWholeNode(deps, caller, equipped) : equipped;
+  const { equipped, missing } = withSoftware(deps, caller, connected, paths);
+  const { mounted, mounts, omitted } = withHints(deps, caller, equipped, {
+    hints,
+    plan,
+    originId: origin.id,
+  });
+  const placed = input.exclusive ? onWholeNode(deps, caller, mounted) : mounted;
   const job = await numbers.assign({
     ...ownedBy(caller.principal),
     createdAt: context.clock.wallNow(),
@@ -78,7 +94,8 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     warnings.push(
       'the job cannot accept connections, as Dask workers must; that requires the operator role, or worker.host_network = "everyone" on the nodes',
     );
-  return { id: job.id, work_id: work.id, invisible_paths: [...invisible, ...missing], warnings };
+  const invisible = [...required.invisible, ...missing, ...omitted];
+  return { id: job.id, work_id: work.id, invisible_paths: invisible, warnings };
 }
 
 function elementsOf(text: string) {
@@ -155,7 +172,7 @@ function withSoftware(
     if (excluded.size < nodes.length) continue;
     const advice = `install ${directory} on the nodes, add it to their worker.opt_directories, and run there: muster restart`;
     throw new MusterError('UNSATISFIABLE', `the job could not read ${one.path} on any node`, {
-      suggestion: one.need === 'named' ? `${advice}\n${ignoreAdvice(one.path)}` : advice,
+      suggestion: one.need === 'read' ? advice : `${advice}\n${ignoreAdvice(one.path)}`,
     });
   }
   const node = [spec.requirements?.node ?? '', ...excluded].join(' ').trim();
@@ -163,29 +180,67 @@ function withSoftware(
   return { equipped: excluded.size > 0 ? { ...spec, requirements } : spec, missing };
 }
 
-/** Selects the host network, unless that leaves the caller fewer nodes. */
-function withNetwork(
-  { queue, admission }: SlurmDeps,
+function countNodes({ queue, admission }: SlurmDeps, caller: AuthenticatedCaller, spec: TaskSpec) {
+  const complete = admission.withDefaults(spec, { caller });
+  return queue.dispatcher.countCandidates(complete, caller.principal.actor);
+}
+
+/** Whether the caller may submit `wanted`, and it can run on as many nodes as `modest`. */
+function isAffordable(
+  deps: SlurmDeps,
+  caller: AuthenticatedCaller,
+  wanted: TaskSpec,
+  modest: TaskSpec,
+): boolean {
+  const { queue, admission } = deps;
+  try {
+    admission.check(['access'], admission.withDefaults(wanted, { caller }), { caller });
+    queue.checkPolicies(wanted, caller.principal.actor);
+  } catch {
+    // The submission reports any cause that both specs have.
+    return false;
+  }
+  return countNodes(deps, caller, wanted) >= countNodes(deps, caller, modest);
+}
+
+/** Mounts each hinted path whose share the job can afford. */
+function withHints(
+  deps: SlurmDeps,
   caller: AuthenticatedCaller,
   spec: TaskSpec,
-): TaskSpec {
-  const count = (one: TaskSpec) =>
-    queue.dispatcher.countCandidates(
-      admission.withDefaults(one, { caller }),
-      caller.principal.actor,
-    );
+  job: {
+    readonly hints: readonly JobPath[];
+    readonly plan: (hints: readonly JobPath[]) => ReturnType<typeof planMounts>;
+    readonly originId: string;
+  },
+) {
+  const accepted: JobPath[] = [];
+  const omitted: string[] = [];
+  let [mounted, current] = [spec, job.plan([])];
+  for (const hint of job.hints) {
+    const next = job.plan([...accepted, hint]);
+    if (next.invisible.includes(hint.path)) omitted.push(hint.path);
+    if (isDeepStrictEqual(next.mounts, current.mounts)) continue;
+    const wanted = {
+      ...mounted,
+      mounts: next.mounts,
+      ...(next.isLocal && !current.isLocal && { requirements: pinned(spec, job.originId) }),
+    };
+    if (canMountAll(next.mounts) && isAffordable(deps, caller, wanted, mounted)) {
+      accepted.push(hint);
+      [mounted, current] = [wanted, next];
+    } else omitted.push(hint.path);
+  }
+  return { mounted, mounts: current.mounts, omitted };
+}
+
+/** Selects the host network, unless that leaves the caller fewer nodes. */
+function withNetwork(deps: SlurmDeps, caller: AuthenticatedCaller, spec: TaskSpec): TaskSpec {
   const [host, isolated] = [
     { ...spec, host_network: true },
     { ...spec, network: true },
   ];
-  try {
-    admission.check(['access'], admission.withDefaults(host, { caller }), { caller });
-    queue.checkPolicies(host, caller.principal.actor);
-  } catch {
-    // The submission reports any cause other than the network.
-    return isolated;
-  }
-  return count(host) >= count(isolated) ? host : isolated;
+  return isAffordable(deps, caller, host, isolated) ? host : isolated;
 }
 
 /** A spec requests a fixed number of CPUs, so this selects the size of node that has the least work. */

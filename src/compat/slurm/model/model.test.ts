@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { allocationOf, exportedVariables } from './allocation.ts';
 import { type JobPath, planMounts, privateParentsOf } from './mounts.ts';
 import { directivesOf, type Options, parseOptions } from './options.ts';
-import { commandsOf, pathsIn } from './script-paths.ts';
+import { commandsOf, literalPathsIn, pathsIn, programsIn } from './script-paths.ts';
 import { expandHosts, formatHosts, parseDependency, parseTimeLimit } from './values.ts';
 
 test('options can be abbreviated and bundled, and unknown ones are rejected', () => {
@@ -160,4 +160,28 @@ test('a path in the script mounts its share, and a link to it as a directory', (
 test('the parents of mount points in /work are private, unless they are in a share', () => {
   const targets = ['/work/lab/ann/data', '/work/lab/ann/data/a/out', '/work/sets', '/srv/a/b'];
   assert.deepEqual(privateParentsOf(targets), ['/work/lab/ann', '/work/lab']);
+});
+
+test('every entry that a script adds to a search path is found', () => {
+  const paths = pathsIn('export PYTHONPATH="$PYTHONPATH:/srv/a:$HOME/b"', { HOME: '/home/ann' });
+  assert.deepEqual(paths.slice(2), ['/srv/a', '/home/ann/b']);
+});
+
+test('the programs of a script are found, but not their arguments or what follows a change of PATH', () => {
+  const script = `#!/usr/bin/env bash
+    A=1 first node | second "x; node"; if third; then x="$(fourth)"; fi
+    srun -n 1 sh -c 'fifth; sixth'; time ./run node
+    cat <<EOF
+    node = 1
+    EOF
+    . venv/bin/activate; pytest`;
+  assert.equal(
+    programsIn(commandsOf(script)).join(' '),
+    'first second third fourth fi 1,fifth sixth cat',
+  );
+});
+
+test('the absolute paths of a source file end before a wildcard', () => {
+  const source = `glob("/srv/a/part-*.csv"); [f'/srv/b/{name}', "https://host/c"]; x = y / 2`;
+  assert.deepEqual(literalPathsIn(source), ['/srv/a', '/srv/b']);
 });

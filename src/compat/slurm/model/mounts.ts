@@ -1,5 +1,6 @@
 /** Selects the mounts that give a job the same paths as on the machine where it was submitted. */
 import { isInside, type Shares } from '../../../domain/nodes/shares.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { checkMountPoints } from '../../../domain/tasks/mount-points.ts';
 import type { HostMount } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -8,12 +9,21 @@ import { quoteWord } from '../../../tasks/arrays/model/placeholders.ts';
 export interface JobPath {
   readonly path: string;
   readonly real_path: string;
-  /** A `named` path appears in the script, which may read or write it. */
-  readonly need: 'write' | 'read' | 'optional' | 'named';
+  /**
+   * A `named` path appears in the script, which may read or write it. `software` is on a search path. A
+   * `hint` is read-only, and is left out if the job could not afford its mount.
+   */
+  readonly need: 'write' | 'read' | 'optional' | 'named' | 'software' | 'hint';
+  /** The search path that contains the software. */
+  readonly variable?: string;
 }
 
 export const isMountPoint = (path: string) =>
   !checkMountPoints({ volumes: [], mounts: [path], hasImage: false });
+
+export const canMountAll = (mounts: readonly HostMount[]) =>
+  mounts.length <= taskLimits.mountsPerTaskMax &&
+  !checkMountPoints({ volumes: [], mounts: mounts.map(({ target }) => target), hasImage: false });
 
 const outermostFirst = (a: HostMount, b: HostMount) =>
   a.target.length - b.target.length || Number(b.writable) - Number(a.writable);
@@ -56,7 +66,10 @@ export function planMounts(
   const all = paths.flatMap((wanted) => {
     const { path, real_path: real, need } = wanted;
     const around = mountAround(shares, real);
-    const isRead = need === 'read' || (need === 'named' && readOnly.includes(around?.target));
+    const isRead =
+      need === 'named'
+        ? readOnly.includes(around?.target)
+        : need !== 'write' && need !== 'optional';
     const mount = around && isRead ? { ...around, writable: false } : around;
     if (mount && (mount.writable || need !== 'write')) {
       // A symbolic link outside the shares does not exist in the sandbox, so a mount takes its place.
@@ -68,7 +81,7 @@ export function planMounts(
       };
       return path === real ? [mount] : [mount, link];
     }
-    if (need !== 'optional') throw notShared(wanted, owner, canServe);
+    if (need !== 'optional' && need !== 'hint') throw notShared(wanted, owner, canServe);
     invisible.push(path);
     return [];
   });
@@ -105,7 +118,7 @@ export const ignoreAdvice = (path: string) =>
   `if the job does not need it: export MUSTER_SLURM_IGNORE=${quoteWord(path)}`;
 
 function notShared(
-  { path: given, real_path: path, need }: JobPath,
+  { path: given, real_path: path, need, variable }: JobPath,
   owner: string,
   canServe: boolean,
 ): MusterError {
@@ -117,7 +130,7 @@ function notShared(
     ? ` --user ${quoteWord(owner.replace(/^user:/, ''))}`
     : '';
   const write = canServe ? ' --write --no-locks' : ' --write';
-  const access = { write, named: ` [${write.trim()}]`, read: '', optional: '' }[need];
+  const access = need === 'write' ? write : need === 'named' ? ` [${write.trim()}]` : '';
   const command = (directory: string, as: string) =>
     canServe
       ? `sudo muster shares create ${directory} --as ${as} --serve${access}${user}`
@@ -126,13 +139,18 @@ function notShared(
     return new MusterError('UNSATISFIABLE', `the job uses ${path}, which is not shared`, {
       suggestion: `use a path in the working directory, or share a directory that contains it: ${command('DIR', 'NAME')}\n${ignoreAdvice(given)}`,
     });
+  const advice = isMountPoint(path)
+    ? `share it: ${command(quoteWord(path), name)}`
+    : 'a job has its own system directories; use a directory in /home or /srv';
+  if (need === 'software')
+    return new MusterError(
+      'UNSATISFIABLE',
+      `the job loads software from ${path} through ${variable}, but it is not shared`,
+      { suggestion: `${advice}\n${ignoreAdvice(given)}` },
+    );
   return new MusterError(
     'UNSATISFIABLE',
     `the job could not ${need === 'write' ? 'write to' : 'read'} ${path}`,
-    {
-      suggestion: isMountPoint(path)
-        ? `share it: ${command(quoteWord(path), name)}`
-        : 'a job has its own system directories; use a directory in /home or /srv',
-    },
+    { suggestion: advice },
   );
 }

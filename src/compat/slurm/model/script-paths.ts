@@ -4,11 +4,12 @@
  */
 import type { Options } from './options.ts';
 
+export const isShellScript = (script: string) => /^[^\n]*[/ ](ba|da|z|k)?sh(\s|$)/.test(script);
+
 /** Returns the lines of a shell script without comments. Of another script, it returns the interpreter. */
 export function commandsOf(script: string): string {
   const [first = ''] = script.split('\n', 1);
-  const isShell = /[/ ](ba|da|z|k)?sh(\s|$)/.test(first);
-  return (isShell ? script : first).slice(2).replace(/(^|[ \t])#.*/gm, '');
+  return (isShellScript(script) ? script : first).slice(2).replace(/(^|[ \t])#.*/gm, '');
 }
 
 /** Returns the words that could be paths, each up to the first part that only the running job knows. */
@@ -22,10 +23,46 @@ export function pathsIn(commands: string, env: Options): readonly string[] {
     // A NUL stands for a space that belongs to a path.
     .replace(/(?<=^|[\s=])(["'])[/$][^"'\n]*\1/g, (text) => text.replaceAll(' ', '\0'))
     .replaceAll('\\ ', '\0')
+    .replace(/(?<=PATH=)\S+/g, (list) => list.replace(/:(?!\/\/)/g, ' '))
     .replace(/(?<=^|[\s=>])~(?=[/\s;]|$)/g, () => valueOf('HOME'))
     .replace(/\$\w+|\$\{\w+\}/g, (text) => valueOf(text.replace(/\W/g, '')))
     .replace(/["']/g, '')
     .split(/[\s=;&|<>(]+/)
     .map((word) => word.replace(/[):,`].*/, '').replace(/(?<=^|\/)[^/]*[$*?[{\\].*/, ''));
   return [...new Set(words)].filter(Boolean).map((word) => word.replaceAll('\0', ' '));
+}
+
+/** Returns the absolute paths in a source file, each up to its first wildcard or placeholder. */
+export function literalPathsIn(source: string): readonly string[] {
+  return [...new Set(source.match(/(?<=["'\s=])(\/[\w.+@-]+(?![\w.+@*?{%$[-]))+/g))];
+}
+
+/** Words after which a shell expects a command. */
+const commandPrefix = /^(\w+=.*|if|then|elif|else|while|until|do|[!{])$/;
+/** Programs that run one of their arguments. */
+const launcher =
+  /(^|\/)(srun|mpirun|mpiexec|exec|env|time|timeout|nice|nohup|stdbuf|xargs|flock|(ba|da|z|k)?sh)$/;
+
+/**
+ * Returns, for each command, the words that could name its program: the first word, or the arguments of a
+ * launcher such as `srun`. It ends where the script changes PATH.
+ */
+export function programsIn(commands: string): readonly (readonly string[])[] {
+  const [known = ''] = commands.split(/\bPATH=|\bactivate\b|\bmodule (?:load|add)\b/, 1);
+  const lines = known
+    .replaceAll('\\\n', ' ')
+    .replace(/<<-? *["']?(\w+).*\n[^]*?^\s*\1$/gm, '')
+    .replace(/(sh +-\w*c +)?("[^"]*"|'[^']*')/g, (text, shell?: string) =>
+      shell || text.includes('$(') ? text.replace(/["']/g, '') : '_',
+    )
+    .split(/[\n;&|(`]/);
+  return [...new Set(lines)].flatMap((line) => {
+    const [first, ...others] = line.split(/[\s)]+/).filter((it) => it && !commandPrefix.test(it));
+    if (first === undefined) return [];
+    const words = launcher.test(first) ? others.filter((word) => !launcher.test(word)) : [first];
+    // The words after a path are the arguments of that program.
+    const end = words.findIndex((word) => /^[^-]*[/$]|\.sh$/.test(word));
+    const names = words.slice(0, end < 0 ? undefined : end).filter((word) => /^\w/.test(word));
+    return names.length > 0 ? [names] : [];
+  });
 }
