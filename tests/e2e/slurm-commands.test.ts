@@ -206,6 +206,22 @@ describe('Slurm’s commands', () => {
     );
   });
 
+  test('steps share the memory of their job, and a step that only Muster refuses fails the job', async () => {
+    const step =
+      'srun --exclusive -n1 --mem=150M -t 1-0 -p all sh -c "mkdir turn && sleep 1 && rmdir turn && echo alone"';
+    assert.equal(
+      await shell(`sbatch -QW -n2 --mem 200 -o steps --wrap '${step} & ${step} & wait'; cat steps`),
+      'alone\nalone\n',
+    );
+    for (const option of ['--gpus=1', '--bcast', '--mem=1G'])
+      assert.match(
+        await shell(
+          `sacct -nPX -o state -j $(sbatch -W --parsable --mem 200 -o steps --wrap 'srun ${option} true & wait'); cat steps`,
+        ),
+        /^FAILED\n.*the job is stopped\n$/s,
+      );
+  });
+
   test('an interrupted job runs again, unless it has --no-requeue', async () => {
     const wrap = `--wrap 'touch $SLURM_JOB_NAME; [ "$SLURM_RESTART_COUNT" ] || sleep 600'`;
     await shell(`sbatch -J again ${wrap}; sbatch -J once --no-requeue ${wrap}`);

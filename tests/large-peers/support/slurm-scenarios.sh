@@ -114,19 +114,22 @@ case_srun() {
   sbatch -QW -n 2 -o out -e /dev/null --wrap 'srun printenv SLURM_PROCID | sort; srun -n 1 printenv SLURM_STEP_ID; srun -n 3 true; echo $?
     for i in 1 2 3; do srun -n 1 -c 2 --exact sh -c "mkdir lock && sleep 1 && rmdir lock && echo alone" & done; wait'
   cat out
+  sbatch -QW -n 2 --mem 200 -o out -e /dev/null --wrap 'for i in 1 2; do srun --exclusive -n 1 --mem=100M -t 5 -p all echo step & done; wait'
+  cat out
 }
 
 case_signals() {
   echo 'for s in USR1 USR2; do trap "echo $1 $s" $s; done; trap "echo $1 TERM; exit" TERM; touch $1; while :; do sleep 1 & wait $!; done' >traps
   limited=$(submit -t 1 --signal B:USR1@25 -o limited.out -e /dev/null --wrap 'exec sh traps limited')
   warned=$(submit -t 1 --signal USR2@25 -o warned.out -e /dev/null --wrap 'srun sleep 500; echo step ended with $?')
+  timed=$(submit -o timed.out -e /dev/null --wrap 'srun -t 0:30 sleep 500; echo step ended with $?')
   id=$(submit -o out -e /dev/null --wrap 'srun sh traps step & exec sh traps batch')
   await '[ -e step -a -e batch ]'
   scancel -s USR1 "$id"; await 'grep -q USR1 out'
   scancel -b --signal=USR2 "$id"; await 'grep -q USR2 out'
   cat out; scancel "$id"
-  results "$id" "$limited" "$warned"
-  grep 'batch TERM' out; cat limited.out warned.out
+  results "$id" "$limited" "$warned" "$timed"
+  grep 'batch TERM' out; cat limited.out warned.out timed.out
 }
 
 "case_$1"
