@@ -226,11 +226,17 @@ describe('Slurm’s commands', () => {
     const wrap = `--wrap 'touch $SLURM_JOB_NAME; [ "$SLURM_RESTART_COUNT" ] || sleep 600'`;
     await shell(`sbatch -J again ${wrap}; sbatch -J once --no-requeue ${wrap}`);
     await until('both jobs run', async () => (await shell('ls again once')) === 'again\nonce\n');
+    const starts = await shell('sacct -nPX -o start --name again,once');
     await bed.cutPower(desk);
     await bed.powerOn(desk);
     await desk.up(start);
     await until('both jobs have ended', async () => (await shell('squeue -h')) === '');
     assert.equal(await shell('sacct -nPX -o state --name again,once'), 'COMPLETED\nNODE_FAIL\n');
+    assert.equal(await shell('sacct -nPXD -o start -s NF -S today --name again,once'), starts);
+    assert.equal(
+      await shell('sacct -nPXD -o jobname,state,restarts,nodelist --name again,once'),
+      'again|NODE_FAIL|0|desk\nagain|COMPLETED|1|desk\nonce|NODE_FAIL|0|desk\n',
+    );
   });
 
   test('muster run points a batch script to sbatch', async () => {

@@ -101,6 +101,7 @@ export const slurm = defineEndpoints('tasks', {
       names: list('job names'),
       users: list('login names; the name in `me` matches only the caller’s own jobs'),
       me: User,
+      duplicates: Type.Boolean({ description: 'also list the earlier runs of requeued jobs' }),
       active: Type.Boolean({ description: 'omit jobs that have ended' }),
       ended_since: Type.String({
         maxLength: 40,

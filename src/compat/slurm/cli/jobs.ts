@@ -38,13 +38,14 @@ export async function findJobs(
   const users = 'me' in filters || user === String(process.getuid?.()) ? me : user;
   const wanted = statesOf(states);
   const ids = [...splitList(jobs ?? '')];
-  const found = new Map<number, JobView>();
+  const found = new Map<string, JobView>();
   do {
     const query = {
       ...period,
       me,
       users,
       names: name,
+      ...('duplicates' in filters && { duplicates: true }),
       jobs: jobs && ids.splice(0, idsPerRequest).join(),
     };
     for (let from: number | null = 0; from !== null; ) {
@@ -52,7 +53,7 @@ export async function findJobs(
         'GET /slurm/jobs',
         { ...query, from },
       );
-      for (const job of page.jobs) found.set(job.id, job);
+      for (const job of page.jobs) found.set(`${job.id} ${job.restarts}`, job);
       from = page.next;
     }
   } while (ids.length > 0);
@@ -69,7 +70,7 @@ export const recently = () => ({ ended_since: new Date(Date.now() - 300_000).toI
 
 export function collapseArrays(jobs: readonly Job[]): readonly Job[] {
   const groups = Map.groupBy(jobs, (job) =>
-    job.array && job.started_at === null ? `${job.array.id} ${job.state}` : job.id,
+    job.array && job.started_at === null ? `${job.array.id} ${job.state}` : job,
   );
   return [...groups.values()].flatMap((group) => {
     const [first] = group;

@@ -83,6 +83,7 @@ const fields: readonly Field<Row>[] = [
   ['ReqCPUS', 8, (row) => row.cpus],
   ['ReqMem', 10, ofJob((row) => size(row.memory_bytes ?? 0))],
   ['ReqTRES', 10, ofJob(resourcesOf)],
+  ['Restarts', 8, ofJob((row) => row.restarts)],
   ['Start', 19, (row) => localTime(row.started_at, row.state === 'PENDING' ? 'Unknown' : 'None')],
   ['State', 10, stateOf],
   ['Submit', 19, (row) => localTime(row.step ? row.started_at : row.created_at, '')],
@@ -132,7 +133,7 @@ const defaultFormat = 'JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode'
 
 export const sacct: SlurmCommand = {
   options: `jobs/j+ user/u+ allusers/a name+ state/s+ partition/r+ accounts/A+ nodelist/N= clusters/M= starttime/S=
-    endtime/E= allocations/X array format/o+ brief/b helpformat/e delimiter= ${tableOptions}`,
+    endtime/E= allocations/X duplicates/D array format/o+ brief/b helpformat/e delimiter= ${tableOptions}`,
   async run(cli, options) {
     if ('helpformat' in options)
       return await cli.out.write(fields.map(([title]) => `${title}\n`).join(''));

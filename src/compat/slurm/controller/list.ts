@@ -26,7 +26,7 @@ const pageSize = 500;
 
 export async function listJobs(deps: SlurmDeps, query: Query, caller: AuthenticatedCaller) {
   const { numbers } = deps;
-  const { from = 0, active = false } = query;
+  const { from = 0, active = false, duplicates = false } = query;
   const since = isoTime(query.ended_since === undefined ? 0 : timeOf(query.ended_since));
   const find = numbers.finder();
   const references =
@@ -41,8 +41,8 @@ export async function listJobs(deps: SlurmDeps, query: Query, caller: Authentica
     if (left <= 0) return { jobs, next: job.id };
     const array = numbers.arrayOf(job);
     const { rows, count, next } = array
-      ? await elementRows(deps, job, array, { from, left, active })
-      : { rows: await taskRows(deps, job), count: 1, next: null };
+      ? await elementRows(deps, job, array, { from, left, active, duplicates })
+      : { rows: await taskRows(deps, job, duplicates), count: 1, next: null };
     const mayRead = deps.access.mayRead(caller, job);
     for (const row of rows) {
       if (active ? !activeJobStates.includes(row.state) : (row.ended_at ?? since) < since) continue;
@@ -76,9 +76,40 @@ function refersTo({ id, ranges }: JobReference, { id: own, array }: JobView): bo
   );
 }
 
-async function taskRows(deps: SlurmDeps, job: JobRecord): Promise<readonly JobView[]> {
+async function taskRows(deps: SlurmDeps, job: JobRecord, duplicates: boolean) {
   const task = await deps.queue.task(job.key);
-  return task ? [rowOf(deps, job, await settled(deps, task))] : [];
+  return task ? await runsOf(deps, job, task, duplicates) : [];
+}
+
+/** Returns the row of a task. With `duplicates`, the rows of its interrupted runs precede it. */
+async function runsOf(
+  deps: SlurmDeps,
+  job: JobRecord,
+  unsettled: TaskRecord,
+  duplicates: boolean,
+): Promise<readonly JobView[]> {
+  const task = await settled(deps, unsettled);
+  const row = rowOf(deps, job, task);
+  // job.sh ends the second attempt of such a job before the script starts.
+  const runsOnce = task.spec.env?.[detailVariables.requeue] === '0';
+  if (row.restarts === 0 || !(duplicates || runsOnce)) return [row];
+  const earlier = (await deps.context.store.attempts(task.id))
+    .filter(({ attempt }) => attempt <= row.restarts)
+    .map(({ attempt, nodeId, assignedAt, startedAt, endedAt, outcome }) => ({
+      ...rowOf(deps, job, {
+        ...task,
+        state: 'failed',
+        attempt,
+        nodeId,
+        assignedAt,
+        startedAt,
+        endedAt,
+        outcome,
+      }),
+      ...({ state: 'NODE_FAIL', reason: 'NodeDown' } as const),
+    }));
+  if (!runsOnce) return [...earlier, row];
+  return [row.state === 'NODE_FAIL' ? (earlier[0] ?? row) : { ...row, restarts: 0 }];
 }
 
 /** A task leaves the queue before its result is stored. An empty commit waits for that write. */
@@ -92,7 +123,12 @@ async function elementRows(
   deps: SlurmDeps,
   job: JobRecord,
   array: ArrayRecord,
-  page: { readonly from: number; readonly left: number; readonly active: boolean },
+  page: {
+    readonly from: number;
+    readonly left: number;
+    readonly active: boolean;
+    readonly duplicates: boolean;
+  },
 ) {
   const { arrays, queue, context } = deps;
   const start = positionOfIndex(array, array.first + (page.from - job.id) * array.step);
@@ -123,19 +159,18 @@ async function elementRows(
     ...rowOf(deps, job, unstarted),
     ...(isThrottled && { reason: 'JobArrayTaskLimit' }),
   };
-  const rowAt = async (position: number, index: number) => {
+  const rowsAt = async (position: number, index: number) => {
     const task = tasks.get(index);
-    if (task) return rowOf(deps, job, await settled(deps, task));
-    if (skipped.has(index)) return cancelled;
+    if (task) return await runsOf(deps, job, task, page.duplicates);
+    if (skipped.has(index)) return [cancelled];
     // The task has been pruned from the history.
-    if (position < progress.next) return undefined;
-    return isEnding(array, progress) ? cancelled : pending;
+    if (position < progress.next) return [];
+    return [isEnding(array, progress) ? cancelled : pending];
   };
   const rows: JobView[] = [];
   for (let position = start; position < end; position++) {
     const index = indexOf(array, position);
-    const row = await rowAt(position, index);
-    if (row)
+    for (const row of await rowsAt(position, index))
       rows.push({
         ...row,
         id: numberAt(position),
