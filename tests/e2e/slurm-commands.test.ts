@@ -159,6 +159,17 @@ describe('Slurm’s commands', () => {
     assert.match(await shell('sbatch --help'), /MUSTER_SLURM_PATHS/);
   });
 
+  test('a job that could lock a file on a remote mount is rejected', async () => {
+    const run = (script: string) => shell(`cd ${outside}/lab; ${script}`);
+    assert.match(
+      await run("sbatch --wrap 'flock lock true'"),
+      /error: the job locks \S+\/lab\/lock/,
+    );
+    assert.match(await run('srun -w controller flock lock true'), /--nodelist desk/);
+    assert.equal(await run('srun -w desk flock lock echo locked'), 'locked\n');
+    assert.match(await run("sbatch -QW --wrap 'L=lock; flock $L true'"), /^sbatch: warning: flock/);
+  });
+
   test('another account neither reads nor cancels a job, and its own job gets no API key', async () => {
     const key = await controller.expect(
       'keys',

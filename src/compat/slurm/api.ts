@@ -77,6 +77,10 @@ export const slurm = defineEndpoints('tasks', {
       ...optional({
         array: list('as for `--array`: indexes and ranges'),
         dependency: list('as for `--dependency`: conditions'),
+        locks: Type.Array(nullable(Path), {
+          maxItems: slurmLimits.slurmPathsMax,
+          description: 'real paths that the job locks; null for a path that is unknown',
+        }),
         exclusive: Type.Boolean({ description: 'reserve all CPUs of a node' }),
       }),
     },

@@ -3,6 +3,7 @@ import { existsSync, readlinkSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { isInside } from '../../../domain/nodes/shares.ts';
 import { isMountPoint, type JobPath } from '../model/mounts.ts';
+import { staysInDirectory } from '../model/script-paths.ts';
 
 /** The path need not exist, because an earlier job may create it. */
 export function realPathOf(path: string): string {
@@ -37,12 +38,12 @@ export function namedPaths(job: {
   readonly directory: string;
 }): readonly JobPath[] {
   const directory = realPathOf(job.directory);
-  const staysInDirectory = !/\b(cd|pushd) (?!"?\$\{?SLURM_SUBMIT_DIR\}?"?$)/m.test(job.commands);
+  const resolvesRelative = staysInDirectory(job.commands);
   const paths = job.words
     .filter((word) => word.length <= 512)
     .flatMap((word) => {
       if (word.startsWith('/')) return isPlausible(word) ? resolve(word) : [];
-      return staysInDirectory ? realPathOf(resolve(directory, word)) : [];
+      return resolvesRelative ? realPathOf(resolve(directory, word)) : [];
     });
   return [...new Set(paths)]
     .filter(isUserPath)

@@ -12,7 +12,7 @@ import { slurmLimits } from '../limits.ts';
 import { allocationOf, definedVariables, exportedVariables } from '../model/allocation.ts';
 import type { JobPath } from '../model/mounts.ts';
 import type { Options } from '../model/options.ts';
-import { commandsOf, isShellScript, pathsIn } from '../model/script-paths.ts';
+import { commandsOf, isShellScript, lockPathsIn, pathsIn } from '../model/script-paths.ts';
 import { invalid } from '../model/values.ts';
 import { defaultAccount, loginName, usage } from './command.ts';
 import { hintedDirectories, softwareDirectories, sourcesOf } from './implied-paths.ts';
@@ -93,6 +93,13 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
   const software = softwareDirectories(commandLines, directory, exported).filter(isWanted);
   const sources = `${isShellScript(job.script) ? '' : job.script}\n${sourcesOf(words, directory)}`;
   const hints = hintedDirectories(sources, directory, exported).filter(isWanted);
+  const locks = [
+    ...lockPathsIn(commandLines, exported),
+    ...(/\bflock\b/.test(sources) ? [null] : []),
+  ]
+    .map((path) => (path === null ? null : realPathOf(resolve(directory, path))))
+    .filter((path) => isWanted({ path: path ?? directory }))
+    .slice(0, slurmLimits.slurmPathsMax);
   const [input, ...outputs] = ['input', 'output', 'error'].map((stream) =>
     parentsOf(directory, options[stream], { x: name, u: user }),
   );
@@ -124,6 +131,7 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
       ),
     ].slice(0, slurmLimits.slurmPathsMax),
     ...{ user, host, array, dependency, exclusive: 'exclusive' in options },
+    ...(locks.length > 0 && { locks }),
     idempotency_key: crypto.randomUUID(),
   });
   const warnings = [...submitted.warnings];

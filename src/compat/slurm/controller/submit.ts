@@ -1,7 +1,9 @@
 /** Completes the spec of a Slurm job, and submits it as the caller's task or job array. */
 
 import { isDeepStrictEqual } from 'node:util';
-import type { DependencyCondition, TaskSpec } from '../../../domain/tasks/spec.ts';
+import { servingOf } from '../../../domain/nodes/served-shares.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
+import type { DependencyCondition, HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { elementId } from '../../../lib/ids.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -59,6 +61,11 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     originId: origin.id,
   });
   const placed = input.exclusive ? onWholeNode(deps, caller, mounted) : mounted;
+  const lockWarnings = checkLocks(deps, caller, placed, {
+    locks: input.locks ?? [],
+    mounts,
+    origin,
+  });
   const job = await numbers.assign({
     ...ownedBy(caller.principal),
     createdAt: context.clock.wallNow(),
@@ -85,7 +92,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
           call,
         )
     : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
-  const warnings = [...(work.policy_warnings ?? [])];
+  const warnings = [...(work.policy_warnings ?? []), ...lockWarnings];
   for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
     warnings.push(
       `jobs that write to ${source} run one at a time; if they need no file locks, share it again on each node with --write --no-locks`,
@@ -232,6 +239,44 @@ function withHints(
     } else omitted.push(hint.path);
   }
   return { mounted, mounts: current.mounts, omitted };
+}
+
+/**
+ * A lock on a remote mount succeeds, but excludes no other job. Throws UNSATISFIABLE if the job could take
+ * such a lock, and returns a warning if that depends on an unknown path.
+ */
+function checkLocks(
+  deps: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+  job: {
+    readonly locks: readonly (string | null)[];
+    readonly mounts: readonly HostMount[];
+    readonly origin: ReturnType<typeof submittingNode>;
+  },
+): readonly string[] {
+  const { locks, mounts, origin } = job;
+  const served = mounts.filter(
+    ({ source, writable }) => writable && servingOf(origin.shares, source)?.no_locks,
+  );
+  if (locks.length === 0 || served.length === 0) return [];
+  const local = { ...spec, requirements: pinned(spec, origin.id) };
+  if (countNodes(deps, caller, spec) === countNodes(deps, caller, local)) return [];
+  const advice = `run the job on the node that has the files: --nodelist ${origin.name}`;
+  const path = locks.find((lock) => lock && served.some(({ target }) => isInside(lock, target)));
+  if (path)
+    throw new MusterError(
+      'UNSATISFIABLE',
+      `the job locks ${path} with flock, which excludes no other job in a share with --no-locks`,
+      {
+        suggestion: `${advice}\nif no other job takes the lock: export MUSTER_SLURM_IGNORE=${quoteWord(path)}`,
+      },
+    );
+  return locks.includes(null)
+    ? [
+        `flock excludes no other job in ${served.map(({ target }) => target).join(', ')}; if that matters, ${advice}`,
+      ]
+    : [];
 }
 
 /** Selects the host network, unless that leaves the caller fewer nodes. */

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { allocationOf, exportedVariables } from './allocation.ts';
 import { type JobPath, planMounts, privateParentsOf } from './mounts.ts';
 import { directivesOf, type Options, parseOptions } from './options.ts';
-import { commandsOf, literalPathsIn, pathsIn, programsIn } from './script-paths.ts';
+import { commandsOf, literalPathsIn, lockPathsIn, pathsIn, programsIn } from './script-paths.ts';
 import { expandHosts, formatHosts, parseDependency, parseTimeLimit } from './values.ts';
 
 test('options can be abbreviated and bundled, and unknown ones are rejected', () => {
@@ -184,4 +184,12 @@ test('the programs of a script are found, but not their arguments or what follow
 test('the absolute paths of a source file end before a wildcard', () => {
   const source = `glob("/srv/a/part-*.csv"); [f'/srv/b/{name}', "https://host/c"]; x = y / 2`;
   assert.deepEqual(literalPathsIn(source), ['/srv/a', '/srv/b']);
+});
+
+test('the files that flock locks are found, also behind a descriptor', () => {
+  const script = `flock -x -w 5 a.lock true; (flock -n 9; true) 9>>"$HOME/b"; echo no flock here
+    HOME2=/new; flock $HOME2/c true`;
+  const env = { HOME: '/home/ann', HOME2: '/old' };
+  assert.deepEqual(lockPathsIn(script, env), ['a.lock', '/home/ann/b', null]);
+  assert.deepEqual(lockPathsIn('cd sub; flock a true', env), [null]);
 });

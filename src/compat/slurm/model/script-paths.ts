@@ -12,9 +12,12 @@ export function commandsOf(script: string): string {
   return (isShellScript(script) ? script : first).slice(2).replace(/(^|[ \t])#.*/gm, '');
 }
 
-/** Returns the words that could be paths, each up to the first part that only the running job knows. */
-export function pathsIn(commands: string, env: Options): readonly string[] {
-  const assigned = new Set(commands.match(/\b\w+(?==| in )/g));
+/**
+ * Returns the words that could be paths, each up to the first part that only the running job knows.
+ * @param script The commands that may assign variables.
+ */
+export function pathsIn(commands: string, env: Options, script = commands): readonly string[] {
+  const assigned = new Set(script.match(/\b\w+(?==| in )/g));
   const valueOf = (name: string) =>
     assigned.has(name) || !/^[^\s:]+$/.test(env[name] ?? '') ? '$' : (env[name] ?? '');
   const words = commands
@@ -64,5 +67,25 @@ export function programsIn(commands: string): readonly (readonly string[])[] {
     const end = words.findIndex((word) => /^[^-]*[/$]|\.sh$/.test(word));
     const names = words.slice(0, end < 0 ? undefined : end).filter((word) => /^\w/.test(word));
     return names.length > 0 ? [names] : [];
+  });
+}
+
+/** Whether relative paths refer to the job's working directory. */
+export const staysInDirectory = (commands: string) =>
+  !/\b(cd|pushd) (?!"?\$\{?SLURM_SUBMIT_DIR\}?"?$)/m.test(commands);
+
+/** Returns the path that each `flock` command locks, or null if only the running job knows it. */
+export function lockPathsIn(commands: string, env: Options): readonly (string | null)[] {
+  const calls = commands
+    .replace(/\becho [^\n;&|>(`]*/g, '')
+    .matchAll(
+      /(?<![\w.-])flock(?: +(?:-\w*[wE] +\S+|--(?:timeout|wait) +\S+|-\S+))* +([^\s;&|)]+)/g,
+    );
+  return [...calls].map(([, operand = '']) => {
+    const file = /^\d+$/.test(operand)
+      ? new RegExp(`\\b${operand}[<>]+ *([^\\s;&|)]+)`).exec(commands)?.[1]
+      : operand;
+    const [path] = pathsIn(file ?? '', env, commands);
+    return path !== undefined && (path.startsWith('/') || staysInDirectory(commands)) ? path : null;
   });
 }
