@@ -208,6 +208,23 @@ describe('Slurm’s commands', () => {
     assert.equal(await shell('sbatch --parsable --wrap true'), `${id + 1200}\n`);
   });
 
+  test('sbatch --wait returns an exit code above 128', async () => {
+    assert.equal(await shell("sbatch -QW --wrap 'exit 137'; echo $?"), '137\n');
+  });
+
+  test('an impossible request is not advised to use an option of muster run', async () => {
+    for (const option of ['-p gpu', '--gres gpu:1', '--mem 900T', '-w absent']) {
+      const output = await shell(`sbatch ${option} --wrap true`);
+      assert.match(output, /^sbatch: error/);
+      assert.doesNotMatch(output, /unsatisfiable/);
+    }
+  });
+
+  test('arguments and variables that are not UTF-8 are rejected', async () => {
+    for (const command of ['sbatch --wrap "echo $x"', 'srun echo $x', 'A=$x sbatch --wrap true'])
+      assert.match(await shell(`x=$(printf 'caf\\351'); ${command}`), /not valid UTF-8/, command);
+  });
+
   test('a job that exceeds --mem ends as OUT_OF_MEMORY', async () => {
     assert.equal(
       await shell(

@@ -73,7 +73,8 @@ case_files() {
 
 case_exit_codes() {
   status sbatch -W --wrap 'exit 7'
-  status sbatch -W --wrap 'kill -9 $$'
+  status sbatch -W --wrap 'exit 137'; status sbatch -W --wrap 'exit 130'
+  sbatch -QW --wrap 'kill -9 $$' || echo failed
   status sbatch -W -a 0-2 --wrap 'exit $((SLURM_ARRAY_TASK_ID % 2 * 5))'
   id=$(submit --wrap 'kill -9 $$'); ended "$id"; sacct -n -j "$id" -o state,exitcode
   for flags in --nonsense '-t x' '--mem x' '-p none' '-w none' '-a 3-1' '-d x:1' '--signal x'; do status sbatch $flags --wrap true; done

@@ -19,6 +19,9 @@ const commands = new Map<string, () => Promise<SlurmCommand>>([
   ['scontrol', async () => (await import('./scontrol.ts')).scontrol],
 ]);
 
+/** The end of the scheduler's suggestions, which names an option that only `muster run` has. */
+const queueAdvice = /[;,] or [^;,]*--queue-if-unsatisfiable.*/;
+
 /** Resolves with the exit code. */
 export async function runSlurmCommand(
   [name = '', ...args]: readonly string[],
@@ -43,7 +46,7 @@ export async function runSlurmCommand(
   } catch (error) {
     if (error instanceof OutputClosed && !error.failure) return 0;
     const known = toMusterError(error instanceof UsageError ? error.cause : error);
-    const lines = [errorText(known), known.suggestion ?? []]
+    const lines = [errorText(known), known.suggestion?.replace(queueAdvice, '') ?? []]
       .flat()
       .flatMap((text) => text.split('\n'));
     await cli.err

@@ -104,7 +104,10 @@ function optionsFromVariables(env: Options): Options {
   );
 }
 
-/** Resolves with the highest exit code. A job that ended in another way counts as 1. */
+/**
+ * Resolves with the highest exit code. A job that ended in another way counts as 1. A node reports the
+ * exit code 128 + n as signal n, and a script ends with that code far more often than its shell is killed.
+ */
 async function waitFor(cli: Cli, id: number, workId: string): Promise<number> {
   const route = isArrayId(workId) ? 'GET /arrays/:id/wait' : 'GET /tasks/:id/wait';
   const poll = () => cli.request(route, { id: workId });
@@ -112,8 +115,9 @@ async function waitFor(cli: Cli, id: number, workId: string): Promise<number> {
     hasEnded = (await retryWhileUnavailable(poll, `job ${id}`, Infinity)).ended_at !== null;
   const { exitOf, findJobs } = await import('./jobs.ts');
   const jobs = await findJobs(cli, { jobs: String(id) });
-  return jobs.reduce(
-    (highest, job) => Math.max(highest, exitOf(job)[0], Number(job.state !== 'COMPLETED')),
-    0,
-  );
+  return jobs.reduce((highest, job) => {
+    const [code, signal] = exitOf(job);
+    const status = job.state === 'FAILED' && job.signal ? 128 + signal : code;
+    return Math.max(highest, status, Number(job.state !== 'COMPLETED'));
+  }, 0);
 }

@@ -53,6 +53,7 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
   });
   const directory = resolve(options['chdir'] ?? '.');
   const exported = exportedVariables(options['export'] ?? 'ALL', cli.env);
+  rejectBinary({ options, args: job.args, directory, exported });
   const [user, host] = [loginName(cli), hostname()];
   const env = definedVariables({
     ...exported,
@@ -148,6 +149,28 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
     warnings.push('the script submits or changes jobs, which fails inside a job; use --dependency');
   for (const warning of warnings) await cli.note(`${program}: warning: ${printable(warning)}`);
   return submitted;
+}
+
+/** The runtime has already replaced the bytes that are not UTF-8, so the job would get other values. */
+function rejectBinary(job: {
+  readonly options: Options;
+  readonly args: readonly string[];
+  readonly directory: string;
+  readonly exported: Options;
+}): void {
+  const isBinary = (text: string | undefined) => text?.includes('\uFFFD');
+  const word = [...job.args, ...Object.values(job.options), job.directory].find(isBinary);
+  if (word)
+    throw invalid(
+      `"${word.slice(0, 200)}" is not valid UTF-8`,
+      'rename the file, or pass the value in a file',
+    );
+  const variable = Object.keys(job.exported).find((name) => isBinary(job.exported[name]));
+  if (variable)
+    throw invalid(
+      `the variable ${variable} is not valid UTF-8`,
+      'unset it, or select other variables with --export',
+    );
 }
 
 /** Slurm exports the shell function. Without it, the script would continue with other software. */
