@@ -412,7 +412,7 @@ test('a write that cannot bypass O_APPEND, or that may be an append, fails the a
   grown.lstat(3, 0);
   grown.request(read(4));
   grown.respond(about(types.data, 4, 'other'));
-  assert.deepEqual(grown.request(append(5, 0, 'XYZ')), {
+  assert.deepEqual(grown.request(append(5, 0, 'XYZer')), {
     server: [],
     client: [statusOf(5, 'EIO')],
   });
@@ -479,4 +479,40 @@ test('chmod changes the open version of a file, and fails if that has been repla
   ]);
   for (const link of ['/share/log (deleted)', '/share/log.1'])
     assert.deepEqual(responseTo(link), { server: [], client: [statusOf(2, 'EIO')] });
+});
+
+/** Opens /share/log again, as the handle `b`. */
+function openAgain({ request, respond }: ReturnType<typeof appending>, flags: number): void {
+  request(packetOf(types.open, 3, stringOf('/share/log'), uint32(flags)));
+  respond(...respond(about(types.handle, 3, 'b')).server.map(() => target('/share/log', 3)));
+}
+
+test('an append stays one after another handle, which may have another inode, has written', () => {
+  const relay = appending();
+  openAgain(relay, forAppending);
+  relay.complete(writePacket(4, 'b', 10, Buffer.from('through the other inode')));
+  assert.deepEqual(relay.request(append(5, 10, 'x')).server, [append(5, 10, 'x')]);
+});
+
+test('the first line after a truncation is an append, even if an earlier one came late', () => {
+  const relay = appending();
+  openAgain(relay, openFlags.truncate);
+  relay.complete(append(4, 10, 'late'));
+  const line = append(5, 0, 'longer than the file was');
+  assert.deepEqual(relay.request(line).server, [line]);
+});
+
+test('an append can be repeated after it has failed', () => {
+  const { request, respond } = growing(forReading | forAppending);
+  request(append(2, 0, 'line'));
+  respond(statusOf(2, 'EPERM'));
+  assert.deepEqual(request(append(3, 0, 'line')).server, [append(3, 0, 'line')]);
+});
+
+test('an append at the end of a completed positioned write does not bypass O_APPEND', () => {
+  const { request, respond } = appending();
+  request(append(5, 0, 'x'.repeat(sftpWriteBytesMax)));
+  respond(about(types.handle, 5, 'b'));
+  respond(statusOf(5, 'ok'), statusOf(5, 'ok'));
+  assert.notDeepEqual(request(append(5, sftpWriteBytesMax, 'line')).server, [reopening]);
 });

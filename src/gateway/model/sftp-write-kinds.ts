@@ -29,6 +29,8 @@ const idlePathsMax = 1024;
 type WriteKind = 'positioned' | 'ambiguous';
 type Observer = (type: number, body: Buffer) => void;
 
+const isWritable = ({ flags }: OpenFile) => (flags & openFlags.write) !== 0;
+
 /** The sizes that the kernel can have for one path. */
 class SizeRange {
   isIdle = false;
@@ -38,13 +40,30 @@ class SizeRange {
   maxBytes = Number.NEGATIVE_INFINITY;
   /** The end of the data that the page cache can hold, and that a mapping can therefore have changed. */
   cachedBytes = 0;
-  /** The offsets at which positioned writes continue, if sshfs has split them. */
-  nextOffsets: number[] = [];
+  /** A handle with O_TRUNC that has not written yet. Until open(2) returns, the kernel may drop appends. */
+  truncatedBy: OpenFile | undefined;
+  /** Where positioned writes continue if sshfs has split them, and whether the previous part is unanswered. */
+  nextParts: { readonly offset: number; readonly isPending: boolean }[] = [];
+
+  /** Classifies a write through a handle with O_APPEND. Undefined means an append. */
+  kindOf(offset: number, end: number, flags: number): WriteKind | undefined {
+    const part = this.nextParts.find((it) => it.offset === offset);
+    this.nextParts = this.nextParts.filter((it) => it !== part).slice(-threadsMax);
+    const isKnown = this.minBytes <= this.maxBytes;
+    if (part?.isPending || (isKnown && (offset < this.minBytes || offset > this.maxBytes)))
+      return 'positioned';
+    // The kernel writes whole pages of a mapping, up to the end of the file, unless sshfs splits them.
+    const endsPage =
+      end % pageBytes === 0 || end >= this.cachedBytes || end - offset === sftpWriteBytesMax;
+    const beginsPage = offset % pageBytes === 0 && offset < this.cachedBytes;
+    const mayBeMapped = flags & openFlags.read && beginsPage && endsPage;
+    return mayBeMapped || (part && offset < this.maxBytes) ? 'ambiguous' : undefined;
+  }
 
   include(sizeBytes: number): void {
     this.minBytes = Math.min(this.minBytes, sizeBytes);
     this.maxBytes = Math.max(this.maxBytes, sizeBytes);
-    this.cachedBytes = Math.min(this.cachedBytes, sizeBytes);
+    this.uncache(sizeBytes);
   }
 
   includeAll(): void {
@@ -53,6 +72,10 @@ class SizeRange {
 
   cache(endBytes: number): void {
     this.cachedBytes = Math.max(this.cachedBytes, endBytes);
+  }
+
+  uncache(fromBytes: number): void {
+    this.cachedBytes = Math.min(this.cachedBytes, fromBytes);
   }
 
   raise(sizeBytes: number): void {
@@ -125,7 +148,10 @@ export class WriteKinds {
     return (type, body) => {
       const file = type === types.handle ? this.#files.get(firstString(body)[0]) : undefined;
       if (file === undefined) return;
-      if (flags & openFlags.truncate) range.include(0);
+      if (flags & openFlags.truncate) {
+        range.include(0);
+        range.truncatedBy = file;
+      }
       const all = this.#files.at(file.path);
       // O_TRUNC does not wait for concurrent writes. A redirected or created file may be a second inode.
       const isContested =
@@ -136,24 +162,29 @@ export class WriteKinds {
     };
   }
 
-  #write(packet: Buffer, { flags }: OpenFile, range: SizeRange): Observer {
+  #write(packet: Buffer, file: OpenFile, range: SizeRange): Observer {
+    const { flags, path } = file;
     const { offset, data } = writeOf(partsOf(packet)[2]);
-    if (flags & openFlags.append) {
-      const isKnown = range.minBytes <= range.maxBytes;
-      const mayBeMapped =
-        flags & openFlags.read && offset % pageBytes === 0 && offset < range.cachedBytes;
-      const isOutside = isKnown && (offset < range.minBytes || offset > range.maxBytes);
-      if (isOutside || range.nextOffsets.includes(offset)) {
-        this.#kinds.set(packet, 'positioned');
-        range.nextOffsets = range.nextOffsets.filter((it) => it !== offset).slice(-threadsMax);
-        if (data.length === sftpWriteBytesMax) range.nextOffsets.push(offset + data.length);
-      } else if (mayBeMapped) this.#kinds.set(packet, 'ambiguous');
-    }
-    range.raise(offset + data.length);
-    range.cache(offset + data.length);
+    const end = offset + data.length;
+    // Two writers can have different inodes for one path, for example after its directory was replaced.
+    if (range.isOrdered && this.#files.at(path).filter(isWritable).length > 1) range.distrust();
+    const kind = flags & openFlags.append ? range.kindOf(offset, end, flags) : undefined;
+    const isAppend = (flags & openFlags.append) !== 0 && kind === undefined;
+    if (kind) this.#kinds.set(packet, kind);
+    const next = { offset: end, isPending: true };
+    if (kind === 'positioned' && data.length === sftpWriteBytesMax) range.nextParts.push(next);
+    if (isAppend) range.uncache(offset);
+    range.raise(end);
+    const { truncatedBy } = range;
+    if (truncatedBy && (truncatedBy === file || !this.#files.isOpen(truncatedBy)))
+      range.truncatedBy = undefined;
+    if (!isAppend || range.truncatedBy === undefined) range.cache(end);
     return (type, body) => {
+      next.isPending = false;
+      if (isSuccess(type, body)) return;
       // The kernel then also discounts the other parts into which sshfs has split its request.
-      if (!isSuccess(type, body)) range.distrust();
+      range.distrust();
+      if (isAppend) range.uncache(offset);
     };
   }
 
