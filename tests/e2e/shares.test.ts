@@ -64,6 +64,12 @@ describe('shared directories', () => {
     });
   });
 
+  test('sharing a directory again warns of the name that it loses', async () => {
+    const music = await privateDirectory('music');
+    await first.expect('share', music, '--as', 'music');
+    assert.match((await first.muster(['share', music])).stderr, /no longer has --as music/);
+  });
+
   test('a service stays on the node whose directory it has written to', async () => {
     const deploy = (text: string) => {
       const script = `echo ${text} $MUSTER_NODE >>/p/log; exec sleep 1000`;

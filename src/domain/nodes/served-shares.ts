@@ -4,8 +4,8 @@ import {
   type MountRequest,
   overlaps,
   type Serving,
-  shareNameOf,
   type Shares,
+  shareNameOf,
   writableShareOf,
 } from './shares.ts';
 
@@ -42,6 +42,6 @@ export function exportRefusal(shares: Shares, mount: MountRequest, account: stri
   const name = shareNameOf(mount.source) ?? mount.source;
   if (serving === undefined || path === undefined) return `the share ${name} is not served`;
   if (mount.writable && !(serving.no_locks && writableShareOf(shares, path) !== undefined))
-    return `other nodes may not write to the share ${name}: if no program needs file locks in it, share it again with --write --no-locks`;
+    return `other nodes may not write to the share ${name}: if no program needs file locks in it, share it again with the same flags and --write --no-locks`;
   return userRefusal(shares, path, account);
 }

@@ -31,9 +31,6 @@ export interface ProjectPaths {
   readonly paths: Readonly<Record<string, 'read' | 'write'>>;
 }
 
-/** The shares that are not restricted to a project. */
-export type CommonShares = Omit<Shares, 'project_paths'>;
-
 /** An entry of a spec's `mounts`. */
 export interface MountRequest {
   readonly source: string;
@@ -60,12 +57,6 @@ export function hostPathOf({ named_directories: named = {} }: Shares, source: st
   const name = shareNameOf(source);
   if (name === undefined) return source;
   return Object.hasOwn(named, name) ? `${named[name]}${source.slice(name.length)}` : undefined;
-}
-
-/** Returns the names of the shares that could contain a source: the source and each of its parents. */
-export function enclosingShareNames(source: string): readonly string[] {
-  const parts = source.split('/');
-  return parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/');
 }
 
 /** Returns the innermost shared directory around the path. */
@@ -141,9 +132,20 @@ export function missingShare(shares: Shares, { source, writable, project }: Moun
   const isShared = path !== undefined && shares.directories?.some((one) => isInside(path, one));
   if (isShared && (!writable || writableShareOf(shares, path) !== undefined)) return undefined;
   const name = shareNameOf(source);
-  const directory =
-    name === undefined ? source : `${hostPathOf(shares, name) ?? 'DIR'} --as ${name}`;
-  return `muster shares create ${directory}${writable ? ' --write' : ''}`;
+  const directory = name === undefined ? source : hostPathOf(shares, name);
+  const flags = directory === undefined ? [`--as ${name}`] : namingFlagsOf(shares, directory);
+  const command = ['muster shares create', directory ?? 'DIR', ...flags].join(' ');
+  return writable ? `${command} --write` : command;
+}
+
+/** The flags that name, serve and restrict a share. Sharing it again without one removes that setting. */
+export function namingFlagsOf(shares: Shares, directory: string): readonly string[] {
+  const { named_directories: named = {}, served_directories: served = {} } = shares;
+  const serving = served[directory];
+  return [
+    ...Object.keys(named).flatMap((name) => (named[name] === directory ? `--as ${name}` : [])),
+    ...(serving ? ['--serve', ...(serving.users ?? []).map((user) => `--user ${user}`)] : []),
+  ];
 }
 
 /** Where the sandbox of an SFTP server has the served path, and the server's /proc/self/fd. */

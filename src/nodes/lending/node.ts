@@ -9,7 +9,7 @@ import type { SystemMetrics } from '../../domain/nodes/inventory.ts';
 import { changedRules, type LendingChange } from '../../domain/nodes/lending-change.ts';
 import type { LendingRules, LendingState } from '../../domain/nodes/lending-rules.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
-import { type CommonShares, type Shares, unconfirmedPaths } from '../../domain/nodes/shares.ts';
+import { type Shares, unconfirmedPaths } from '../../domain/nodes/shares.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -19,7 +19,7 @@ import type {
   Presence,
   SharedDirectories,
 } from '../inventory/ports.ts';
-import { assertApproved, corrections } from './model/approval.ts';
+import { assertApproved, type CommonShares, corrections } from './model/approval.ts';
 import { LendingGate } from './model/lending-gate.ts';
 
 /** Interval at which the rules are re-evaluated while any of them depends on time or sensors. */

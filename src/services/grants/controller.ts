@@ -5,7 +5,7 @@ import type { Use } from '../../access/model/conditions.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { type GrantKind, type Resource } from '../../accounts/model/grants.ts';
-import { enclosingShareNames, type MountRequest } from '../../domain/nodes/shares.ts';
+import type { MountRequest } from '../../domain/nodes/shares.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
@@ -214,4 +214,10 @@ export async function stopRevokedWork(
   }
   const [others] = await Promise.all([stopBatchWork(workloads, reasonFor), ...saves]);
   return [...stopped, ...others];
+}
+
+/** Returns the names of the shares that could contain a source: the source and each of its parents. */
+function enclosingShareNames(source: string): readonly string[] {
+  const parts = source.split('/');
+  return parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/');
 }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import { remoteMountsFeature } from '../../domain/nodes/served-shares.ts';
-import type { Serving } from '../../domain/nodes/shares.ts';
+import { missingShare, type Serving } from '../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { registration, TestCluster } from '../../scheduler/testing/cluster.ts';
@@ -46,6 +46,15 @@ function clusterWith(serving?: Serving) {
       ?.summary ?? '';
   return { cluster, place, refusal };
 }
+
+test('the command that makes a served share writable keeps it served and restricted', () => {
+  const shares = { ...server({ users: ['user:anna'] }).lending.rules, writable_directories: [] };
+  for (const source of ['lab/a', '/srv/lab'])
+    assert.equal(
+      missingShare(shares, { source, writable: true }),
+      'muster shares create /srv/lab --as lab --serve --user user:anna --write',
+    );
+});
 
 test('tasks fill the serving node first, and write elsewhere only with --no-locks', () => {
   assert.deepEqual(clusterWith().place(reader), ['nas', 'nas', 'rig']);

@@ -12,6 +12,7 @@ import {
   projectNamePattern,
 } from '../../../domain/nodes/lending-rules.ts';
 import {
+  namingFlagsOf,
   projectPathsOf,
   type Serving,
   type Shares,
@@ -265,7 +266,14 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     ...(hasSingleWriter && { writers: 'single' }),
     ...(flags.locks === false && { writers: 'concurrent' }),
   };
-  await showShares(cli, (await changeLocally(cli, change, changedShares(before, change))).rules);
+  const { rules } = await changeLocally(cli, change, changedShares(before, change));
+  await showShares(cli, rules);
+  const kept = namingFlagsOf(rules, path);
+  const dropped = namingFlagsOf(before, path).filter((flag) => !kept.includes(flag));
+  if (dropped.length > 0)
+    await cli.note(
+      `warning: ${path} no longer has ${dropped.join(' ')}; repeat the command with those flags to keep them`,
+    );
   for (const note of serving ? servingNotes(name ?? '', isWritable, serving) : [])
     await cli.note(note);
   if (lacksLocks) await cli.note(hasSingleWriter ? singleWriterNote : unlockedNote);

@@ -11,7 +11,6 @@ import {
   type LendingRules,
 } from '../../../domain/nodes/lending-rules.ts';
 import {
-  type CommonShares,
   type ProjectPaths,
   projectPathsOf,
   type Serving,
@@ -46,6 +45,9 @@ export interface ProjectChange {
   /** Added to the earlier paths, which the services outside this deployment and rollbacks still need. */
   readonly paths?: ProjectPaths['paths'];
 }
+
+/** The shares that are not restricted to a project. */
+export type CommonShares = Omit<Shares, 'project_paths'>;
 
 type ProjectRules = Pick<LendingRules, 'confirmed_projects' | 'project_paths'>;
 
