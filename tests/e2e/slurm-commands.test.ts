@@ -63,6 +63,8 @@ describe('Slurm’s commands', () => {
   test('a share without a name keeps the job on the machine that has those files', async () => {
     assert.equal(await shell('srun printenv SLURMD_NODENAME'), 'desk\n');
     assert.match(await shell('sbatch -w controller --wrap true'), /^sbatch: error/);
+    const id = (await shell('srun printenv MUSTER_TASK')).trim();
+    assert.equal((await controller.task(id)).spec?.on_disconnect, 'wait');
   });
 
   test('a write outside the shares fails instead of being lost', async () => {

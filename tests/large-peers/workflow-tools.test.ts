@@ -62,6 +62,7 @@ describe('workflow tools', () => {
       ...{ HOME: home, USER: 'lab', CONDA_PREFIX: conda, LOGIN_ADDRESS: address, PYTHONPATH: '.' },
       PATH: `${bin}:${conda}/bin:/usr/bin:/bin`,
       MUSTER_SERVER: address,
+      MUSTER_SLURM_NODE_TIMEOUT: '45',
       MUSTER_API_KEY: (
         await login.expect('keys', 'create', '--name', 'lab', '--role', 'operator', '--quiet')
       ).trim(),

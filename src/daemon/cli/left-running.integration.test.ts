@@ -12,6 +12,6 @@ test('stopping a node reports the tasks left running, and warns about exclusive 
   assert.match(message(3, 2), /^3 tasks keep running.*; 2 exclusive tasks are .* within 30 s/);
   assert.match(
     message(1, 1),
-    /; 1 exclusive task is stopped and rescheduled unless .* within 30 s$/,
+    /; 1 exclusive task is stopped and rescheduled unless .* within 30 s \(Slurm jobs: .*\)$/,
   );
 });

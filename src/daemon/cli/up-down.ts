@@ -352,13 +352,15 @@ export function leftRunning({
   const subject = left === 1 ? '1 task keeps' : `${left} tasks keep`;
   const summary = `${subject} running; reattach with: ${commandName()} up`;
   const unless = `unless the node is back within ${defaultTiming.leaseMs / 1000} s`;
-  const clause = (count: number, kind: string, outcome: string) =>
+  const clause = (count: number, kind: string, outcome: string, exception = '') =>
     count === 0
       ? []
-      : [`${count} ${kind} ${count === 1 ? 'task is' : 'tasks are'} ${outcome} ${unless}`];
+      : [
+          `${count} ${kind} ${count === 1 ? 'task is' : 'tasks are'} ${outcome} ${unless}${exception}`,
+        ];
   return [
     summary,
-    ...clause(exclusive, 'exclusive', 'stopped and rescheduled'),
+    ...clause(exclusive, 'exclusive', 'stopped and rescheduled', ' (Slurm jobs: 5 min by default)'),
     ...clause(replicated, 'replicated', 'paused'),
   ];
 }

@@ -27,10 +27,11 @@ export const jobOptions = `job-name/J= chdir/D= input/i= output/o= error/e= open
   gres= gpus/G= gpus-per-node= gpus-per-task= exclusive partition/p= constraint/C= nodelist/w= exclude/x=
   account/A= comment= wckey= quiet/Q`;
 
-export const jobVariablesHelp = `Environment variables, each a list of paths separated by colons:
+export const jobVariablesHelp = `Environment variables (separate paths by colons):
 
-  MUSTER_SLURM_PATHS   Shared directories that the job reads, but that its script does not name
-  MUSTER_SLURM_IGNORE  Paths that the job does not need, and that must not cause a rejection
+  MUSTER_SLURM_PATHS         Shared directories that the job reads, but that its script does not name
+  MUSTER_SLURM_IGNORE        Paths that the job does not need, and that must not cause a rejection
+  MUSTER_SLURM_NODE_TIMEOUT  Seconds after which a job on an unreachable node is requeued; default 300
 `;
 
 interface Job {
@@ -49,7 +50,7 @@ export async function submit(cli: Cli, program: string, options: Options, job: J
   const allocation = usage(() => {
     if (!/^(append|truncate)$/.test(openMode ?? 'append'))
       throw invalid('Invalid --open-mode specification');
-    return allocationOf(options, Date.now());
+    return allocationOf(options, Date.now(), cli.env['MUSTER_SLURM_NODE_TIMEOUT'] || undefined);
   });
   const directory = resolve(options['chdir'] ?? '.');
   const exported = exportedVariables(options['export'] ?? 'ALL', cli.env);

@@ -83,7 +83,10 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
       .map((path) => quoteWord(path))
       .join(' '),
   };
-  const spec = { ...placed, env: { ...placed.env, ...definedVariables(variables) } };
+  const spec = {
+    ...withoutNeedlessLease(placed, mounts),
+    env: { ...placed.env, ...definedVariables(variables) },
+  };
   const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = array
     ? await deps
         .arrayOperations()
@@ -103,6 +106,13 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
     );
   const invisible = [...required.invisible, ...missing, ...omitted];
   return { id: job.id, work_id: work.id, invisible_paths: invisible, warnings };
+}
+
+/** A job with a directory of one node cannot start elsewhere, so no outage has to stop it. */
+function withoutNeedlessLease(spec: TaskSpec, mounts: readonly HostMount[]): TaskSpec {
+  if (!mounts.some(({ source }) => source.startsWith('/'))) return spec;
+  const { replace_after_ms: _extension, ...unleased } = spec;
+  return { ...unleased, on_disconnect: 'wait' };
 }
 
 function elementsOf(text: string) {

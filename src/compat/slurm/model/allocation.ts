@@ -1,5 +1,7 @@
 /** Translates the options that `sbatch` and `srun` have in common into the fields of a task spec. */
+
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { defaultTiming } from '../../../domain/tasks/timing.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import { defaultPartition } from './job-state.ts';
 import type { Options } from './options.ts';
@@ -32,7 +34,18 @@ export function definedVariables(
 const severalNodes = () =>
   invalid('a job can use only one node', 'for a multi-node job, use: muster run --nodes N');
 
-export function allocationOf(options: Options, nowMs: number): Omit<TaskSpec, 'command'> {
+/** @param nodeTimeout Seconds that a job survives without a controller; by default, Slurm's SlurmdTimeout. */
+export function allocationOf(
+  options: Options,
+  nowMs: number,
+  nodeTimeout = '300',
+): Omit<TaskSpec, 'command'> {
+  const extensionMs = Number(nodeTimeout) * 1000 - defaultTiming.leaseMs;
+  if (!/^\d{1,6}$/.test(nodeTimeout) || extensionMs < 0)
+    throw invalid(
+      `Invalid MUSTER_SLURM_NODE_TIMEOUT: ${nodeTimeout}`,
+      `use a number of seconds from ${defaultTiming.leaseMs / 1000} to 999999`,
+    );
   const { nodes = '1', time = '0', begin, signal, tmp, partition = defaultPartition } = options;
   const [ntasks, perNode, perTask, perGpu] = [
     'ntasks',
@@ -63,6 +76,7 @@ export function allocationOf(options: Options, nowMs: number): Omit<TaskSpec, 'c
     grace_ms: graceMs,
     // Two attempts must not write to the same files.
     on_disconnect: 'exclusive',
+    ...(extensionMs > 0 && { replace_after_ms: extensionMs }),
     env: definedVariables({
       ...memory.variables,
       SLURM_JOB_PARTITION: partition,

@@ -53,6 +53,13 @@ test('resources are the totals of all tasks', () => {
   assert.deepEqual(requirements, { node: '-n1 -n2 model:a100', tags: ['lab'] });
 });
 
+test('a job outlives an outage for as long as under Slurm, unless its submitter sets a time', () => {
+  const extensionMs = (seconds?: string) => allocationOf({}, 0, seconds).replace_after_ms;
+  assert.deepEqual([undefined, '45', '30'].map(extensionMs), [270_000, 15_000, undefined]);
+  for (const seconds of ['29', '5m', '1e3'])
+    assert.throws(() => extensionMs(seconds), /MUSTER_SLURM_NODE_TIMEOUT/);
+});
+
 test('requests that would get another meaning than in Slurm are rejected', () => {
   const requests: readonly Options[] = [
     ...[{ nodes: '2' }, { nodelist: 'a,b' }, { ntasks: '4', 'ntasks-per-node': '2' }, { mem: '0' }],
