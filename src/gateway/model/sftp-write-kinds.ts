@@ -40,9 +40,9 @@ class SizeRange {
   maxBytes = Number.NEGATIVE_INFINITY;
   /** The end of the data that the page cache can hold, and that a mapping can therefore have changed. */
   cachedBytes = 0;
-  /** A handle with O_TRUNC that has not written yet. Until open(2) returns, the kernel may drop appends. */
+  /** A handle with O_TRUNC that has not written. Until open(2) returns, the kernel may drop appends. */
   truncatedBy: OpenFile | undefined;
-  /** Where positioned writes continue if sshfs has split them, and whether the previous part is unanswered. */
+  /** Where split positioned writes continue, and whether the previous part is unanswered. */
   nextParts: { readonly offset: number; readonly isPending: boolean }[] = [];
 
   /** Classifies a write through a handle with O_APPEND. Undefined means an append. */
