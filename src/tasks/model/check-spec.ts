@@ -497,7 +497,10 @@ function checkTimes(spec: TaskSpec): Violation | undefined {
   }
   if (spec.replace_after_ms === undefined) return undefined;
   if (spec.on_disconnect === 'wait')
-    return violation('replace_after_ms', 'this field contradicts on_disconnect "wait"');
+    return violation(
+      'replace_after_ms',
+      'this field requires on_disconnect "reschedule" or "exclusive", not "wait"',
+    );
   if (spec.on_disconnect === 'exclusive' && leaseExtensionMs(spec) === 0)
     return violation('replace_after_ms', 'only a task without volumes can extend its lease');
   return undefined;
