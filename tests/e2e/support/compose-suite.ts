@@ -130,6 +130,8 @@ async function observeRows(
     const command = shell([
       ...Object.entries(inside).map(([name, [script]]) => `(${script}) >'/out/${name}' 2>&1`),
       `mkdir /out/${key}; echo ${key} >/out/${key}/index.html`,
+      // A probe can have the name of its service.
+      `touch /out/${key}.done`,
       key === 'storage' ? 'exec httpd -f -p 8000 -h /out/storage' : 'exec sleep 3600',
     ]);
     const volumes = [...(keys.volumes ?? []), './out:/out'];
@@ -153,7 +155,7 @@ async function observeRows(
   await apply(subject, cwd, 'up', ...(subject.kind === 'compose' ? [] : flags));
   for (const [key, { inside }] of Object.entries(rows))
     if (Object.keys(inside).length > 0)
-      await until(`the probes of ${key} have run`, () => existsSync(join(cwd, 'out', key)));
+      await until(`the probes of ${key} have run`, () => existsSync(`${cwd}/out/${key}.done`));
   const seen: Observation[] = [];
   for (const { inside, outside = {} } of Object.values(rows)) {
     for (const [name, [, docker]] of Object.entries(inside))
