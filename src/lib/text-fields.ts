@@ -48,15 +48,3 @@ export function percentOf(part: number, whole: number): number {
 export function fieldsOf(line: string): string[] {
   return line.trim().split(/\s+/);
 }
-
-/** Parses `name: value` or `NAME=value` lines into a map. The first occurrence of a name wins. */
-export function pairsOf(text: string, separator: ':' | '='): ReadonlyMap<string, string> {
-  const pairs = new Map<string, string>();
-  for (const line of text.split('\n')) {
-    const at = line.indexOf(separator);
-    if (at <= 0) continue;
-    const name = line.slice(0, at).trim();
-    if (!pairs.has(name)) pairs.set(name, line.slice(at + 1).trim());
-  }
-  return pairs;
-}

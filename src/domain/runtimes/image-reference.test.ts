@@ -1,7 +1,7 @@
 /** Tests for parsing image names and authentication challenges. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseChallenge, parseImageName, registryName } from './image-reference.ts';
+import { parseImageName, registryName } from './image-reference.ts';
 
 const digest = `sha256:${'a'.repeat(64)}`;
 
@@ -39,14 +39,4 @@ test('only Docker Hub’s own hosts map to its credentials', () => {
   assert.equal(nameIn('python'), 'docker.io');
   assert.equal(nameIn('index.docker.io/a/b'), 'docker.io');
   assert.equal(nameIn('not-docker.io/a/b'), 'not-docker.io');
-});
-
-test('a Bearer challenge yields the token URL and its parameters', () => {
-  const header = 'Bearer realm="https://auth.x/token",service="x",scope="repository:a:pull,push"';
-  assert.deepEqual(parseChallenge(header), {
-    realm: 'https://auth.x/token',
-    service: 'x',
-    scope: 'repository:a:pull,push',
-  });
-  assert.equal(parseChallenge('Basic realm="x"'), undefined);
 });

@@ -1,5 +1,4 @@
 /** What a node without a container engine can offer to images, for placement. */
-import type { ContainerOptions } from './container-options.ts';
 
 /** `container` is a working OCI runtime. The other two settings need one more program each. */
 export const ociFeatures = ['container', 'init', 'tty'] as const;
@@ -11,7 +10,3 @@ export const ociRequirements: Readonly<Record<OciFeature, string>> = {
   init: 'tini (apt install tini)',
   tty: 'script (apt install bsdutils)',
 };
-
-export function ociFeaturesOf({ init, tty }: ContainerOptions): OciFeature[] {
-  return ['container', ...(init ? (['init'] as const) : []), ...(tty ? (['tty'] as const) : [])];
-}

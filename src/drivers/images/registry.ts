@@ -1,13 +1,10 @@
 /** An HTTP client for OCI and Docker image registries. */
 import { createHash } from 'node:crypto';
-import {
-  type ImageReference,
-  isLoopbackRegistry,
-  parseChallenge,
-} from '../../domain/runtimes/image-reference.ts';
+import { type ImageReference, isLoopbackRegistry } from '../../domain/runtimes/image-reference.ts';
 import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { parseChallenge } from './model/challenge.ts';
 import { busyRegistry, noSuchImage, unreachableRegistry } from './model/registry-errors.ts';
 
 /** A request is aborted if the registry sends nothing for this long. */

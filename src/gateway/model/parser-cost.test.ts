@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { assertLinear, assertNoCostlier } from '../../../tests/support/cpu-cost.ts';
-import { parseChallenge } from '../../domain/runtimes/image-reference.ts';
+import { parseChallenge } from '../../drivers/images/model/challenge.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 import { BodyReader } from './body-reader.ts';
 import { ClientHelloReader } from './client-hello.ts';

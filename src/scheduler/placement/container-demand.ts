@@ -1,12 +1,9 @@
 /** Decides whether a node can apply a task's container settings, and may run it if it is privileged. */
 
 import { type ApiRole, hasRole } from '../../domain/roles.ts';
+import type { ContainerOptions } from '../../domain/runtimes/container-options.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
-import {
-  type OciFeature,
-  ociFeaturesOf,
-  ociRequirements,
-} from '../../domain/runtimes/oci-features.ts';
+import { type OciFeature, ociRequirements } from '../../domain/runtimes/oci-features.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { consentCommand, privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
@@ -53,6 +50,10 @@ export function containerRefusal(node: Candidate, demand: Demanded): string | nu
   if (missing === 'container')
     return `container settings (${demand.container.settings.join(', ') || 'privileges'}) need Docker, Podman or ${ociRequirements[missing]}: remove them, or run sudo muster setup on the node`;
   return `container settings need Docker, Podman or ${ociRequirements[missing]}: run muster doctor on the node`;
+}
+
+function ociFeaturesOf({ init, tty }: ContainerOptions): OciFeature[] {
+  return ['container', ...(init ? (['init'] as const) : []), ...(tty ? (['tty'] as const) : [])];
 }
 
 /** Returns why the task may not run on the node with its privileges, or null if it may. */

@@ -4,14 +4,7 @@
  */
 
 import type { MachineProfile } from '../../../domain/nodes/inventory.ts';
-import {
-  amountOf,
-  bytesOf,
-  fieldsOf,
-  nameOf,
-  numberOf,
-  pairsOf,
-} from '../../../lib/text-fields.ts';
+import { amountOf, bytesOf, fieldsOf, nameOf, numberOf } from '../../../lib/text-fields.ts';
 
 /** Parses `/etc/os-release` (see os-release(5)). */
 export function parseOsRelease(text: string): MachineProfile['os'] {
@@ -395,4 +388,16 @@ export function parseCpuTimes(stat: string): CpuTimes | undefined {
   const total = ticks.reduce<number>((sum, value) => sum + (value ?? 0), 0);
   const [, , , idle = 0, ioWait = 0] = ticks;
   return { busy: total - idle - ioWait, total };
+}
+
+/** Parses `name: value` or `NAME=value` lines into a map. The first occurrence of a name wins. */
+function pairsOf(text: string, separator: ':' | '='): ReadonlyMap<string, string> {
+  const pairs = new Map<string, string>();
+  for (const line of text.split('\n')) {
+    const at = line.indexOf(separator);
+    if (at <= 0) continue;
+    const name = line.slice(0, at).trim();
+    if (!pairs.has(name)) pairs.set(name, line.slice(at + 1).trim());
+  }
+  return pairs;
 }
