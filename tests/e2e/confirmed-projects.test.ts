@@ -1,9 +1,10 @@
 /** End-to-end tests of the privileges and paths that a machine's owner confirms for one project. */
 import assert from 'node:assert/strict';
-import { mkdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { HostMount, TaskSpec } from '../../src/domain/tasks/spec.ts';
+import { findProgram } from '../../src/lib/system/programs.ts';
 import { makeImage } from '../support/images.ts';
 import { until } from '../support/until.ts';
 import { serveImage } from './support/image-registry.ts';
@@ -147,6 +148,44 @@ describe('confirmed projects', () => {
     assert.match(await run(owner, 'deploy', '--yes'), /host path.*--allow-privileged/);
     assert.equal(await run(owner, 'projects', 'remove', 'album', '--yes'), 'done');
     assert.doesNotMatch(await owner.expect('lend', 'show'), /album/);
+  });
+
+  test('two services write to one path through bindfs only after the owner has accepted that', async (t) => {
+    if (!findProgram('bindfs')) return t.skip('needs bindfs');
+    const { cwd, run } = await projectWith('media', []);
+    await owner.machine.expect('sh', '-ec', 'cd "$0"; mkdir disk nfs; bindfs disk nfs', cwd);
+    const app = { image, command: 'sleep 600', stop_signal: 'SIGKILL', volumes: ['./nfs:/data'] };
+    async function deployWith(services: object) {
+      await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services }));
+      return await run(owner, 'deploy', '--yes');
+    }
+    const oneOff = () => run(owner, 'projects', 'run', 'app', '--', 'true');
+    assert.equal(await deployWith({ app }), 'done');
+    assert.match(await oneOff(), /locks are unreliable.*stop it first/s);
+    assert.match(await run(owner, 'services', 'scale', 'media-app', '2'), /locks are unreliable/);
+    await owner.expect('services', 'scale', 'media-app', '1');
+    await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services: { app, job: app } }));
+    assert.match(await run(owner, 'deploy', '--yes', '-f', '.', 'job'), /media-job and media-app/);
+
+    const withInit = (file: string) => ({
+      init: { ...app, command: ['touch', `/data/${file}`] },
+      app: { ...app, depends_on: { init: { condition: 'service_completed_successfully' } } },
+    });
+    const refusal = await deployWith(withInit('first'));
+    const [command = ''] =
+      /lend confirm media \w+ --write \S+ --no-locks/.exec(refusal) ?? assert.fail(refusal);
+    assert.deepEqual(await readdir(join(cwd, 'disk')), []);
+    await owner.expect('exec', 'media-app', '--', 'true');
+
+    assert.match(await owner.expect(...command.split(' ')), /media writes \S+ \(no locks\)/);
+    await until(
+      'the choice is known',
+      async () => (await deployWith(withInit('first'))) === 'done',
+    );
+    assert.equal(await deployWith(withInit('second')), 'done');
+    assert.deepEqual((await readdir(join(cwd, 'disk'))).toSorted(), ['first', 'second']);
+    assert.equal(await oneOff(), 'done');
+    assert.equal(await run(owner, 'projects', 'remove', 'media', '--yes'), 'done');
   });
 
   test('an export of a project with host paths is unchanged, and an edit keeps those paths', async () => {

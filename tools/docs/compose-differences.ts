@@ -29,6 +29,13 @@ export const composeDifferences: readonly Difference[] = [
   },
   {
     description:
+      'Under runc, two containers may write to one path on NFS or FUSE only after the node’s owner has run `muster lend confirm --no-locks`.',
+    reason:
+      'Each container has its own page cache and POSIX locks there, so SQLite would lose rows.',
+    only: 'runc',
+  },
+  {
+    description:
       'A container is also re-created when it moves to another node, and by a `restart` command if its service has several replicas or `start-first`.',
     reason:
       'Its files are on one node, and the old container still uses them during a rolling restart.',

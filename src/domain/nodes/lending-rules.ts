@@ -31,10 +31,10 @@ const HostPath = Type.String({
   maxLength: taskLimits.pathLengthMax,
   pattern: '^/[^\\u0000]*$',
 });
-const directoryList = (description: string) =>
-  Type.Unsafe<readonly string[]>(
-    Type.Array(HostPath, { maxItems: clusterLimits.sharedDirectoriesMax, description }),
-  );
+const directoryList = (
+  description: string,
+  maxItems: number = clusterLimits.sharedDirectoriesMax,
+) => Type.Unsafe<readonly string[]>(Type.Array(HostPath, { maxItems, description }));
 
 export const projectNamePattern = '^[a-z0-9][a-z0-9_-]{0,127}$';
 export const projectDigestPattern = '^[0-9a-f]{32}$';
@@ -153,7 +153,12 @@ export const ruleFields = {
   ),
   project_paths: Type.Record(
     Type.String({ pattern: projectNamePattern }),
-    Type.Object({ digest: Type.String({ pattern: projectDigestPattern }), paths: PathAccess }),
+    Type.Object({
+      digest: Type.String({ pattern: projectDigestPattern }),
+      paths: PathAccess,
+      bindfs_paths: Type.Optional(directoryList('the writable paths on NFS or FUSE', 256)),
+      no_locks_paths: Type.Optional(directoryList('the paths that allow several writers', 256)),
+    }),
     {
       additionalProperties: false,
       maxProperties: 256,

@@ -29,6 +29,10 @@ export interface ProjectPaths {
   readonly digest: string;
   /** Maps the real path of a file or directory to the access that the project has. */
   readonly paths: Readonly<Record<string, 'read' | 'write'>>;
+  /** The writable paths that needed bindfs at their confirmation. Earlier versions did not record this. */
+  readonly bindfs_paths?: readonly string[];
+  /** The paths to which several containers may write, although locks are unreliable there. */
+  readonly no_locks_paths?: readonly string[];
 }
 
 /** An entry of a spec's `mounts`. */
@@ -86,6 +90,16 @@ export function writersOf(shares: Shares, path: string): Writers | undefined {
     .concat(shares.no_locks_directories ?? [])
     .some((directory) => isInside(path, directory));
   return isUnlocked ? 'concurrent' : undefined;
+}
+
+/** Like `writersOf`, for a confirmed path. The owner's choice applies to every project that uses it. */
+export function projectWritersOf(shares: Shares, project: string, path: string): Writers {
+  // No deployment has checked an earlier confirmation, and an upgrade must not stop its services.
+  if (projectPathsOf(shares, project)?.bindfs_paths === undefined) return 'concurrent';
+  const unlocked = Object.values(shares.project_paths ?? {}).flatMap(
+    (it) => it.no_locks_paths ?? [],
+  );
+  return unlocked.some((it) => overlaps(it, path)) ? 'concurrent' : 'single';
 }
 
 export function projectPathsOf({ project_paths: all = {} }: Shares, project: string) {

@@ -58,7 +58,7 @@ export class BindfsMounts {
   }
 
   /** Without the owner's choice, a service may still write alone, so that an upgrade does not stop it. */
-  #assertMayWrite({ path, options: { writers, share } }: HostSource): void {
+  #assertMayWrite({ path, options: { writers, share, project } }: HostSource): void {
     if (writers === 'concurrent') return;
     const advice = `on the node, repeat "muster shares create ${share} --write" with its other flags, so that writers run in turn, or add --no-locks`;
     if (writers === undefined && !this.#isService)
@@ -69,6 +69,10 @@ export class BindfsMounts {
     const other = this.#claims.writersOf([path]).find((it) => it !== this.#attempt);
     if (other === undefined) return;
     const message = `attempt ${other} writes to ${path}, where file locks are unreliable`;
+    const details = 'stop it first, or allow several writers with muster lend confirm --no-locks';
+    // A one-off container would wait for a service that never ends.
+    const code = this.#isService ? 'UNAVAILABLE' : 'UNSATISFIABLE';
+    if (project) throw new MusterError(code, message, { details });
     throw new MusterError('UNAVAILABLE', message, writers ? {} : { details: advice });
   }
 }

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { writersOf } from '../../domain/nodes/shares.ts';
+import { projectWritersOf, writersOf } from '../../domain/nodes/shares.ts';
 import { throwImageNotFound } from '../../drivers/images/model/image-errors.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { AttemptKey, DriverEvents, ImageSource } from '../../drivers/ports.ts';
@@ -83,8 +83,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
           isEngine,
         );
         mounts[target] = path;
-        // As under Docker, the services of a project write to its confirmed paths together.
-        const writers = project ? 'concurrent' : writersOf(rules, path);
+        const writers = project ? projectWritersOf(rules, project, path) : writersOf(rules, path);
         mountOptions[target] = { ...options, ...share, ...(writers && { writers }) };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());

@@ -18,7 +18,6 @@ import {
   type Shares,
   shareNamePattern,
   shareUserPattern,
-  unconfirmedPaths,
 } from '../../../domain/nodes/shares.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -113,7 +112,12 @@ function numberOf(value: number | string): number | null {
 export async function confirmProject(
   cli: Cli,
   [project = '', digest = '']: Arguments,
-  flags: { readonly read?: Arguments; readonly write?: Arguments; readonly privileged?: boolean },
+  flags: {
+    readonly read?: Arguments;
+    readonly write?: Arguments;
+    readonly privileged?: boolean;
+    readonly locks?: boolean;
+  },
 ): Promise<void> {
   if (
     !new RegExp(projectNamePattern).test(project) ||
@@ -126,22 +130,28 @@ export async function confirmProject(
   const entries = (['read', 'write'] as const).flatMap((access) =>
     (flags[access] ?? []).map((path) => [resolve(path), access] as const),
   );
-  const { privileged = entries.length === 0 } = flags;
-  const change = { project, digest, privileged, paths: Object.fromEntries(entries) };
+  const { privileged = entries.length === 0, locks = true } = flags;
+  if (!locks && !flags.write?.length)
+    throw invalid('--no-locks requires --write', 'copy the command that muster deploy prints');
+  const paths = Object.fromEntries(entries);
+  const change = { project, digest, privileged, paths, noLocks: !locks };
   await cli.showOne(lendingView, await changeProject(cli, change));
+  if (!locks) await cli.note(unlockedProjectNote);
 }
 
 export async function withdrawProject(cli: Cli, [project = '']: Arguments): Promise<void> {
   await cli.showOne(lendingView, await changeProject(cli, { project, digest: null }));
 }
 
-export async function changeProject(cli: Cli, change: ProjectChange): Promise<LendingView> {
+export async function changeProject(cli: Cli, requested: ProjectChange): Promise<LendingView> {
   const { withApproval, needsBindfs } = await cli.daemonCode.commands();
+  const bindfsPaths: string[] = [];
+  for (const [path, access] of Object.entries(requested.paths ?? {}))
+    if (access === 'write' && (await needsBindfs(path))) bindfsPaths.push(path);
+  const change = { ...requested, bindfsPaths };
   return await withApproval(cli.home, change, async () => {
     const client = await ownNodeClient(cli);
     const { rules } = await client.request('GET /node/lending');
-    for (const [path, access] of unconfirmedPaths(rules, change.project, change.paths ?? {}))
-      if (access === 'write' && (await needsBindfs(path))) await cli.note(projectNote(path));
     const known = confirmedDigest(rules, change.project) ?? projectPathsOf(rules, change.project);
     if (change.digest === null && known === undefined) {
       throw new MusterError('NOT_FOUND', `the project ${change.project} is not confirmed`, {
@@ -283,9 +293,8 @@ const singleWriterNote =
   'file locks are unreliable between workloads on this file system, so only one at a time may mount a directory for writing; give each its own subdirectory, or add --no-locks';
 const unlockedNote =
   'workloads write to this file system through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed';
-
-const projectNote = (path: string) =>
-  `file locks are unreliable between services in ${path}: keep a database that several of them open, such as SQLite, in a volume`;
+const unlockedProjectNote =
+  'on NFS and FUSE, file locks are unreliable between services: keep a database that several of them open, such as SQLite, in a volume';
 
 export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const change = { unshare: resolve(directory) };
@@ -383,8 +392,11 @@ const ruleColumns = columnsOf<Rules>({
   project_paths: {
     value: ({ project_paths: projects = {} }) =>
       Object.entries(projects)
-        .flatMap(([name, { paths }]) =>
-          Object.entries(paths).map(([path, access]) => `${name} ${access}s ${path}`),
+        .flatMap(([name, { paths, no_locks_paths: unlocked }]) =>
+          Object.entries(paths).map(
+            ([path, access]) =>
+              `${name} ${access}s ${path}${unlocked?.includes(path) ? ' (no locks)' : ''}`,
+          ),
         )
         .join(', ') || 'none',
   },

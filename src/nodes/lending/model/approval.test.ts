@@ -43,6 +43,18 @@ test('an approved pause no longer applies after its end', () => {
   assertApproved(unrestrictedLending, full({ is_on: false, off_until: 2000 }), 2000);
 });
 
+test('--no-locks needs root’s approval, and later versions keep it only for its paths', () => {
+  const change = { project: 'shop', digest: 'a', paths: { '/srv/a': 'write' } } as const;
+  const unlocked = changedProjects({}, { ...change, noLocks: true });
+  const { project_paths: projects } = changedProjects(unlocked, {
+    ...change,
+    paths: { '/srv/b': 'write' },
+  });
+  assert.deepEqual(projects?.['shop']?.no_locks_paths, ['/srv/a']);
+  const approved = full(changedProjects({}, change));
+  assert.throws(() => assertApproved(full(unlocked), approved, 0), { details: /project_paths/ });
+});
+
 test('paths give a project no privileges, and only root can extend them', () => {
   const change = { project: 'shop', digest: 'a', paths: { '/srv/a': 'read' } } as const;
   const approved = { ...unrestrictedLending, ...changedProjects({}, change) };

@@ -44,6 +44,10 @@ export interface ProjectChange {
   readonly privileged?: boolean;
   /** Added to the earlier paths, which the services outside this deployment and rollbacks still need. */
   readonly paths?: ProjectPaths['paths'];
+  /** Those of `paths` that are written through bindfs. */
+  readonly bindfsPaths?: readonly string[];
+  /** Lets several containers write to `paths` where locks are unreliable, in later versions too. */
+  readonly noLocks?: boolean;
 }
 
 /** The shares that are not restricted to a project. */
@@ -53,17 +57,24 @@ type ProjectRules = Pick<LendingRules, 'confirmed_projects' | 'project_paths'>;
 
 export function changedProjects(
   before: ProjectRules,
-  { project, digest, privileged, paths: wanted = {} }: ProjectChange,
+  { project, digest, privileged, paths: wanted = {}, bindfsPaths = [], noLocks }: ProjectChange,
 ): ProjectRules {
   const { [project]: _digest, ...digests } = before.confirmed_projects ?? {};
   const { [project]: _paths, ...others } = before.project_paths ?? {};
   if (digest === null) return { confirmed_projects: digests, project_paths: others };
   const added = Object.fromEntries(unconfirmedPaths(before, project, wanted));
-  const paths = { ...projectPathsOf(before, project)?.paths, ...added };
+  const earlier = projectPathsOf(before, project);
+  const paths = { ...earlier?.paths, ...added };
+  const unchecked = earlier?.bindfs_paths?.filter((path) => wanted[path] !== 'write') ?? [];
+  const unlocked = Object.keys(wanted).filter((path) => noLocks && wanted[path] === 'write');
+  const locking = {
+    bindfs_paths: [...unchecked, ...bindfsPaths],
+    no_locks_paths: [...new Set([...(earlier?.no_locks_paths ?? []), ...unlocked])],
+  };
   return {
     ...(privileged && { confirmed_projects: { ...digests, [project]: digest } }),
     ...(Object.keys(paths).length > 0 && {
-      project_paths: { ...others, [project]: { digest, paths } },
+      project_paths: { ...others, [project]: { digest, paths, ...locking } },
     }),
   };
 }
@@ -151,8 +162,11 @@ const comparisons: readonly Comparison[] = [
     name: 'project_paths',
     isWithin: ({ project_paths: projects = {} }, approved) =>
       Object.entries(projects).every(
-        ([name, { digest, paths }]) =>
+        ([name, { digest, paths, no_locks_paths: unlocked = [] }]) =>
           projectPathsOf(approved, name)?.digest === digest &&
+          unlocked.every((path) =>
+            projectPathsOf(approved, name)?.no_locks_paths?.includes(path),
+          ) &&
           unconfirmedPaths(approved, name, paths).length === 0,
       ),
     command: 'lend confirm PROJECT DIGEST --write PATH',

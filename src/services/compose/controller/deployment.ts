@@ -5,10 +5,10 @@ import { Readable } from 'node:stream';
 import { diffFields, hiddenValue, withoutValues } from '../../../domain/changes/field-diff.ts';
 import { stalePlan } from '../../../domain/changes/plan.ts';
 import { droppedVolumes, volumeLoss } from '../../../domain/changes/spec-changes.ts';
-import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import { type ApiRole, userOfActor } from '../../../domain/roles.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { withoutTime } from '../../../domain/tasks/file-tree.ts';
+import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
@@ -38,6 +38,7 @@ import {
   withNewVersion,
 } from '../../model/service.ts';
 import { storageChangeError } from '../../model/storage-changes.ts';
+import { movedMount } from '../../volumes/model/replication.ts';
 import { checkSecretChange } from '../admission.ts';
 import type { projects as endpoints, ProjectPlanView } from '../api.ts';
 import {
@@ -50,9 +51,11 @@ import { bindVolumeChanges } from '../model/bind-volumes.ts';
 import {
   grantFor,
   missingConfirmation,
+  missingNoLocks,
   type ProjectVersion,
   withConfirmation,
 } from '../model/confirmation.ts';
+import { nodePathOf } from '../model/host-paths.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Value } from '../model/loader/value.ts';
 import { type Permission, type Placement, placeProject } from '../model/placement.ts';
@@ -69,17 +72,15 @@ import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gatew
 import { anonymousVolumeName } from '../model/translate/names.ts';
 import { labelledDomainsOf } from '../model/translate/traefik.ts';
 import { translateProject } from '../model/translate/translate.ts';
-import { movedMount } from '../../volumes/model/replication.ts';
-import { nodePathOf } from '../model/host-paths.ts';
 import { checkProjectDirectory, checkSecretProject, volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import {
   mergedSource,
   openSource,
+  type StoredSource,
   sealSource,
   serviceSettingsOf,
   sourceOf,
-  type StoredSource,
   withStoredValues,
 } from './source.ts';
 
@@ -473,8 +474,28 @@ export class Deployment {
       const wasPrivileged =
         privilegedOn.includes(node.id) && !node.removed && !node.allowsPrivileged;
       const privileged = grant.privileged || wasPrivileged;
-      return missingConfirmation(node, this.#version, { ...grant, privileged }) ?? [];
+      return (
+        missingConfirmation(node, this.#version, { ...grant, privileged }) ??
+        this.#missingNoLocks(node) ??
+        []
+      );
     });
+  }
+
+  #missingNoLocks(node: Placed['node']): Permission | undefined {
+    const deployed = this.#placement.services
+      .filter((one) => one.node === node)
+      .map(({ draft: { name, replicas, isStartFirst }, spec }) => {
+        const count = replicas === 'each' ? 1 : replicas;
+        return { name, spec, containers: isStartFirst ? 2 * count : count };
+      });
+    const replaced = [...this.#scope.drafts.values(), ...this.#obsolete()].map(({ name }) => name);
+    const others = this.#deps.services.all
+      .filter(
+        ({ name, spec }) => spec.confirmation?.nodes.includes(node.id) && !replaced.includes(name),
+      )
+      .map(({ name, spec, replicas }) => ({ name, spec, containers: replicas }));
+    return missingNoLocks(node, this.#version, deployed, others);
   }
 
   /** A service keeps its digest unless its image name changes, or a pull is requested. */

@@ -6,15 +6,20 @@
  * of them is refused, and ../admission.ts protects the project from changes by other routes.
  */
 import {
+  overlaps,
   type ProjectPaths,
   projectPathsOf,
+  projectWritersOf,
   unconfirmedPaths,
 } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import type { Candidate } from '../../../scheduler/placement/candidate.ts';
+import { levelsOf } from '../../../scheduler/placement/demand.ts';
+import { chooseLevel } from '../../../scheduler/placement/node-policy.ts';
 
 export interface ProjectVersion {
   readonly project: string;
@@ -56,15 +61,73 @@ function isConfirmed(node: Candidate, { project, digest }: ProjectVersion, grant
 /** Returns the one permission that the node's owner has yet to give to this version, if any. */
 export function missingConfirmation(node: Candidate, version: ProjectVersion, grant: Grant) {
   if (isConfirmed(node, version, grant)) return undefined;
-  const flags = Object.entries(grant.paths).flatMap(([path, access]) => [`--${access}`, path]);
-  if (hasPaths(grant) && grant.privileged) flags.push('--privileged');
   const uses = [grant.privileged && 'run privileged', hasPaths(grant) && 'mount its paths'];
   return {
     reason: `this version of the project needs the consent of the node’s owner to ${uses.filter(Boolean).join(' and ')}`,
     node: node.name,
-    command: `sudo muster lend confirm ${shellWords([version.project, version.digest, ...flags])}`,
+    command: commandFor(version, grant),
     grant,
   };
+}
+
+function commandFor({ project, digest }: ProjectVersion, grant: Grant): string {
+  const flags = Object.entries(grant.paths).flatMap(([path, access]) => [`--${access}`, path]);
+  if (hasPaths(grant) && grant.privileged) flags.push('--privileged');
+  return `sudo muster lend confirm ${shellWords([project, digest, ...flags])}`;
+}
+
+export interface NodeService {
+  readonly name: string;
+  readonly spec: TaskSpec;
+  /** How many of its containers can run on the node at the same time. */
+  readonly containers: number;
+}
+
+/**
+ * Returns the permission that a confirmed version needs if two containers would write to one path through
+ * bindfs, where SQLite would lose rows. The node would refuse the second one, but only at its launch. An init
+ * service counts too, because it runs again beside the services that depend on it.
+ * @param others The services on the node that the deployment leaves as they are, of any project.
+ */
+export function missingNoLocks(
+  node: Candidate,
+  version: ProjectVersion,
+  deployed: readonly NodeService[],
+  others: readonly NodeService[],
+) {
+  const { shares = {} } = node;
+  const exclusive = (projectPathsOf(shares, version.project)?.bindfs_paths ?? []).filter(
+    (path) => projectWritersOf(shares, version.project, path) === 'single',
+  );
+  const conflicts = deployed.flatMap((writer) =>
+    writtenPathsOf(node, writer)
+      .filter((path) => exclusive.includes(path))
+      .flatMap((path) => {
+        const other = [...deployed, ...others].find((it) =>
+          it === writer
+            ? writer.containers > 1
+            : writtenPathsOf(node, it).some((written) => overlaps(written, path)),
+        );
+        return other ? { path, writer, other } : [];
+      }),
+  );
+  if (conflicts[0] === undefined) return undefined;
+  const { path, writer, other } = conflicts[0];
+  const writers =
+    other === writer ? `the replicas of ${writer.name}` : `${writer.name} and ${other.name}`;
+  const paths = Object.fromEntries(conflicts.map((it) => [it.path, 'write'] as const));
+  return {
+    reason: `${writers} write to ${path}, where file locks are unreliable; move any database that they share, such as SQLite, to a volume`,
+    node: node.name,
+    command: `${commandFor(version, { privileged: false, paths })} --no-locks`,
+  };
+}
+
+/** An engine's containers have the host's ids, and need no bindfs. */
+function writtenPathsOf(node: Candidate, { spec, containers }: NodeService): readonly string[] {
+  const { isEngine } = runtimeFor(chooseLevel(node.isolationLevels, levelsOf(spec)));
+  if (isEngine || containers === 0) return [];
+  return hostMountsOf(spec).flatMap(({ source, writable }) => (writable ? source : []));
 }
 
 /**
