@@ -1,25 +1,16 @@
 /** Tests that the scheduler gives each path of a single-writer share to one task at a time. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
-import { TestCluster } from '../testing/cluster.ts';
+import { lendingWith, TestCluster } from '../testing/cluster.ts';
 
 function sharing(path: string, hasSingleWriter: boolean) {
   const rules = {
-    ...unrestrictedLending,
     directories: ['/mnt', path],
     writable_directories: ['/mnt', path],
     single_writer_directories: hasSingleWriter ? [path] : [],
     named_directories: { nfs: path },
   };
-  const state = {
-    is_open: true,
-    reasons: [],
-    next_change_at: null,
-    cpus: 2,
-    memory_bytes: 2 ** 33,
-  };
-  return { features: ['mounts', 'files', 'nodes'], lending: { ...state, rules } };
+  return { features: ['mounts', 'files', 'nodes'], lending: lendingWith(rules) };
 }
 
 const mounting = (source: string, writable = true) => ({

@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import type { Gpu } from '../../domain/nodes/inventory.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import type { Shares } from '../../domain/nodes/shares.ts';
 import { type IsolationLevel, levelNumber } from '../../domain/runtimes/isolation.ts';
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import {
@@ -328,4 +330,11 @@ export function endedAttempts({
     ...attempts,
     ...[...inserts, ...updates].flatMap((task) => completingAttempt(task) ?? []),
   ];
+}
+
+/** The lending state of a node that is open, and has these shared directories. */
+export function lendingWith(shares: Shares) {
+  const limits = { cpus: 2, memory_bytes: 2 ** 33 };
+  const rules = { ...unrestrictedLending, ...shares };
+  return { is_open: true, reasons: [], next_change_at: null, ...limits, rules };
 }

@@ -1,12 +1,11 @@
 /** Tests of where tasks with served shares are placed, and of which tunnels the controller authorises. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import { remoteMountsFeature } from '../../domain/nodes/served-shares.ts';
 import { missingShare, type Serving } from '../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
-import { registration, TestCluster } from '../../scheduler/testing/cluster.ts';
+import { lendingWith, registration, TestCluster } from '../../scheduler/testing/cluster.ts';
 import { sharesModule } from './controller-module.ts';
 
 const features = ['mounts', 'files'];
@@ -17,20 +16,12 @@ const onRig = { requirements: { node: 'name-rig' } };
 
 function server(serving: Serving = {}) {
   const rules = {
-    ...unrestrictedLending,
     directories: ['/srv', '/srv/lab'],
     writable_directories: ['/srv/lab'],
     named_directories: { lab: '/srv/lab' },
     served_directories: { '/srv/lab': serving },
   };
-  const lending = {
-    is_open: true,
-    reasons: [],
-    next_change_at: null,
-    cpus: 2,
-    memory_bytes: 2 ** 33,
-    rules,
-  };
+  const lending = lendingWith(rules);
   return { features, gatewayPort: 443, lending };
 }
 

@@ -1,30 +1,18 @@
 /** Tests that a restarted controller keeps writers apart before their nodes have registered. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { unrestrictedLending } from '../../../domain/nodes/lending-rules.ts';
 import type { Write } from '../../../platform/store/ports.ts';
 import type { NodeInput } from '../../../scheduler/node-input.ts';
-import { TestCluster } from '../../../scheduler/testing/cluster.ts';
+import { lendingWith, TestCluster } from '../../../scheduler/testing/cluster.ts';
 import { rememberedSharesModule } from './remembered-shares.ts';
 
 const rules = {
-  ...unrestrictedLending,
   directories: ['/mnt/nfs'],
   writable_directories: ['/mnt/nfs'],
   single_writer_directories: ['/mnt/nfs'],
   named_directories: { nfs: '/mnt/nfs' },
 };
-const sharing = {
-  features: ['mounts', 'files'],
-  lending: {
-    is_open: true,
-    reasons: [],
-    next_change_at: null,
-    cpus: 2,
-    memory_bytes: 2 ** 33,
-    rules,
-  },
-};
+const sharing = { features: ['mounts', 'files'], lending: lendingWith(rules) };
 const writing = (source: string) => ({ mounts: [{ source, target: '/data', writable: true }] });
 
 test('a writer of a host path excludes the writers of its share after a restart', async () => {
