@@ -69,6 +69,14 @@ test('losses do not count as retries', () => {
   assert.deepEqual([failed.retries, failed.losses], [1, 0]);
 });
 
+test('a task with the restart policy "no" starts again only if its node has rejected it', () => {
+  const spec = { restart: 'no' } as const;
+  for (const end of ['lost', 'returned', 'preempted'] as const)
+    assert.match(after(end, spec), /^failed/, end);
+  assert.equal(after('rejected', spec), 'pending 1000');
+  assert.match(after('rejected', spec, { startedAt: 1 }), /^failed/);
+});
+
 test('too many losses fail the task with a reason', () => {
   const record = { ...newRecord('t'), losses: taskLimits.lostAttemptsMax };
   const next = afterAttempt(record, 'rejected', 'no driver', defaultTiming);

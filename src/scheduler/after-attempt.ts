@@ -39,6 +39,10 @@ export function afterAttempt(
   if (end === 'completed' && spec.lifetime !== 'service') return { ...unchanged, state: end };
   if (end === 'cancelled') return { ...unchanged, state: end, reason: cancelReason ?? reason };
   if (cancelReason !== null) return { ...unchanged, state: 'cancelled', reason: cancelReason };
+  if (spec.lifetime !== 'service' && spec.restart === 'no' && mayHaveBeenInterrupted(record, end)) {
+    const givenUp = `not restarted after an interruption: ${reason}`;
+    return { ...unchanged, state: 'failed', reason: givenUp, losses: record.attempt };
+  }
   // `returned` means that the machine's owner stopped lending it to the cluster. Neither that nor
   // preemption is a failure of the task, so requeue it without backoff.
   if (end === 'returned' || end === 'preempted') return { ...unchanged, state: 'queued' };
@@ -69,6 +73,12 @@ export function afterAttempt(
     return { ...unchanged, state: end };
   const delayMs = taskBackOffMs(spec.retry_delay_ms ?? retryDelayMs, retries, timing);
   return { ...unchanged, state: 'pending', retries: retries + 1, delayMs };
+}
+
+/** A lost attempt may have started without a report, whereas a rejection is itself a report. */
+function mayHaveBeenInterrupted({ startedAt }: TaskRecord, end: AttemptEnd): boolean {
+  if (end === 'rejected') return startedAt !== null;
+  return end === 'lost' || end === 'returned' || end === 'preempted';
 }
 
 /** Applies the restart policy of a service whose process has exited. */

@@ -252,6 +252,18 @@ describe('Slurm’s commands', () => {
       );
   });
 
+  test('a step may request all GPUs of its job, but not some of them', async () => {
+    // srun learns of the job's GPUs only from this variable.
+    const run = (options: string) =>
+      shell(
+        `sbatch -QW -n2 -o steps --wrap 'SLURM_GPUS_ON_NODE=2 srun ${options} echo ran'; cat steps`,
+      );
+    for (const option of ['--gres=gpu:a100:2', '--gpus-per-node=2', '--gpus-per-task=2'])
+      assert.equal(await run(`-n1 ${option}`), 'ran\n', option);
+    for (const options of ['--gres=gpu:a100:1', '--gpus-per-node=1', '-n2 --gpus-per-task=2'])
+      assert.match(await run(options), /^srun: error.*the job is stopped\n$/, options);
+  });
+
   test('an interrupted job runs again, unless it has --no-requeue', async () => {
     const wrap = `--wrap 'touch $SLURM_JOB_NAME; [ "$SLURM_RESTART_COUNT" ] || sleep 600'`;
     await shell(`sbatch -J again ${wrap}; sbatch -J once --no-requeue ${wrap}`);
@@ -267,6 +279,24 @@ describe('Slurm’s commands', () => {
       await shell('sacct -nPXD -o jobname,state,restarts,nodelist --name again,once'),
       'again|NODE_FAIL|0|desk\nagain|COMPLETED|1|desk\nonce|NODE_FAIL|0|desk\n',
     );
+  });
+
+  test('a job with --no-requeue fails while its node is still down, which settles its dependents', async () => {
+    const env = { MUSTER_HOME: controller.home, PATH: `${home}/bin:/usr/bin:/bin`, USER: 'ann' };
+    const sacct = 'sacct -anPXD -o state,nodelist --name down,cleanup 2>&1';
+    const query = async () =>
+      (await controller.machine.execute('sh', ['-c', sacct], { env })).stdout;
+    const submit = `cd ${outside}/lab; export MUSTER_SLURM_NODE_TIMEOUT=30
+      id=$(sbatch --parsable -J down --no-requeue -w desk --wrap 'sleep 600')
+      sbatch -Q -J cleanup -d afterok:$id --wrap true`;
+    assert.equal(await shell(submit), '');
+    await until('the job runs', async () => (await query()).startsWith('RUNNING'));
+    await bed.cutPower(desk);
+    await until('the job has failed', async () =>
+      (await query()).startsWith('NODE_FAIL|desk\nCANCELLED'),
+    );
+    await bed.powerOn(desk);
+    await desk.up(start);
   });
 
   test('muster run points a batch script to sbatch', async () => {

@@ -348,7 +348,7 @@ export const TaskSpec = Type.Object(
       }),
       restart: Type.Enum(['always', 'on-failure', 'no'], {
         description:
-          'services only: when a replica that exits is restarted; `max_retries` limits `on-failure`; default: `always`',
+          'when a replica that exits is restarted (default: `always`); `max_retries` limits `on-failure`; a task accepts only `no`, which fails it if an attempt is lost or preempted',
       }),
       ports: Type.Record(
         Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: taskLimits.portNameLengthMax }),
@@ -683,7 +683,7 @@ export const TaskSpec = Type.Object(
         minimum: 0,
         maximum: taskLimits.retriesMax,
         description:
-          'maximum number of retries (default: 0); lost attempts are always replaced and do not count',
+          'maximum number of retries (default: 0); lost attempts are replaced and do not count',
       }),
       retry_on: Type.Array(Type.Enum(['failed', 'timeout']), {
         maxItems: 2,

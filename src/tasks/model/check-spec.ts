@@ -246,9 +246,18 @@ function checkHealth({ health, image, build, ports = {} }: TaskSpec): Violation 
   return violation('health', 'a health check uses the first port of the task; add one to ports');
 }
 
-function checkRestart({ restart, lifetime }: TaskSpec): Violation | undefined {
+function checkRestart({
+  restart,
+  lifetime,
+  nodes,
+  max_retries: retriesMax,
+}: TaskSpec): Violation | undefined {
   if (restart === undefined || lifetime === 'service') return undefined;
-  return violation('restart', 'only a service has a restart policy; use max_retries for a task');
+  if (restart === 'no' && !retriesMax && nodes === undefined) return undefined;
+  return violation(
+    'restart',
+    'a task can have only the restart policy "no", without max_retries or nodes',
+  );
 }
 
 function checkBuild(spec: TaskSpec): Violation | undefined {

@@ -1,7 +1,6 @@
 # Starts a Slurm job in its sandbox: sets the variables, opens the output files and executes the script.
 eval "$MUSTER_SLURM_REDIRECT"
-if [ "$MUSTER_ATTEMPT_NUMBER" -gt 1 ]; then
-  [ "$MUSTER_SLURM_REQUEUE" = 1 ] || { echo 'the node of the job failed, and the job may not be requeued' >&2; exit 1; }
+if [ "$MUSTER_ATTEMPT_NUMBER" -gt 1 ] && [ "$MUSTER_SLURM_REQUEUE" = 1 ]; then
   export SLURM_RESTART_COUNT=$((MUSTER_ATTEMPT_NUMBER - 1))
 fi
 if [ -n "$SLURM_ARRAY_TASK_COUNT" ]; then

@@ -90,9 +90,7 @@ async function runsOf(
 ): Promise<readonly JobView[]> {
   const task = await settled(deps, unsettled);
   const row = rowOf(deps, job, task);
-  // job.sh ends the second attempt of such a job before the script starts.
-  const runsOnce = task.spec.env?.[detailVariables.requeue] === '0';
-  if (row.restarts === 0 || !(duplicates || runsOnce)) return [row];
+  if (row.restarts === 0 || !duplicates) return [row];
   const earlier = (await deps.context.store.attempts(task.id))
     .filter(({ attempt }) => attempt <= row.restarts)
     .map(({ attempt, nodeId, assignedAt, startedAt, endedAt, outcome }) => ({
@@ -108,8 +106,7 @@ async function runsOf(
       }),
       ...({ state: 'NODE_FAIL', reason: 'NodeDown' } as const),
     }));
-  if (!runsOnce) return [...earlier, row];
-  return [row.state === 'NODE_FAIL' ? (earlier[0] ?? row) : { ...row, restarts: 0 }];
+  return [...earlier, row];
 }
 
 /** A task leaves the queue before its result is stored. An empty commit waits for that write. */
@@ -198,7 +195,7 @@ function rowOf({ tasks, queue, context }: SlurmDeps, job: JobRecord, task: TaskR
     gpus: resources.gpus ?? 0,
     memory_bytes: resources.memory_bytes ?? null,
     timeout_ms: timeoutMs,
-    restarts: Math.max(0, task.attempt - (isPending ? 0 : 1)),
+    restarts: task.spec.restart === 'no' ? 0 : Math.max(0, task.attempt - (isPending ? 0 : 1)),
     cpu_ms: usage?.cpu_ms ?? null,
     memory_peak_bytes: usage?.memory_peak_bytes ?? null,
     created_at: isoTime(job.createdAt),

@@ -16,6 +16,7 @@ import { quoteWord } from '../../../tasks/arrays/model/placeholders.ts';
 import type { slurm } from '../api.ts';
 import { slurmLimits } from '../limits.ts';
 import { definedVariables } from '../model/allocation.ts';
+import { detailVariables } from '../model/job-state.ts';
 import {
   canMountAll,
   ignoreAdvice,
@@ -51,6 +52,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
   const connected = withNetwork(deps, caller, {
     ...requested,
     mounts: required.mounts,
+    ...(requested.env?.[detailVariables.requeue] === '0' && { restart: 'no' }),
     ...(required.isLocal && { requirements: pinned(requested, origin.id) }),
     ...(await dependenciesOf(deps, caller, input)),
   });

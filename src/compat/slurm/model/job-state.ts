@@ -49,7 +49,7 @@ export const detailVariables = {
 } as const;
 
 export function jobStateOf(
-  { state, spec, attempt, outcome, cancelReason, notBefore }: TaskRecord,
+  { state, spec, attempt, losses, outcome, cancelReason, notBefore }: TaskRecord,
   wallMs: number,
 ): readonly [JobState, reason: string] {
   switch (state) {
@@ -68,8 +68,8 @@ export function jobStateOf(
       return ['TIMEOUT', 'TimeLimit'];
     case 'failed':
       if (outcome?.usage?.oom_kills) return ['OUT_OF_MEMORY', 'OutOfMemory'];
-      if (outcome === null || (attempt > 1 && spec.env?.[detailVariables.requeue] === '0'))
-        return ['NODE_FAIL', 'NodeDown'];
+      // The last attempt of a job that may not be requeued has a result even if its node has rebooted.
+      if (outcome === null || losses >= attempt) return ['NODE_FAIL', 'NodeDown'];
       return ['FAILED', 'NonZeroExitCode'];
   }
 }
