@@ -447,7 +447,9 @@ export function stateOf(
   if (exits.length >= service.replicas) return { state: 'completed', reason: null, ready };
   const present = tasks.filter(({ generation }) => generation === service.generation);
   const failing = present.find(isFailing);
-  if (failing) return { state: 'failing', reason: failing.reason, ready };
+  // After a scale-down, a failing replica may be surplus, and about to be removed.
+  const isShort = present.filter(({ isReady }) => isReady).length < service.replicas;
+  if (failing && isShort) return { state: 'failing', reason: failing.reason, ready };
   if (isIsolating || (tasks.length > present.length && !service.isProven)) {
     return { state: 'updating', reason: 'the replicas are being replaced', ready };
   }
