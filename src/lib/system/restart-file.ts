@@ -7,18 +7,8 @@
  */
 import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { crashedPidVariable, type RestartedKind, restartDirectory } from './server-process.ts';
 import { serviceUids } from './service-users.ts';
-
-/** The GPU memory server is absent, because it starts on demand and has no persistent regions. */
-export const restartedKinds = ['gw', 'mem'] as const;
-export type RestartedKind = (typeof restartedKinds)[number];
-
-/** The environment variable with the pid of the crashed server that a new one replaces. */
-export const crashedPidVariable = 'MUSTER_CRASHED_PID';
-
-export function restartDirectory(home: string, kind: RestartedKind): string {
-  return join(home, 'run', kind);
-}
 
 /** A server's side of the file. No method rejects, because a server must also run on a full disk. */
 export class RestartFile<Saved> {

@@ -7,7 +7,6 @@ import { MusterError } from '../errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
 import { sendSignal } from './process-table.ts';
 import { startProgram } from './programs.ts';
-import { crashedPidVariable } from './restart-file.ts';
 
 /**
  * The kinds of server, keyed by the prefix of their socket names. Prefixes are short so that the
@@ -22,6 +21,17 @@ export const serverKinds = {
   gpu: { subprocess: '__memory', name: 'GPU memory server', oomScore: 200 },
 } as const;
 export type ServerKind = keyof typeof serverKinds;
+
+/** See `restart-file.ts`. The GPU memory server starts on demand and has no persistent regions. */
+export const restartedKinds = ['gw', 'mem'] as const;
+export type RestartedKind = (typeof restartedKinds)[number];
+
+/** The environment variable with the pid of the crashed server that a new one replaces. */
+export const crashedPidVariable = 'MUSTER_CRASHED_PID';
+
+export function restartDirectory(home: string, kind: RestartedKind): string {
+  return join(home, 'run', kind);
+}
 
 /** The operations on servers that need root if the servers run as their own users. */
 export interface ServerLauncher {

@@ -27,8 +27,7 @@ import { readProcessLimits } from '../linux/process-limits.ts';
 import { createSystemClock } from './clock.ts';
 import { watchMemoryLimit } from './current-process.ts';
 import { readProcessStat, sendSignal } from './process-table.ts';
-import { restartDirectory } from './restart-file.ts';
-import { controlSocketPath } from './server-process.ts';
+import { controlSocketPath, restartDirectory } from './server-process.ts';
 import { serviceUids } from './service-users.ts';
 import { testServers } from './testing/servers.ts';
 

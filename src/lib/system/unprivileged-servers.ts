@@ -18,11 +18,13 @@ import type { Clock } from '../ports/clock.ts';
 import { pause } from './clock.ts';
 import { listenUnixSocket } from './descriptor-passing.ts';
 import { listPids, processUid, sendSignal } from './process-table.ts';
-import { type RestartedKind, restartDirectory, restartedKinds } from './restart-file.ts';
 import {
   controlSocketPath,
   controlSocketPid,
   notStartedError,
+  type RestartedKind,
+  restartDirectory,
+  restartedKinds,
   type ServerKind,
   type ServerLauncher,
   serverKinds,
