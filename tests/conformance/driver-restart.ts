@@ -6,8 +6,10 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
+import { adoptedPollMs } from '../../src/drivers/process/attempt-watch.ts';
 import { until } from '../support/until.ts';
 import { DaemonProcess } from './driver-daemon-process.ts';
 import { journalLinesOf } from './driver-exec.ts';
@@ -319,6 +321,25 @@ export function adoptionTests(subject: DriverSubject): void {
       assert.equal(world.exitsOf(key), 0);
     },
   );
+
+  test(title('an exit after truncated stdin is not a result, also on a busy node'), async (t) => {
+    const { daemon, successor } = await makeDaemonAndSuccessor(t, subject);
+    const [other, ref] = [await successor.makeDirectory(), await successor.makeDirectory()];
+    daemon.send({ launch: launchOf(other, 'true', {}) });
+    daemon.send({ launch: launchOf(ref, 'cat', { ...launchAt('sandbox'), stdin: true }) });
+    await daemon.waitForEvent('started', ref.key.taskId);
+    await daemon.kill();
+    await until('the command has exited', () => hasStatus(ref.directory));
+    await successor.start();
+    // Make the driver's poll due, and adopt from the timer before it. The poll then finds the exit
+    // status before anything that the adoption has deferred can run.
+    await successor.driver.adopt(other.key, other.directory);
+    const adopting = delay(1).then(() => successor.driver.adopt(ref.key, ref.directory));
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * adoptedPollMs);
+    await adopting;
+    const exit = await successor.attempt(ref.key, ref.directory).exited;
+    assert.deepEqual([exit.exitCode, exit.interrupted], [null, true]);
+  });
 
   test(title('a daemon crash during launches neither duplicates nor loses attempts'), async (t) => {
     const { root, daemon, successor } = await makeDaemonAndSuccessor(t, subject);

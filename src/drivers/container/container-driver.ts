@@ -48,6 +48,7 @@ import { leaseEnd, writeLease } from '../process/runner.ts';
 import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
 import { signalBelowWrapper } from '../process/signal-attempt.ts';
+import { stdinDisconnected } from '../process/stdin-stream.ts';
 import type { VolumeDirectories } from '../process/volumes.ts';
 import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
@@ -84,7 +85,6 @@ const execPollsMax = 200;
 const firstLeaseMs = 30_000;
 /** In the name of a container that outlives its attempt, before a random suffix. */
 const keptInfix = '-kept-';
-const stdinDisconnected = 'standard input was disconnected by a restart';
 
 interface ContainerDriverOptions extends EngineHostDeps {
   /**

@@ -24,7 +24,7 @@ const pollMs = 1000;
 const frequentSamplingMs = 10_000;
 const pollsPerSlowSample = 5;
 /** Poll interval for adopted attempts, which have no pipe to report their exit. */
-const adoptedPollMs = 250;
+export const adoptedPollMs = 250;
 
 interface AttemptWatchDeps {
   readonly clock: Clock;

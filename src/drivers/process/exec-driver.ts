@@ -80,6 +80,7 @@ import { outputReason } from './settle-attempt.ts';
 import { groupSince, hasMovableInputs } from './shared-sandbox.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
 import type { AttemptSignal } from './signal-attempt.ts';
+import { stdinDisconnected } from './stdin-stream.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 /** How long an attempt waits for its linked services to become reachable. */
@@ -654,16 +655,22 @@ export class ExecDriver implements Driver {
         launched.resolve();
         if (!holdsStart) return events.started(key, attempt.startedAt, 0);
         const cancel = this.#clock.after(holdStartMs, () => attempt.reportStart?.());
-        attempt.reportStart = () => {
-          cancel();
-          attempt.reportStart = undefined;
-          const ageMs = this.#clock.now() - attempt.startedMs;
-          if (!this.#isStopped) events.started(key, attempt.startedAt, ageMs);
-        };
+        this.#holdStart(attempt, cancel);
       },
       ended: () => this.#track(this.#runnerReported(attempt, runner)),
       died: () => void this.#endOfSupervisor(attempt),
     });
+  }
+
+  /** Holds the `started` event back until `reportStart` is called, at the latest before `exited`. */
+  #holdStart(attempt: Attempt, onReport?: () => void): void {
+    attempt.reportStart = () => {
+      onReport?.();
+      attempt.reportStart = undefined;
+      const ageMs = this.#clock.now() - attempt.startedMs;
+      if (!this.#isStopped)
+        attempt.facts.events.started(attempt.facts.key, attempt.startedAt, ageMs);
+    };
   }
 
   async #runnerReported(attempt: Attempt, runner: Runner): Promise<void> {
@@ -684,6 +691,9 @@ export class ExecDriver implements Driver {
         return 'unknown';
       }
       const attempt = this.#adoptFound(key, directory, found);
+      // The attempt's state must be final here, because a poll may end it before `#takeOver` runs.
+      if (!found.hasAllStdin) attempt.interruptReason = stdinDisconnected;
+      this.#holdStart(attempt);
       this.#attempts.set(name, attempt);
       this.#parts.watch.wakeForAdopted();
       // Deliver events only after `adopt` has resolved.
@@ -753,11 +763,9 @@ export class ExecDriver implements Driver {
   }
 
   #takeOver(attempt: Attempt, { hasAllStdin }: FoundAttempt): void {
-    if (this.#isStopped) return;
-    const ageMs = this.#clock.now() - attempt.startedMs;
-    attempt.facts.events.started(attempt.facts.key, attempt.startedAt, ageMs);
+    if (this.#isStopped || attempt.hasEnded) return;
+    attempt.reportStart?.();
     if (hasAllStdin) return void this.#pollAdopted(attempt);
-    attempt.interruptReason = 'standard input was disconnected by a restart';
     const supervisor = supervisorPid(attempt, this.#parts.host.bootId);
     if (supervisor !== undefined) sendSignal(supervisor, 'SIGKILL');
     this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });

@@ -13,6 +13,7 @@ import { runProgram } from '../../lib/system/programs.ts';
  * interrupted the stream.
  */
 export const stdinCompleteFile = 'stdin.complete';
+export const stdinDisconnected = 'standard input was disconnected by a restart';
 /** The capacity of a FIFO. */
 const pipeBytes = 64 << 10;
 
