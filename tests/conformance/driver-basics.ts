@@ -15,10 +15,13 @@ import { MusterError } from '../../src/lib/errors.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
+  type DriverWorld,
   launchAt,
   makeWorld,
   needsLevel,
   sharedWorld,
+  uniqueSeconds,
+  untilNoneWith,
 } from './driver-world.ts';
 
 /**
@@ -238,6 +241,39 @@ export function stdinTests(subject: DriverSubject, level: IsolationLevel): void 
     await world.driver.signal(attempt.key, 'SIGKILL');
     assert.equal((await attempt.exited).signal, 'SIGKILL');
   });
+
+  test(title('a command never sees end of file because its driver stops'), async (t) => {
+    const world = await makeWorld(t, subject);
+    if (needsLevel(t, world, level)) await assertStopIsNotEndOfFile(world, atLevel);
+  });
+
+  if (!subject.isPortable)
+    test(title('a command never sees end of file because its supervisor dies'), async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      const attempt = await launchHalfFed(world, atLevel, uniqueSeconds());
+      process.kill(await subject.supervisorPid(attempt.directory), 'SIGKILL');
+      assert.equal((await attempt.exited).interrupted, true);
+      assert.equal(await attempt.stdout(), 'half');
+    });
+}
+
+/** Launches a command that prints its input, and `committed` at end of file. */
+async function launchHalfFed(world: DriverWorld, launch: Partial<Launch>, marker: string) {
+  const command = ['sh', '-c', 'cat; echo committed', marker];
+  const attempt = await world.launch(command, { ...launch, stdin: true });
+  (await world.driver.stdin(attempt.key)).write('half');
+  await until('the input is read', async () => (await attempt.stdout()) === 'half');
+  return attempt;
+}
+
+/** Stops the driver during a stream. The command must end without acting on the partial input. */
+export async function assertStopIsNotEndOfFile(world: DriverWorld, launch: Partial<Launch>) {
+  const marker = uniqueSeconds();
+  const attempt = await launchHalfFed(world, launch, marker);
+  await world.driver.stop();
+  await untilNoneWith(marker);
+  assert.equal(await attempt.stdout(), 'half');
 }
 
 /** Registers tests of the calls that a driver must reject and those that it must tolerate. */

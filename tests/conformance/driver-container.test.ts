@@ -28,6 +28,7 @@ import { engineSkipReason, startEngine, type TestEngine } from '../support/test-
 import { startRegistry } from '../support/test-registry.ts';
 import { timeoutMs, until } from '../support/until.ts';
 import { assertKeepsWorkdirFiles, defineContainerTests } from './container-settings.ts';
+import { assertStopIsNotEndOfFile } from './driver-basics.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
 import { assertPipesWork } from './piped-commands.ts';
@@ -535,6 +536,11 @@ describe('a container image', { skip: missing ?? false }, () => {
     await rename(join(directory, 'environment'), join(directory, 'work', 'go'));
     assert.equal((await adopted.exited).exitCode, 5);
     assert.equal(await adopted.stdout(), '1\n2\n');
+  });
+
+  test('never sees end of file because its driver stops', async (t) => {
+    const { world, at: base = {} } = (await start(t, defaultImage, makeWorld)) ?? {};
+    if (world) await assertStopIsNotEndOfFile(world, base);
   });
 
   test('survives an engine restart with live restore, unless a gap would corrupt its result', async (t) => {

@@ -83,6 +83,8 @@ const firstStartPollMs = 200;
 const execPollMs = 50;
 const execPollsMax = 200;
 const firstLeaseMs = 30_000;
+/** How long `stop` waits for an engine that does not respond. */
+const stopKillMsMax = 5000;
 /** In the name of a container that outlives its attempt, before a random suffix. */
 const keptInfix = '-kept-';
 
@@ -205,10 +207,23 @@ export class ContainerDriver implements Driver {
   }
 
   async stop(): Promise<void> {
+    await this.#killAwaitingStdin();
     this.#isStopped = true;
     this.#host.stop();
     for (const { launched } of this.#attempts.values()) launched.resolve();
     this.#attempts.clear();
+  }
+
+  /** Kills the containers that would take the exit of this process for the end of their input. */
+  async #killAwaitingStdin(): Promise<void> {
+    const fed = [...this.#attempts.values()].filter(
+      ({ stdin }) => stdin && !stdin.writableFinished,
+    );
+    for (const attempt of fed) attempt.interruptReason ??= stdinDisconnected;
+    const killed = new AbortController();
+    const kills = fed.map(({ key }) => this.signal(key, 'SIGKILL'));
+    void Promise.allSettled(kills).then(() => killed.abort());
+    await pause(this.#options.clock, stopKillMsMax, killed.signal);
   }
 
   async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {

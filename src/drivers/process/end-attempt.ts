@@ -55,13 +55,14 @@ export async function endAttempt(
   const logFailure = (message: string) => (error: unknown) => {
     log.error(message, { attempt: attempt.name, problem: String(error) });
   };
+  stdin?.stream.destroy();
   launched.resolve();
   const endedAt = Math.min(end.endedAt, attempt.wallNow(clock));
   let canKeepSandbox = false;
   try {
     const stdinUsage = stdin?.usage() ?? {};
-    await stdin?.close();
-    await clear(deps, attempt, end);
+    // Close stdin last, because a surviving process would take that for the end of its input.
+    await clear(deps, attempt, end).finally(() => (end.report ? stdin?.close() : stdin?.abandon()));
     if (!end.hasSuccessor) await detachSandbox(deps, attempt);
     await unmountWork(attempt.facts.directory);
     const { pipes } = attempt.facts.record;

@@ -420,17 +420,30 @@ export class ExecDriver implements Driver {
     this.#parts.watch.stop();
     this.#parts.homes.stop();
     const closed = this.#parts.pool.close();
-    for (const attempt of this.#attempts.values()) {
-      const { runner, stdin, launched } = attempt.facts;
-      runner?.retire();
-      stdin?.abandon();
-      launched.resolve();
-    }
+    for (const attempt of this.#attempts.values()) this.#track(this.#detach(attempt));
     await closed;
     while (this.#ending.size > 0) await Promise.allSettled(this.#ending);
     await this.#parts.outputs?.stop();
     this.#attempts.clear();
     await this.#cleanGroups();
+  }
+
+  /**
+   * Leaves an attempt to the next daemon. One that still waits for input is killed first, or it would see
+   * end of file and act on partial input, for example by committing half of a database dump.
+   */
+  async #detach(attempt: Attempt): Promise<void> {
+    const { runner, stdin, launched } = attempt.facts;
+    stdin?.stream.destroy();
+    launched.resolve();
+    if (attempt.hasEnded) return runner?.retire();
+    if (!stdin?.isOpen) {
+      runner?.retire();
+      return stdin?.abandon();
+    }
+    await runner?.kill();
+    const end = { report: undefined, endedAt: attempt.wallNow(this.#clock) };
+    await endAttempt(this.#parts.ending, this.#runtimeOf(attempt), attempt, end);
   }
 
   /**

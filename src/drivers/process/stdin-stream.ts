@@ -53,10 +53,15 @@ export class StdinStream {
    */
   async #finish(isOpened: Promise<void>): Promise<void> {
     await isOpened;
-    if (this.#pipe.isClosed) return;
+    if (this.stream.destroyed) return;
     this.#markComplete();
     this.#unreadFd = this.#pipe.openReader();
     this.#pipe.close();
+  }
+
+  /** Whether the process has not yet been given end of file. */
+  get isOpen(): boolean {
+    return !this.#pipe.isClosed;
   }
 
   #markComplete(): void {
@@ -103,7 +108,7 @@ export class StdinStream {
    * Closes the stream after the attempt has ended, discarding unread input. Creates
    * `stdinCompleteFile`, so that a later daemon does not treat the attempt as interrupted.
    */
-  async close(): Promise<void> {
+  close(): void {
     this.abandon();
     this.#markComplete();
   }
