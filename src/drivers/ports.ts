@@ -424,7 +424,7 @@ export interface Driver {
   packImage?(name: string): Promise<Readable>;
   /**
    * Resolves once the launch has begun. Later failures are reported through `exited`, with a
-   * reason.
+   * reason. If it rejects, the command never runs.
    */
   launch(launch: Launch): Promise<void>;
   /** Initialises a GPU's driver in an attempt. Resolves with null, or with the reason for the failure. */

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, readFileSync } from 'node:fs';
-import { chmod, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -30,7 +30,14 @@ import { timeoutMs, until } from '../support/until.ts';
 import { assertKeepsWorkdirFiles, defineContainerTests } from './container-settings.ts';
 import { assertStopIsNotEndOfFile } from './driver-basics.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
-import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
+import {
+  DriverWorld,
+  endSharedWorlds,
+  makeWorld,
+  sharedWorld,
+  uniqueSeconds,
+  untilNoneWith,
+} from './driver-world.ts';
 import { assertPipesWork } from './piped-commands.ts';
 import { openScreen } from './screen.ts';
 
@@ -536,6 +543,17 @@ describe('a container image', { skip: missing ?? false }, () => {
     await rename(join(directory, 'environment'), join(directory, 'work', 'go'));
     assert.equal((await adopted.exited).exitCode, 5);
     assert.equal(await adopted.stdout(), '1\n2\n');
+  });
+
+  test('is killed if its record cannot be written', async (t) => {
+    const { world, at: base } = (await start(t)) ?? {};
+    if (!world) return;
+    const { key, directory } = await world.makeDirectory();
+    await mkdir(join(directory, 'container.json', 'in the way'), { recursive: true });
+    const seconds = uniqueSeconds();
+    const exit = await (await world.launchIn(key, directory, ['sleep', seconds], base)).exited;
+    assert.deepEqual([exit.interrupted, exit.exitCode], [true, null]);
+    await untilNoneWith(seconds);
   });
 
   test('never sees end of file because its driver stops', async (t) => {

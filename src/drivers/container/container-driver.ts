@@ -285,10 +285,15 @@ export class ContainerDriver implements Driver {
       stdin: client.stdin,
       launched: Promise.withResolvers<void>(),
     };
-    await writeRecord(attempt);
-    if (launch.leased) {
-      await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
-      this.#guardLease(engine, attempt);
+    try {
+      await writeRecord(attempt);
+      if (launch.leased) {
+        await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
+        this.#guardLease(engine, attempt);
+      }
+    } catch (error) {
+      // The container is already starting, so a rejection would leave it running without supervision.
+      attempt.interruptReason = `the node could not record it: ${toMusterError(error).message}`;
     }
     this.#attempts.set(basename(directory), attempt);
     void this.#watch(attempt, 0);
