@@ -69,12 +69,15 @@ test('losses do not count as retries', () => {
   assert.deepEqual([failed.retries, failed.losses], [1, 0]);
 });
 
-test('a task with the restart policy "no" starts again only if its node has rejected it', () => {
+test('a task with the restart policy "no" starts again only if it cannot have run', () => {
   const spec = { restart: 'no' } as const;
   for (const end of ['lost', 'returned', 'preempted'] as const)
     assert.match(after(end, spec), /^failed/, end);
   assert.equal(after('rejected', spec), 'pending 1000');
   assert.match(after('rejected', spec, { startedAt: 1 }), /^failed/);
+  const outcome = { exit_code: null, execution_ms: 0, never_launched: true };
+  for (const end of ['lost', 'returned', 'preempted'] as const)
+    assert.match(after(end, spec, { outcome, startedAt: 1 }), /^queued/, end);
 });
 
 test('too many losses fail the task with a reason', () => {

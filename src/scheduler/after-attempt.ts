@@ -76,7 +76,8 @@ export function afterAttempt(
 }
 
 /** A lost attempt may have started without a report, whereas a rejection is itself a report. */
-function mayHaveBeenInterrupted({ startedAt }: TaskRecord, end: AttemptEnd): boolean {
+function mayHaveBeenInterrupted({ startedAt, outcome }: TaskRecord, end: AttemptEnd): boolean {
+  if (outcome?.never_launched) return false;
   if (end === 'rejected') return startedAt !== null;
   return end === 'lost' || end === 'returned' || end === 'preempted';
 }

@@ -281,6 +281,18 @@ describe('Slurm’s commands', () => {
     );
   });
 
+  test('a job with --no-requeue still runs after its node could not mount its share', async () => {
+    const sshfs = '/usr/bin/sshfs';
+    await controller.machine.expect('mount', '--bind', '/bin/true', sshfs);
+    const job = "-J unmounted --no-requeue -w controller --wrap 'echo ran >>once'";
+    const submitted = shell(`cd ${outside}/lab; sbatch -QW ${job}; echo $?; cat once`);
+    await until('the launch has failed', () => controller.log().includes('cannot mount')).finally(
+      () => controller.machine.expect('umount', '--lazy', sshfs),
+    );
+    assert.equal(await submitted, '0\nran\n');
+    assert.equal(await shell('sacct -nPXD -o state --name unmounted'), 'COMPLETED\n');
+  });
+
   test('a job with --no-requeue fails while its node is still down, which settles its dependents', async () => {
     const env = { MUSTER_HOME: controller.home, PATH: `${home}/bin:/usr/bin:/bin`, USER: 'ann' };
     const sacct = 'sacct -anPXD -o state,nodelist --name down,cleanup 2>&1';

@@ -119,6 +119,8 @@ export const AttemptOutcome = Type.Object({
   output_metadata: Type.Optional(TreeMetadata),
   /** The command succeeded but its output files were not stored. Such a task is not retried. */
   lacks_outputs: Type.Optional(Type.Boolean()),
+  /** The node is certain that no command of the attempt has run. */
+  never_launched: Type.Optional(Type.Boolean()),
   undeclared_files: Type.Optional(UndeclaredFiles),
   usage: Type.Optional(Usage),
   receipt: Type.Optional(StoredReceipt),

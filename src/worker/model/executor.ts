@@ -265,6 +265,7 @@ export class Executor {
           execution_ms: 0,
           reason: input.reason,
           ...(input.volumePaths && refusalForVolumes(input.volumePaths)),
+          ...(input.wasNeverLaunched && { never_launched: true }),
         };
         return this.#ended(nowMs, { ...input, outcome, interrupted: input.lost });
       }
@@ -956,6 +957,8 @@ export type ExecutorInput =
       readonly reason: string;
       /** The `VOLUME` paths of the image that have no storage, if that is the cause. */
       readonly volumePaths?: readonly string[] | undefined;
+      /** Whether no command of the attempt has run. Absent if that is unknown, as after a restart. */
+      readonly wasNeverLaunched?: boolean;
       readonly lost: boolean;
     }
   /** The process is running but has failed its health check. */

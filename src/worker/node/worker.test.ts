@@ -316,6 +316,21 @@ test('a command that never ran is reported with a reason code', async (t) => {
   assert.equal(rig.outcomes()[0]?.reason_code, 'not_started');
 });
 
+test('an attempt is reported as never launched only if none of its commands can have run', async (t) => {
+  const fail = () => Promise.reject(new MusterError('UNAVAILABLE', 'no input'));
+  const fresh = await startWorker(t, { b: { prepare: fail } });
+  await fresh.assign();
+  const afterInit = await startWorker(t, { a: initHook, b: { prepare: fail } });
+  await afterInit.assign();
+  await afterInit.exit();
+  const adopted = await startWorker(t, { a: { adopt: fail } }, [leftBehind]);
+  await adopted.exit();
+  assert.deepEqual(
+    [fresh, afterInit, adopted].map((rig) => rig.outcomes().map((it) => it.never_launched)),
+    [[true], [undefined], [undefined]],
+  );
+});
+
 test('a refusal for the VOLUME paths of an image reports the paths as data', async (t) => {
   const reason = { code: 'image_volumes', paths: ['/db'] } as const;
   const prepare = () => Promise.reject(new MusterError('UNAVAILABLE', 'any text', { reason }));

@@ -74,6 +74,8 @@ interface ActiveAttempt {
   retained: RetainedParts;
   /** When the first process started, on the monotonic clock. This may predate the current daemon. */
   startedMs: number;
+  /** Whether this daemon is preparing the attempt, and the driver has accepted none of its commands. */
+  isUnlaunched: boolean;
   /** The last of the attempt's commands that has started. */
   started: 'none' | 'init' | 'main';
   pauses: Pauses;
@@ -450,6 +452,7 @@ export class Worker {
       ended: Promise.withResolvers<void>(),
       retained: { output: true, work: false },
       startedMs: this.#deps.clock.now(),
+      isUnlaunched: false,
       started: 'none',
       pauses: { totalMs: 0, ranMs: null },
       pausing: Promise.resolve(),
@@ -485,6 +488,7 @@ export class Worker {
     const { directory: earlierDirectory = null } = this.#find(assigned) ?? {};
     const attempt = this.#track(saved?.assignment ?? assigned);
     attempt.directory = earlierDirectory;
+    attempt.isUnlaunched = restarts === 0;
     try {
       const kept = spec.container_id
         ? await this.#deps.driver.containerLevel?.(spec.container_id)
@@ -563,6 +567,7 @@ export class Worker {
       // A setup command's directory is being observed, so its files cannot move into a shared sandbox.
       const { series: _, ...unshared } = settings;
       await driver.launch(attempt.onInitExit ? unshared : settings);
+      attempt.isUnlaunched = false;
       // If the attempt was stopped during the launch, signal it again: the first signal may have
       // arrived before the process existed.
       if (abort.aborted) await driver.signal(settings.key, 'SIGTERM');
@@ -654,7 +659,16 @@ export class Worker {
       this.#deps.onDiskUnwritable();
     this.#attempts.get(taskId)?.ended.resolve();
     const volumePaths = problem.reason?.paths;
-    this.#handle({ type: 'unprepared', taskId, attempt, reason, volumePaths, lost });
+    const wasNeverLaunched = this.#find(assignment)?.isUnlaunched ?? false;
+    this.#handle({
+      type: 'unprepared',
+      taskId,
+      attempt,
+      reason,
+      volumePaths,
+      lost,
+      wasNeverLaunched,
+    });
   }
 
   #find(key: AttemptKey): ActiveAttempt | undefined {
