@@ -58,6 +58,8 @@ async function sleeper(seconds: string): Promise<number> {
 const modes = [{}, { container: { cap_add: ['NET_ADMIN'] } }];
 
 describe('an image in an OCI container', () => {
+  // Without a hook, the test after this suite would start while the suite's last tests still run.
+  after(() => {});
   defineContainerTests('sandbox', worldOf);
 
   test(
