@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
-import { decodeBase32, encodeBase32 } from './bytes.ts';
+import { decodeBase32, encodeBase32 } from './base32.ts';
 
 test('base32 encodes a known example', () => {
   assert.equal(encodeBase32(Buffer.from('foobar')), 'csqpyrk1e8');

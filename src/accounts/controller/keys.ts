@@ -2,7 +2,8 @@
 import { hash } from 'node:crypto';
 import { caFingerprintBytes } from '../../domain/cluster/join-code.ts';
 import type { ApiRole, Creator, Scope } from '../../domain/roles.ts';
-import { encodeBase32, fromHex } from '../../lib/bytes.ts';
+import { encodeBase32 } from '../../lib/base32.ts';
+import { fromHex } from '../../lib/bytes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';

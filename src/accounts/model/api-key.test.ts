@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { encodeBase32, fromHex } from '../../lib/bytes.ts';
+import { encodeBase32 } from '../../lib/base32.ts';
+import { fromHex } from '../../lib/bytes.ts';
 import { type ApiKeyRecord, apiKeyVerdict, formatApiKey, parseApiKey } from './api-key.ts';
 
 const bytes = (length: number) => fc.uint8Array({ minLength: length, maxLength: length });

@@ -1,7 +1,8 @@
 /** The format, parsing and validation of API keys. */
 import { caFingerprintBytes } from '../../domain/cluster/join-code.ts';
 import type { ApiRole, Creator, Scope } from '../../domain/roles.ts';
-import { decodeBase32, encodeBase32, equalBytes, fromHex } from '../../lib/bytes.ts';
+import { decodeBase32, encodeBase32 } from '../../lib/base32.ts';
+import { equalBytes, fromHex } from '../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../lib/errors.ts';
 
 /**

@@ -2,15 +2,8 @@
 // A default import, because the client library loads this file on Node 18, which lacks `crc32`.
 
 import zlib from 'node:zlib';
-import {
-  concatBytes,
-  copyOf,
-  decodeBase32,
-  encodeBase32,
-  equalBytes,
-  fromHex,
-  uint32Bytes,
-} from '../../lib/bytes.ts';
+import { decodeBase32, encodeBase32 } from '../../lib/base32.ts';
+import { concatBytes, copyOf, equalBytes, fromHex, uint32Bytes } from '../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../lib/errors.ts';
 import { isServerAddress } from '../../lib/ip-address.ts';
 import type { LocalRole, NodeRole } from '../nodes/node-roles.ts';

@@ -13,7 +13,8 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
 import { VolumeDirectories } from '../process/volumes.ts';
 import { thawListed, whileFrozen } from './freezer.ts';
-import { JobOutputDecoder, type VolumeJob } from './model/jobs.ts';
+import { JobOutputDecoder } from './model/job-output.ts';
+import { type VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 
 const clock = createSystemClock();

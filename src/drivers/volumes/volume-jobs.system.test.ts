@@ -19,7 +19,8 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { VolumeDirectories } from '../process/volumes.ts';
 import { runSandboxed } from './job-sandbox.ts';
-import { JobOutputDecoder, type VolumeJob } from './model/jobs.ts';
+import { JobOutputDecoder } from './model/job-output.ts';
+import { type VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 
 const noRestic = spawnSync('restic', ['version']).error !== undefined && 'restic is not installed';

@@ -4,12 +4,8 @@ import { pipeline, Readable, Transform } from 'node:stream';
 import { userRefusal } from '../../domain/nodes/served-shares.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
 import type { NodeImages, VolumeJobs } from '../../drivers/ports.ts';
-import {
-  encodeFailure,
-  hasInput,
-  JobOutputDecoder,
-  withResolvedPaths,
-} from '../../drivers/volumes/model/jobs.ts';
+import { JobOutputDecoder } from '../../drivers/volumes/model/job-output.ts';
+import { encodeFailure, hasInput, withResolvedPaths } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { SharedDirectories } from '../../nodes/inventory/ports.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';

@@ -1,12 +1,8 @@
 /** Runs volume jobs on nodes, and connects the output of one job to the input of another. */
 import { PassThrough, type Readable } from 'node:stream';
 import { gossipSuspicionMs } from '../../../domain/nodes/liveness.ts';
-import {
-  hasInput,
-  JobOutputDecoder,
-  keepAliveMs,
-  type VolumeJob,
-} from '../../../drivers/volumes/model/jobs.ts';
+import { JobOutputDecoder } from '../../../drivers/volumes/model/job-output.ts';
+import { hasInput, keepAliveMs, type VolumeJob } from '../../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { NodeDirectory } from '../../../nodes/controller/directory.ts';
