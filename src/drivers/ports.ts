@@ -181,6 +181,8 @@ export interface MountOptions {
   readonly writers?: Writers;
   /** The project for which the machine's owner has confirmed the host path. */
   readonly project?: string;
+  /** With `project`: the digest of its confirmed version, and the paths confirmed with `--no-locks`. */
+  readonly confirmed?: { readonly digest: string; readonly unlocked: readonly string[] };
   /** Set if another node serves the files. The host path is then ignored. */
   readonly remote?: RemoteSource;
 }

@@ -188,6 +188,34 @@ describe('confirmed projects', () => {
     assert.equal(await run(owner, 'projects', 'remove', 'media', '--yes'), 'done');
   });
 
+  test('the node refuses a second writer that the plan cannot see, with a command that allows it', async (t) => {
+    if (!findProgram('bindfs')) return t.skip('needs bindfs');
+    const { cwd, run } = await projectWith('twins', []);
+    const mount = 'cd "$0"; mkdir disk nfs alias; bindfs disk nfs; mount --bind nfs alias';
+    await owner.machine.expect('sh', '-ec', mount, cwd);
+    const app = { image, command: 'sleep 600', stop_signal: 'SIGKILL', volumes: ['./nfs:/data'] };
+    const services = {
+      app,
+      aliased: { ...app, volumes: ['./alias:/data'], deploy: { replicas: 0 } },
+      // A privileged container has the host's ids, and so needs no bindfs, like that of an engine.
+      direct: { ...app, privileged: true, deploy: { replicas: 0 } },
+    };
+    await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services }));
+    const deployed = await owner.muster(['deploy', '--yes', '--allow-privileged'], { cwd });
+    assert.match(deployed.stderr, /locks in \S+\/nfs do not reach the host/);
+    assert.equal(deployed.exitCode, 0, deployed.stderr);
+    const oneOff = (name: string) => run(owner, 'projects', 'run', name, '--', 'true');
+    await owner.stop();
+    await owner.up();
+    await until('the node is back', async () => /unreliable/.test(await oneOff('app')));
+    assert.match(await oneOff('direct'), /locks are unreliable/);
+    const refusal = await oneOff('aliased');
+    const [command = ''] = /lend confirm twins .* --no-locks/.exec(refusal) ?? assert.fail(refusal);
+    await owner.expect(...command.replaceAll("'", '').split(' '));
+    assert.equal(await oneOff('aliased'), 'done');
+    assert.equal(await run(owner, 'projects', 'remove', 'twins', '--yes'), 'done');
+  });
+
   test('an export of a project with host paths is unchanged, and an edit keeps those paths', async () => {
     const { cwd, run, within } = await projectWith('wiki', ['./data:/data']);
     await writeFile(join(cwd, 'data/page'), 'text');

@@ -96,10 +96,12 @@ export function writersOf(shares: Shares, path: string): Writers | undefined {
 export function projectWritersOf(shares: Shares, project: string, path: string): Writers {
   // No deployment has checked an earlier confirmation, and an upgrade must not stop its services.
   if (projectPathsOf(shares, project)?.bindfs_paths === undefined) return 'concurrent';
-  const unlocked = Object.values(shares.project_paths ?? {}).flatMap(
-    (it) => it.no_locks_paths ?? [],
-  );
-  return unlocked.some((it) => overlaps(it, path)) ? 'concurrent' : 'single';
+  return unlockedProjectPaths(shares).some((it) => isInside(path, it)) ? 'concurrent' : 'single';
+}
+
+/** The paths that the owner has confirmed with `--no-locks`, for any project. */
+export function unlockedProjectPaths({ project_paths: all = {} }: Shares): readonly string[] {
+  return Object.values(all).flatMap((it) => it.no_locks_paths ?? []);
 }
 
 export function projectPathsOf({ project_paths: all = {} }: Shares, project: string) {

@@ -194,6 +194,7 @@ export async function prepareBindMounts(
   for (const source of sources.toSorted(outermostWritableFirst)) {
     using opened = await openSource(source);
     const { target, isReadOnly, kind } = source;
+    bindfs.assertNoBindfsWriter({ ...source, path: hostPathOf(source) });
     const staged = await stageSource(stageOf, source, opened, mounter, bindfs);
     const isFile = fstatSync(opened.fd).isFile();
     const bind = { source: staged ?? hostPathOf(source), target, isReadOnly, isFile, kind };

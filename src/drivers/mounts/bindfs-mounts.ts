@@ -2,14 +2,16 @@
  * Stages the sources of one launch that need bindfs. Each bindfs process has its own page cache and locks,
  * so two of them must not write to the same files, unless the share's owner has accepted that.
  */
-import { basename, relative } from 'node:path';
+import { basename, join, relative } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { isInside } from '../../domain/nodes/shares.ts';
+import { isInside, overlaps } from '../../domain/nodes/shares.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { descriptor, type IdMapping } from '../../lib/linux/mount-api.ts';
+import { locationOf, type Mount, readMounts } from '../../lib/linux/mount-table.ts';
 import type { Launch, MountOptions } from '../ports.ts';
-import type { MountStage } from './mount-stage.ts';
+import { shellQuote } from '../process/runner.ts';
+import { MountStage } from './mount-stage.ts';
 import type { PathClaims } from './path-claims.ts';
 
 interface HostSource {
@@ -22,13 +24,13 @@ export class BindfsMounts {
   readonly #mounts: { readonly path: string; readonly ids: IdMapping; readonly staged: string }[] =
     [];
   readonly #stageOf: () => MountStage;
-  readonly #attempt: string;
+  readonly #directory: string;
   readonly #isService: boolean;
   readonly #claims: PathClaims;
 
   constructor(stageOf: () => MountStage, launch: Launch, claims: PathClaims) {
     this.#stageOf = stageOf;
-    this.#attempt = basename(launch.directory);
+    this.#directory = launch.directory;
     this.#isService = launch.losesOldest === true;
     this.#claims = claims;
   }
@@ -40,7 +42,10 @@ export class BindfsMounts {
    */
   async add(source: HostSource, directory: { fd: number; path: string }, ids: IdMapping) {
     const { path, isReadOnly, options } = source;
-    if (!isReadOnly && options.share !== undefined) this.#assertMayWrite(source);
+    if (!isReadOnly && options.share !== undefined) {
+      this.#assertMayWrite(source);
+      this.#stageOf().recordFusePath(path);
+    }
     let mount = this.#mounts.find(
       (it) => isInside(path, it.path) && isDeepStrictEqual(it.ids, ids),
     );
@@ -57,22 +62,53 @@ export class BindfsMounts {
     return this.#stageOf().add({ fd: inner.fd, isReadOnly });
   }
 
+  /** Also applies to a container that needs no bindfs itself, such as an engine's or a privileged one. */
+  assertNoBindfsWriter(source: HostSource): void {
+    if (source.isReadOnly || !source.options.project || source.options.writers !== 'single') return;
+    this.#assertAlone(source, (other) =>
+      MountStage.fusePathsOf(join(this.#directory, '..', other)),
+    );
+  }
+
   /** Without the owner's choice, a service may still write alone, so that an upgrade does not stop it. */
-  #assertMayWrite({ path, options: { writers, share, project } }: HostSource): void {
+  #assertMayWrite(source: HostSource): void {
+    const { writers, share } = source.options;
     if (writers === 'concurrent') return;
-    const advice = `on the node, repeat "muster shares create ${share} --write" with its other flags, so that writers run in turn, or add --no-locks`;
     if (writers === undefined && !this.#isService)
-      throw new MusterError('UNSATISFIABLE', `file locks are unreliable in ${path}`, {
-        details: advice,
+      throw new MusterError('UNSATISFIABLE', `file locks are unreliable in ${source.path}`, {
+        details: shareAdvice(share),
       });
     // The scheduler does not know of an attempt that is being stopped as stale, or of an orphan.
-    const other = this.#claims.writersOf([path]).find((it) => it !== this.#attempt);
+    this.#assertAlone(source, (_other, writable) => writable);
+  }
+
+  /** @param pathsOf Selects the paths of another attempt that must not overlap the source. */
+  #assertAlone(
+    { path, options: { writers, share, project, confirmed } }: HostSource,
+    pathsOf: (attempt: string, writable: readonly string[]) => readonly string[],
+  ): void {
+    let mounts: readonly Mount[] | undefined;
+    const locate = (it: string) => locationOf((mounts ??= readMounts()), it);
+    const conflicts = (theirs: string) =>
+      !confirmed?.unlocked.some((it) => isInside(theirs, it)) &&
+      (overlaps(theirs, path) || overlaps(locate(theirs), locate(path)));
+    const own = basename(this.#directory);
+    const [other] =
+      this.#claims
+        .writablePaths()
+        .find(([it, writable]) => it !== own && pathsOf(it, writable).some(conflicts)) ?? [];
     if (other === undefined) return;
     const message = `attempt ${other} writes to ${path}, where file locks are unreliable`;
-    const details = 'stop it first, or allow several writers with muster lend confirm --no-locks';
+    if (!confirmed)
+      throw new MusterError('UNAVAILABLE', message, writers ? {} : { details: shareAdvice(share) });
+    const command = `sudo muster lend confirm ${project} ${confirmed.digest} --write ${shellQuote(path)} --no-locks`;
     // A one-off container would wait for a service that never ends.
-    const code = this.#isService ? 'UNAVAILABLE' : 'UNSATISFIABLE';
-    if (project) throw new MusterError(code, message, { details });
-    throw new MusterError('UNAVAILABLE', message, writers ? {} : { details: advice });
+    throw new MusterError(this.#isService ? 'UNAVAILABLE' : 'UNSATISFIABLE', message, {
+      details: `stop it first, or allow several writers on the node with: ${command}`,
+    });
   }
+}
+
+function shareAdvice(share: string | undefined): string {
+  return `on the node, repeat "muster shares create ${share} --write" with its other flags, so that writers run in turn, or add --no-locks`;
 }

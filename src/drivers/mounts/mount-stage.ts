@@ -27,6 +27,8 @@ import { runProgram, startProgram } from '../../lib/system/programs.ts';
 import { stagesDirectory } from './model/paths.ts';
 
 const propagatingEntry = 'propagating';
+/** Lists the host paths that the attempt writes through bindfs, each followed by NUL. */
+const fusePathsEntry = 'fuse-paths';
 const commandTimeoutMs = 30_000;
 
 export interface StagedSource {
@@ -180,6 +182,16 @@ export class MountStage {
     throw new MusterError('UNSATISFIABLE', 'cannot translate file owners for a shared directory', {
       details: `its file system has no ID-mapped mounts, so the node needs bindfs (apt install bindfs): ${failure}`,
     });
+  }
+
+  /** Records a host path that the attempt writes through bindfs, also for later daemons. */
+  recordFusePath(path: string): void {
+    fs.appendFileSync(join(this.#path, fusePathsEntry), `${path}\0`, { mode: 0o600 });
+  }
+
+  static fusePathsOf(attemptDirectory: string): readonly string[] {
+    const path = join(pathOf(attemptDirectory), fusePathsEntry);
+    return fs.existsSync(path) ? fs.readFileSync(path, 'utf8').split('\0').slice(0, -1) : [];
   }
 
   /** Makes the stage visible to a process, which may have its own mount namespace. */

@@ -41,6 +41,11 @@ export class PathClaims {
     );
   }
 
+  /** The paths that each attempt can write to. */
+  writablePaths(): readonly (readonly [attempt: string, paths: readonly string[]])[] {
+    return [...this.#claims].map(([attempt, { writable }]) => [attempt, writable]);
+  }
+
   release(attempt: string): void {
     this.#claims.delete(attempt);
   }

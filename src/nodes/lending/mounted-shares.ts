@@ -2,18 +2,20 @@
  * Remembers the mount points of each shared directory, and rejects a path whose file system is no longer
  * mounted. A workload would otherwise start without its data, and write to the disk under the mount point.
  */
+
 import { join } from 'node:path';
 import { innermostShareOf, isInside } from '../../domain/nodes/shares.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { readMounts } from '../../lib/linux/mount-table.ts';
 import { Slots } from '../../lib/slots.ts';
 import { readPrivateFile, writePrivateFile } from '../../lib/system/private-files.ts';
 import type { SharedDirectories } from '../inventory/ports.ts';
-import { readMountPoints } from './shared-directories.ts';
 
 export function withMountCheck(
   directories: SharedDirectories,
   home: string,
-  mountPoints: () => Promise<readonly string[]> = readMountPoints,
+  mountPoints: () => Promise<readonly string[]> = async () =>
+    readMounts().map((it) => it.mountPoint),
 ): SharedDirectories {
   const file = join(home, 'share-mounts.json');
   const lock = new Slots(1);

@@ -3,7 +3,7 @@
  * safely.
  */
 
-import { lstat, readFile, realpath, stat } from 'node:fs/promises';
+import { lstat, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import {
   hostPathOf,
@@ -17,6 +17,7 @@ import {
 } from '../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { readMounts } from '../../lib/linux/mount-table.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { ProgramError, runProgram, userEnvironment } from '../../lib/system/programs.ts';
 import type { SharedDirectories, SharedPath, SharedPathRequest } from '../inventory/ports.ts';
@@ -86,7 +87,7 @@ export class HostDirectories implements SharedDirectories {
     // it without following links, and mounts that descriptor.
     const isRoot = process.getuid?.() === 0;
     if (share !== undefined && isRoot && real !== share) return { path, share };
-    if (isForEngine && share === undefined && (await hasMountsBelow(real))) {
+    if (isForEngine && share === undefined && hasMountsBelow(real)) {
       throw notShared(
         requested,
         'a container could write to the file systems mounted below this directory',
@@ -222,14 +223,8 @@ async function assertNotReplaceable(directory: string): Promise<void> {
  * Whether another file system is mounted below the directory. A container engine's read-only flag
  * applies only to the top mount, so such mounts would stay writable.
  */
-async function hasMountsBelow(directory: string): Promise<boolean> {
-  return (await readMountPoints()).some((mountPoint) => mountPoint.startsWith(`${directory}/`));
-}
-
-export async function readMountPoints(): Promise<readonly string[]> {
-  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).trimEnd().split('\n');
-  const decode = (_: string, code: string) => String.fromCharCode(parseInt(code, 8));
-  return lines.map((line) => (line.split(' ')[4] ?? '').replace(/\\([0-7]{3})/g, decode));
+function hasMountsBelow(directory: string): boolean {
+  return readMounts().some(({ mountPoint }) => mountPoint.startsWith(`${directory}/`));
 }
 
 function notShared(

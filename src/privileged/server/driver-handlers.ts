@@ -2,7 +2,12 @@
 
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { projectWritersOf, writersOf } from '../../domain/nodes/shares.ts';
+import {
+  projectPathsOf,
+  projectWritersOf,
+  unlockedProjectPaths,
+  writersOf,
+} from '../../domain/nodes/shares.ts';
 import { throwImageNotFound } from '../../drivers/images/model/image-errors.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { AttemptKey, DriverEvents, ImageSource } from '../../drivers/ports.ts';
@@ -84,7 +89,11 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
         );
         mounts[target] = path;
         const writers = project ? projectWritersOf(rules, project, path) : writersOf(rules, path);
-        mountOptions[target] = { ...options, ...share, ...(writers && { writers }) };
+        const digest = project && projectPathsOf(rules, project)?.digest;
+        const confirmed = digest && {
+          confirmed: { digest, unlocked: unlockedProjectPaths(rules) },
+        };
+        mountOptions[target] = { ...options, ...share, ...(writers && { writers }), ...confirmed };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());
       try {

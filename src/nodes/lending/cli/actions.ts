@@ -18,6 +18,7 @@ import {
   type Shares,
   shareNamePattern,
   shareUserPattern,
+  unconfirmedPaths,
 } from '../../../domain/nodes/shares.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -152,6 +153,8 @@ export async function changeProject(cli: Cli, requested: ProjectChange): Promise
   return await withApproval(cli.home, change, async () => {
     const client = await ownNodeClient(cli);
     const { rules } = await client.request('GET /node/lending');
+    for (const [path] of unconfirmedPaths(rules, change.project, change.paths ?? {}))
+      if (bindfsPaths.includes(path)) await cli.note(projectNote(path));
     const known = confirmedDigest(rules, change.project) ?? projectPathsOf(rules, change.project);
     if (change.digest === null && known === undefined) {
       throw new MusterError('NOT_FOUND', `the project ${change.project} is not confirmed`, {
@@ -293,6 +296,8 @@ const singleWriterNote =
   'file locks are unreliable between workloads on this file system, so only one at a time may mount a directory for writing; give each its own subdirectory, or add --no-locks';
 const unlockedNote =
   'workloads write to this file system through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed';
+const projectNote = (path: string) =>
+  `unless Docker or Podman runs the project, its file locks in ${path} do not reach the host or other projects: while it runs, do not open a database there, such as SQLite, from outside`;
 const unlockedProjectNote =
   'on NFS and FUSE, file locks are unreliable between services: keep a database that several of them open, such as SQLite, in a volume';
 

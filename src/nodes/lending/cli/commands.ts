@@ -66,7 +66,7 @@ export function define(program: MusterCommand, run: Run): void {
     .argument('<digest>', 'digest of the version, from the plan of the deployment')
     .repeated('--read <path>', 'let the project mount this file or directory read-only')
     .repeated('--write <path>', 'let the project mount this file or directory for writing')
-    .option('--no-locks', 'with --write, let several services write to one path on NFS or FUSE')
+    .option('--no-locks', 'with --write, let several services use one path on NFS or FUSE')
     .option('--privileged', 'let the project run privileged (default if no path is given)')
     .action(run(async () => (await actions()).confirmProject));
 

@@ -11,7 +11,7 @@ const service = (name: string, source: string, writable = true, containers = 1):
   spec: {
     command: [],
     image: 'app',
-    mounts: [{ source, target: '/data', writable, project: 'shop' }],
+    mounts: [{ source, target: '/data', writable, project: name === 'blog' ? name : 'shop' }],
   },
 });
 
@@ -25,7 +25,7 @@ function reasonFor(
   const shop = {
     digest: 'a',
     paths: {},
-    bindfs_paths: ['/nfs/a', '/nfs/ab', '/nfs/a/db', '/nfs/open'],
+    bindfs_paths: ['/nfs/a', '/nfs/ab', '/nfs/a/db', '/nfs/open', '/nfs'],
   };
   const shares = {
     project_paths: { shop, blog: { digest: 'b', paths: {}, no_locks_paths: ['/nfs/open'] } },
@@ -38,15 +38,26 @@ function reasonFor(
 const web = service('web', '/nfs/a');
 
 test('nested paths, replicas and deployed services count as a second writer', () => {
-  assert.match(reasonFor([web, service('db', '/nfs/a/db')]), /^web and db write to \/nfs\/a,/);
+  assert.match(reasonFor([web, service('db', '/nfs/a/db')]), /^web and db share \/nfs\/a,/);
   assert.match(reasonFor([service('web', '/nfs/a', true, 2)]), /^the replicas of web/);
   assert.match(reasonFor([web], { others: [service('blog', '/nfs')] }), /^web and blog/);
 });
 
-test('readers, siblings, local or unlocked paths, and the containers of an engine need no consent', () => {
+test('a reader of the same project counts, whichever of the two is deployed', () => {
+  const reader = service('backup', '/nfs/a', false);
+  assert.match(reasonFor([web, reader]), /^web and backup/);
+  assert.match(reasonFor([reader], { others: [web] }), /^web and backup/);
+  assert.equal(reasonFor([service('job', '/srv')], { others: [web, reader] }), 'none');
+});
+
+test('--no-locks for a directory does not extend to its parent', () => {
+  assert.match(reasonFor([service('all', '/nfs', true, 2)]), /^the replicas of all/);
+  assert.equal(reasonFor([service('all', '/nfs'), service('cache', '/nfs/open')]), 'none');
+});
+
+test('readers of other projects, siblings, local or unlocked paths, and the containers of an engine need no consent', () => {
   const second = service('job', '/nfs/a');
   for (const services of [
-    [web, service('reader', '/nfs/a', false)],
     [web, service('sibling', '/nfs/ab')],
     [web, { ...second, containers: 0 }],
     [service('pair', '/nfs/open', true, 2)],

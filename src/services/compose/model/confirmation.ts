@@ -6,11 +6,13 @@
  * of them is refused, and ../admission.ts protects the project from changes by other routes.
  */
 import {
+  isInside,
   overlaps,
   type ProjectPaths,
   projectPathsOf,
   projectWritersOf,
   unconfirmedPaths,
+  unlockedProjectPaths,
 } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
@@ -84,9 +86,10 @@ export interface NodeService {
 }
 
 /**
- * Returns the permission that a confirmed version needs if two containers would write to one path through
- * bindfs, where SQLite would lose rows. The node would refuse the second one, but only at its launch. An init
- * service counts too, because it runs again beside the services that depend on it.
+ * Returns the permission that a confirmed version needs if a container would write to a path through bindfs
+ * while another one uses it. SQLite would lose rows with a second writer, and give a reader wrong results.
+ * Readers of other projects do not count, because monitoring and file browsers mount whole disks. An init
+ * service counts, because it runs again beside the services that depend on it.
  * @param others The services on the node that the deployment leaves as they are, of any project.
  */
 export function missingNoLocks(
@@ -99,32 +102,40 @@ export function missingNoLocks(
   const exclusive = (projectPathsOf(shares, version.project)?.bindfs_paths ?? []).filter(
     (path) => projectWritersOf(shares, version.project, path) === 'single',
   );
-  const conflicts = deployed.flatMap((writer) =>
-    writtenPathsOf(node, writer)
+  const unlocked = unlockedProjectPaths(shares);
+  const uses = ({ spec, containers }: NodeService, path: string) =>
+    containers > 0 &&
+    hostMountsOf(spec).some(
+      ({ source, writable, project }) =>
+        (writable === true || project === version.project) &&
+        overlaps(source, path) &&
+        !unlocked.some((it) => isInside(source, it)),
+    );
+  const all = [...deployed, ...others];
+  const conflicts = all.flatMap((writer) =>
+    bindfsWritesOf(node, writer)
       .filter((path) => exclusive.includes(path))
       .flatMap((path) => {
-        const other = [...deployed, ...others].find((it) =>
-          it === writer
-            ? writer.containers > 1
-            : writtenPathsOf(node, it).some((written) => overlaps(written, path)),
+        const other = (deployed.includes(writer) ? all : deployed).find((it) =>
+          it === writer ? writer.containers > 1 : uses(it, path),
         );
         return other ? { path, writer, other } : [];
       }),
   );
   if (conflicts[0] === undefined) return undefined;
   const { path, writer, other } = conflicts[0];
-  const writers =
+  const users =
     other === writer ? `the replicas of ${writer.name}` : `${writer.name} and ${other.name}`;
   const paths = Object.fromEntries(conflicts.map((it) => [it.path, 'write'] as const));
   return {
-    reason: `${writers} write to ${path}, where file locks are unreliable; move any database that they share, such as SQLite, to a volume`,
+    reason: `${users} share ${path}, where file locks are unreliable; move any database that they both open, such as SQLite, to a volume`,
     node: node.name,
     command: `${commandFor(version, { privileged: false, paths })} --no-locks`,
   };
 }
 
 /** An engine's containers have the host's ids, and need no bindfs. */
-function writtenPathsOf(node: Candidate, { spec, containers }: NodeService): readonly string[] {
+function bindfsWritesOf(node: Candidate, { spec, containers }: NodeService): readonly string[] {
   const { isEngine } = runtimeFor(chooseLevel(node.isolationLevels, levelsOf(spec)));
   if (isEngine || containers === 0) return [];
   return hostMountsOf(spec).flatMap(({ source, writable }) => (writable ? source : []));
