@@ -7,7 +7,7 @@ import {
   environmentValues,
   listPids,
   readProcessTable,
-  sendSignal,
+  signalTogether,
 } from '../../lib/system/process-table.ts';
 import type { Attempt } from './attempt.ts';
 
@@ -76,7 +76,8 @@ export class SharedUidSweep {
         ({ pid, session, isZombie }) =>
           !isZombie && pid !== process.pid && (session === mainPid || values.get(pid) === name),
       );
-      for (const { pid } of left) sendSignal(pid, 'SIGKILL');
+      const leftPids = left.map(({ pid }) => pid);
+      signalTogether(leftPids, 'SIGKILL');
       request.rounds += 1;
       if (left.length > 0 && request.rounds < sweepRoundsMax) return true;
       request.done();

@@ -7,7 +7,7 @@ import { readdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Clock } from '../ports/clock.ts';
 import { pause } from '../system/clock.ts';
-import { sendSignal } from '../system/process-table.ts';
+import { signalTogether } from '../system/process-table.ts';
 
 /** Limits for one attempt's cgroup. An omitted resource is unlimited. */
 export interface GroupLimits {
@@ -134,7 +134,7 @@ export async function killGroup(directory: string, clock: Clock): Promise<void> 
   for (let round = 0; round < killRounds; round++) {
     const pids = readControl(directory, 'cgroup.procs')?.split('\n').filter(Boolean) ?? [];
     if (pids.length === 0) return;
-    for (const pid of pids) sendSignal(Number(pid), 'SIGKILL');
+    signalTogether(pids.map(Number), 'SIGKILL');
     await pause(clock, 1);
   }
 }

@@ -160,6 +160,15 @@ export function sendSignal(pid: number, signal: NodeJS.Signals | number): void {
   }
 }
 
+/**
+ * Signals processes so that none can react to the exit of another first. Otherwise the reader of a pipe
+ * could take the death of its writer for the end of its input. Resumes those that were suspended.
+ */
+export function signalTogether(pids: readonly number[], signal: NodeJS.Signals | number): void {
+  for (const step of ['SIGSTOP', signal, 'SIGCONT'] as const)
+    for (const pid of pids) sendSignal(pid, step);
+}
+
 interface Owner {
   readonly uid: number;
   readonly threads: number;
