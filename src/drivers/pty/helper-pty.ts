@@ -87,6 +87,7 @@ class HelperPty implements Pty {
     this.output.once('close', () => stdout.destroy());
     for (const stream of [stdin, stdout]) stream.on('error', () => {});
     this.#channel = channelTo(child, 'the terminal helper', 'descriptor');
+    stdin.once('finish', () => void this.#channel.call('endInput', undefined).catch(() => {}));
     // This has no effect if the helper has reported the exit.
     void this.#channel.closed.then(() => this.#exit.resolve({ exitCode: null, signal: 'SIGKILL' }));
   }

@@ -17,6 +17,7 @@ import {
   type ProcessStat,
   readProcessTable,
   sendSignal,
+  signalTogether,
 } from '../../lib/system/process-table.ts';
 import { startProgram } from '../../lib/system/programs.ts';
 import type { TerminalMaster } from './libc.ts';
@@ -31,6 +32,9 @@ let stopInput = (): unknown => undefined;
 let finished: Promise<PtyExit> | undefined;
 /** Resolves when the daemon abandons the command. */
 const abandoned = Promise.withResolvers<null>();
+
+/** Resolves when the daemon confirms that the input is complete. Its crash would also close stdin. */
+const inputEnded = Promise.withResolvers<void>();
 
 /** The environment variable that identifies a terminal's processes, even after they detach. */
 const terminalVariable = 'MUSTER_TERMINAL';
@@ -68,6 +72,7 @@ const handlers = {
     }
   },
   resize: (size: TerminalSize) => master?.resize(size),
+  endInput: () => inputEnded.resolve(),
   abandon: () => abandoned.resolve(null),
   /** Resolves when the command and all other processes on the terminal have ended. */
   wait: () => finished,
@@ -120,7 +125,10 @@ function copyInput(fd: number): void {
   const cat = startProgram('cat', [], { stdio: ['pipe', fd, 'ignore'] });
   cat.once('error', () => abandoned.resolve(null));
   // Keep the pipe open after a failure, so that partial input never ends with EOF.
-  cat.once('exit', (exitCode) => exitCode === 0 && closeSync(fd));
+  cat.once(
+    'exit',
+    (exitCode) => exitCode === 0 && void inputEnded.promise.then(() => closeSync(fd)),
+  );
   if (cat.stdin) process.stdin.pipe(cat.stdin.on('error', () => {}));
   stopInput = () => cat.kill('SIGKILL');
 }
@@ -187,7 +195,9 @@ async function endProcesses(session: Session): Promise<void> {
     const left = await processesLeft(session);
     const elapsedMs = clock.now() - startMs;
     if (left.length === 0 || elapsedMs > killMs) return;
-    for (const pid of left) sendSignal(pid, elapsedMs > hangUpMs ? 'SIGKILL' : 'SIGHUP');
+    const signal = elapsedMs > hangUpMs ? 'SIGKILL' : 'SIGHUP';
+    if (session.command.hasPipes) signalTogether(left, signal);
+    else for (const pid of left) sendSignal(pid, signal);
     await pause(clock, roundMs);
   }
 }

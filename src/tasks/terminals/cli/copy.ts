@@ -41,11 +41,12 @@ cd "$to" && exec tar -xpof -`;
 /**
  * Receives the file `$2` with the mode `$3` and the time `$4`. An existing file changes only after all data
  * has arrived. It is overwritten instead of replaced, because it may be a mount point or have another owner.
+ * After a hangup, neither a second SIGHUP nor the closed stderr may interrupt the cleanup.
  */
 const receiveFileScript = `to=$1; [ -d "$to" ] && to=$to/$2
 [ -d "\${to%/*}/" ] || exit ${missingStatus}
 part=\${to%/*}/.muster-cp-$$; [ -w "\${to%/*}/" ] || part=\${TMPDIR:-/tmp}/.muster-cp-$$
-trap 'rm -f "$part"' EXIT; trap 'exit 129' HUP
+trap 'rm -f "$part"' EXIT; trap 'trap "" HUP; exit 129' HUP; trap '' PIPE
 (umask 77; set -C; cat >"$part") || exit
 if [ -e "$to" ]; then cat "$part" >"$to"; else mv "$part" "$to"; fi || exit
 [ -f "$to" ] && [ -O "$to" ] || exit 0
