@@ -125,8 +125,9 @@ export async function stayAttachedToTask(
   const show = disconnectReporter(cli);
   while (!abortSignal.aborted) {
     try {
-      await runTerminal(cli, { task }, [], abortSignal);
-      return true;
+      // A node that crashes reports the terminal as killed, and the task then starts again.
+      if ((await runTerminal(cli, { task }, [], abortSignal)) !== signalExitCode('SIGKILL'))
+        return true;
     } catch (error) {
       const known = toMusterError(error);
       if (known.code === 'TIMEOUT') return false;
@@ -197,7 +198,8 @@ function captureKeyboard(terminal: RemoteTerminal): () => void {
       if (count === endOfInputRepeat.countMax) clearInterval(timer);
     }, endOfInputRepeat.intervalMs);
   };
-  stdin.on('data', typed);
+  // An earlier session has paused stdin.
+  stdin.on('data', typed).resume();
   stdin.once('end', ended);
   return () => {
     clearInterval(timer);
