@@ -6,6 +6,7 @@
 import type { TlsCredentials } from '../src/domain/cluster/credentials.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
 import { createSystemRandom } from '../src/lib/system/random.ts';
+import { linkProtocol } from '../src/link-messages.ts';
 import { LinkEnvelope } from '../src/platform/link/model/line-codec.ts';
 import { LinkClient } from '../src/platform/link/node.ts';
 import { createTlsDialer } from '../src/platform/link/tls/connection.ts';
@@ -50,6 +51,7 @@ process.once('message', (start: NoopWorker) => {
     }
   };
   const link = new LinkClient({
+    protocol: linkProtocol,
     dial: createTlsDialer(() => start.credentials),
     targets: () => [{ nodeId: null, host: start.host ?? '127.0.0.1', port: start.port }],
     envelope: new LinkEnvelope({ senderId: start.nodeId, boot: 'bench' }),

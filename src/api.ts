@@ -31,9 +31,9 @@ import { services } from './services/api.ts';
 import { projects } from './services/compose/api.ts';
 import { failurePlans } from './services/failure-plan/api.ts';
 import { grants } from './services/grants/api.ts';
-import { shares } from './services/shares/api.ts';
 import { imageUpdates } from './services/image-updates/api.ts';
 import { secrets } from './services/secrets/api.ts';
+import { shares } from './services/shares/api.ts';
 import { volumes } from './services/volumes/api.ts';
 import { files } from './tasks/api/files.ts';
 import { orphans } from './tasks/api/orphans.ts';
@@ -112,3 +112,7 @@ export type ListRoute = Extract<Every, { readonly isPaged: true }>['route'];
 export type InputOf<Where extends Route> = Inputs[Where];
 export type OutputOf<Where extends Route> = Outputs[Where];
 export type ItemOf<Where extends ListRoute> = Outputs[Where]['items'][number];
+/** The input and output of every endpoint, by route. */
+export type Api = {
+  readonly [Where in Route]: { readonly input: Inputs[Where]; readonly output: Outputs[Where] };
+};

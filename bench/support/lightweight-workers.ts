@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { canonicalText } from '../../src/cluster/identity/model/restricted-nodes.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
+import { linkProtocol } from '../../src/link-messages.ts';
 import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
 import { LinkClient } from '../../src/platform/link/node.ts';
 import { createTlsDialer } from '../../src/platform/link/tls/connection.ts';
@@ -49,6 +50,7 @@ function startWorker(
   };
   let isConnected = false;
   const link: LinkClient = new LinkClient({
+    protocol: linkProtocol,
     dial: createTlsDialer(() => ({ keyPem, certificatePem, caPem })),
     targets: () => [{ nodeId: null, host, port: 7947 }],
     isOutbound: () => true,

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { apiResources } from '../api.ts';
+import { linkProtocol } from '../link-messages.ts';
 import { closed, refTo } from '../platform/http/api/endpoint.ts';
-import { linkMessages } from '../platform/link/model/messages.ts';
 import { Type } from './schema.ts';
 import { findViolation } from './validate.ts';
 
@@ -11,7 +11,7 @@ test('every control link message and endpoint input has a schema that compiles',
   const inputs = Object.values(apiResources).flatMap((endpoints) =>
     Object.values(endpoints).map(({ input }) => Type.Object(input, closed)),
   );
-  for (const schema of [...Object.values(linkMessages), ...inputs]) {
+  for (const schema of [...Object.values(linkProtocol.schemas), ...inputs]) {
     assert.notEqual(findViolation(schema, 'not an object'), null);
   }
 });

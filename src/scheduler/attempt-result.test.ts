@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import type { AttemptOutcome } from '../domain/tasks/outcome.ts';
+import { linkProtocol } from '../link-messages.ts';
 import { decodeLine, encodeLine } from '../platform/link/model/line-codec.ts';
 import { attemptResult, type Ending, minimalResult } from './attempt-result.ts';
 import { message } from './testing/cluster.ts';
@@ -80,14 +81,14 @@ test('an output list that is too large for the link is dropped and fails the att
       data: attemptResult(assignment, null, { ...ended(0), outputs: few }, false),
     }),
   );
-  assert.equal(decodeLine(line).ok, true);
+  assert.equal(decodeLine(linkProtocol, line).ok, true);
 });
 
 test('an unparsable result is replaced with a minimal one that parses', () => {
   const outputs = [{ path: 'a\\b', sha256: 'a'.repeat(64), size_bytes: 1 }];
   const result = attemptResult(assignment, null, { ...ended(0), outputs }, false);
   const readable = (data: typeof result) =>
-    decodeLine(encodeLine(message({ message_type: 'task_result', data }))).ok;
+    decodeLine(linkProtocol, encodeLine(message({ message_type: 'task_result', data }))).ok;
   assert.equal(readable(result), false);
   const plain = minimalResult(result, 'x'.repeat(10_000));
   assert.equal(readable(plain), true);

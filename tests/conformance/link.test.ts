@@ -9,6 +9,7 @@ import type { TlsCredentials } from '../../src/domain/cluster/credentials.ts';
 import { taskLimits } from '../../src/domain/tasks/limits.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
+import { linkProtocol } from '../../src/link-messages.ts';
 import type { NodeDirectory } from '../../src/nodes/controller/directory.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { handle } from '../../src/platform/link/api.ts';
@@ -115,6 +116,7 @@ const registration: DataOf<'register'> = {
 
 function client(identity: Certified, handlers: Partial<LinkClientHandlers>): LinkClient {
   const made = new LinkClient({
+    protocol: linkProtocol,
     dial: createTlsDialer(() => identity.credentials),
     targets: () => [{ nodeId: controller.nodeId, host: '127.0.0.1', port: listener.port }],
     envelope: new LinkEnvelope({ senderId: identity.nodeId, boot: 'n' }),
@@ -345,7 +347,8 @@ test('no request or response is lost while a node replaces its link', async () =
   const handlers = { volume_deleted: async () => ({}) };
   let registrations = 0;
   const link: LinkClient = client(node, {
-    message: (message) => void handle(handlers, message, null, (outgoing) => link.send(outgoing)),
+    message: (message) =>
+      void handle(linkProtocol, handlers, message, null, (outgoing) => link.send(outgoing)),
     connected: () => void (registrations += 1),
   });
   await until('the node is registered', () => registrations === 1);

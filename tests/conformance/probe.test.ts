@@ -8,6 +8,7 @@ import { after, before, test } from 'node:test';
 import type { SystemMetrics } from '../../src/domain/nodes/inventory.ts';
 import { KernelFiles } from '../../src/lib/linux/kernel-files.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { linkProtocol } from '../../src/link-messages.ts';
 import { HostProbe } from '../../src/nodes/inventory/probes/host-probe.ts';
 import { MachineGpus } from '../../src/nodes/inventory/probes/machine-gpus.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
@@ -59,7 +60,10 @@ test("the metrics pass the control link's validation", async () => {
     attempts: [],
   };
   const envelope = { sender_id: 'a', target_id: 'b', message_id: 'm', timestamp: '' };
-  const decoded = decodeLine(JSON.stringify({ ...envelope, message_type: 'metrics', data }));
+  const decoded = decodeLine(
+    linkProtocol,
+    JSON.stringify({ ...envelope, message_type: 'metrics', data }),
+  );
   assert.ok(decoded.ok, decoded.ok ? '' : decoded.detail);
 });
 

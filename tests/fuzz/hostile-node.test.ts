@@ -12,16 +12,13 @@ import { registration, TestWorker } from '../../src/daemon/testing/worker.ts';
 import { GatewayReport } from '../../src/gateway/model/access-log.ts';
 import type { LineHandlers } from '../../src/lib/ports/network.ts';
 import { Random } from '../../src/lib/testing/random.ts';
+import { linkProtocol } from '../../src/link-messages.ts';
 import type { NodeView } from '../../src/nodes/api.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { documentedRoutes } from '../../src/platform/http/testing/routes.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
-import {
-  type LinkMessage,
-  linkMessages,
-  linkVersion,
-} from '../../src/platform/link/model/messages.ts';
+import { type LinkMessage, linkVersion } from '../../src/platform/link/model/messages.ts';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { isSoak, seed } from '../support/soak.ts';
 import { extremeValue } from './extreme-value.ts';
@@ -72,7 +69,7 @@ function openLink(random: Random): LineHandlers {
       const { message_type: kind, message_id: id }: LinkMessage = JSON.parse(line);
       if (kind !== 'access_log_request' || random.integer(0, 1) === 0) return;
       const data = { original_message_id: id, result: extremeValue(GatewayReport, random) };
-      const response = { ...JSON.parse(hostileMessage(linkMessages.ack, random)), data };
+      const response = { ...JSON.parse(hostileMessage(linkProtocol.schemas.ack, random)), data };
       setImmediate(() => link.lines([JSON.stringify(response)]));
     },
     close: () => undefined,
@@ -97,14 +94,14 @@ async function submit(name: string): Promise<string> {
 
 /** Returns a valid link message with extreme values, which sometimes refers to an existing task. */
 function hostileMessage(
-  schema: (typeof linkMessages)[keyof typeof linkMessages],
+  schema: (typeof linkProtocol.schemas)[keyof typeof linkProtocol.schemas],
   random: Random,
 ): string {
   for (;;) {
     const message = { ...(extremeValue(schema, random) as object), sender_id: hostile.nodeId };
     // The controller rejects any other link version before it reads the rest of a registration.
     const line = JSON.stringify(message, (key, value: object) =>
-      key === 'data' && schema === linkMessages.register
+      key === 'data' && schema === linkProtocol.schemas.register
         ? { ...value, link_version: linkVersion }
         : value,
     );
@@ -113,7 +110,7 @@ function hostileMessage(
     const about = line
       .replace(/"task_id":"[^"]*"/g, `"task_id":"${task}"`)
       .replace(/"attempt":\d[^,}]*/g, `"attempt":${random.integer(1, 2)}`);
-    if (decodeLine(about).ok) return about;
+    if (decodeLine(linkProtocol, about).ok) return about;
   }
 }
 
@@ -146,8 +143,8 @@ test(`a hostile node cannot break any API view or CLI listing (MUSTER_TEST_SEED=
   assert.ok(views.length > 30);
   for (let round = 0; round < rounds; round++) {
     const link = openLink(random);
-    link.lines([hostileMessage(linkMessages.register, random)]);
-    for (const schema of Object.values(linkMessages)) {
+    link.lines([hostileMessage(linkProtocol.schemas.register, random)]);
+    for (const schema of Object.values(linkProtocol.schemas)) {
       for (let count = 0; count < messagesPerRound; count++)
         link.lines([hostileMessage(schema, random)]);
     }
@@ -185,10 +182,10 @@ test('a member with too many outstanding requests is disconnected', () => {
     write: () => undefined,
     close: () => (isClosed = true),
   });
-  const register: LinkMessage = JSON.parse(hostileMessage(linkMessages.register, random));
+  const register: LinkMessage = JSON.parse(hostileMessage(linkProtocol.schemas.register, random));
   // A boot id that differs from the previous one would be rejected as a second daemon.
   link.lines([JSON.stringify({ ...register, data: { ...register.data, boot: undefined } })]);
-  const routeRequest = hostileMessage(linkMessages.memory_route_request, random);
+  const routeRequest = hostileMessage(linkProtocol.schemas.memory_route_request, random);
   link.lines(Array.from({ length: platformLimits.linkPendingRequestsMax }, () => routeRequest));
   assert.equal(isClosed, false);
   link.lines(Array.from({ length: 1000 }, () => routeRequest));
@@ -281,7 +278,7 @@ test('a member can replicate regions only for owners who have accessed its memor
 
 test('the CLI can remove a hostile member regardless of what it reported', async () => {
   const random = new Random(seed);
-  openLink(random).lines([hostileMessage(linkMessages.register, random)]);
+  openLink(random).lines([hostileMessage(linkProtocol.schemas.register, random)]);
   await muster('nodes', 'remove', hostile.nodeId, '--yes');
   const { text } = await client.call('GET', '/api/v1/nodes', { key: admin });
   assert.ok(!text.includes(hostile.nodeId), text);

@@ -25,6 +25,7 @@ import { printable } from '../../src/lib/printable.ts';
 import { parseSize } from '../../src/lib/size.ts';
 import { readTar } from '../../src/lib/tar-reader.ts';
 import { matches } from '../../src/lib/validate.ts';
+import { linkProtocol } from '../../src/link-messages.ts';
 import {
   gpuQueryFields,
   parseGpuLine,
@@ -65,9 +66,9 @@ function accepts(codes: readonly string[], parse: () => unknown): boolean {
 }
 
 function checkLine(input: Uint8Array): boolean {
-  const decoded = decodeLine(text(input));
+  const decoded = decodeLine(linkProtocol, text(input));
   if (decoded.ok) {
-    const again = decodeLine(encodeLine(decoded.message).slice(0, -1));
+    const again = decodeLine(linkProtocol, encodeLine(decoded.message).slice(0, -1));
     assert.ok(again.ok);
     assert.deepEqual(again.message, JSON.parse(JSON.stringify(decoded.message)));
     return true;

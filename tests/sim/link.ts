@@ -1,4 +1,6 @@
 /** The simulated transport of the control link. */
+
+import { linkProtocol } from '../../src/link-messages.ts';
 import { decodeLine, encodeLine } from '../../src/platform/link/model/line-codec.ts';
 import type { LinkMessage, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import type { Host } from './host.ts';
@@ -101,7 +103,7 @@ export class Wire {
 
   #receive(line: string | null): void {
     if (line === null) return this.#receiver.closed();
-    const decoded = decodeLine(line);
+    const decoded = decodeLine(linkProtocol, line);
     if (!decoded.ok)
       this.#world.fail(`a state machine sent a message that its peer rejects: ${decoded.detail}`);
     this.#receiver.message(decoded.message);

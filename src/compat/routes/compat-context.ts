@@ -1,7 +1,8 @@
 /** Calls Muster's own operations on behalf of the client of a compatibility API. */
 import type { FastifyReply } from 'fastify';
-import type { InputOf, OutputOf, Route } from '../../api.ts';
+import type { Api } from '../../api.ts';
 import { type AuthenticatedCaller, authenticatedCaller } from '../../platform/http/api/caller.ts';
+import type { CallEndpoint } from '../../platform/http/api/handlers.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { requestAbortSignal } from '../../platform/http/streams.ts';
 
@@ -14,7 +15,7 @@ export interface CompatContext {
   /** Aborts when the client disconnects or this node shuts down. */
   readonly signal: AbortSignal;
   /** Calls an endpoint with the client's role. The input must be valid. */
-  call<Where extends Route>(this: void, at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
+  readonly call: CallEndpoint<Api>;
 }
 
 export function compatContext(
@@ -26,6 +27,6 @@ export function compatContext(
   return {
     caller,
     signal,
-    call: (at, input) => endpoints.invoke(at, input, { caller, abortSignal: () => signal }),
+    call: endpoints.callerFor<Api>({ caller, abortSignal: () => signal }),
   };
 }

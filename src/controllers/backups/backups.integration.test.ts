@@ -12,6 +12,7 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { restoreArchive } from '../../daemon/commands.ts';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { tarEnd, tarHeader } from '../../lib/tar.ts';
+import { linkProtocol } from '../../link-messages.ts';
 import { loadConfig } from '../../platform/config/model/config.ts';
 import { Links } from '../../platform/link/controller/links.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
@@ -71,7 +72,7 @@ async function setUp(context: TestContext) {
     log: { debug: ignore, info: ignore, warn: ignore, error: ignore },
     backupSettings: { isEnabled: true, intervalMs, node: null, directory },
     secretBox: await openSecretBox(join(home, 'secrets')),
-    links: new Links({ clock, boot: 'ab', peerOf: () => undefined }),
+    links: new Links({ protocol: linkProtocol, clock, boot: 'ab', peerOf: () => undefined }),
     trustedWorkers: () => [],
     neededFiles: () => new Set(blobs),
     caFingerprint: () => caFingerprint,

@@ -24,6 +24,7 @@ import type { ClusterEvent } from '../../events/model/event-log.ts';
 import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
 import { type InstallAdapters, installModule } from '../../install/controller-module.ts';
 import { isPortableSystem } from '../../lib/operating-system.ts';
+import { linkProtocol } from '../../link-messages.ts';
 import { memoryModule } from '../../memory/controller-module.ts';
 import type { NodeTracker } from '../../nodes/controller/directory.ts';
 import { directoryModule } from '../../nodes/controller/directory-module.ts';
@@ -118,7 +119,10 @@ export function createControllerModules(
     alerts.alerts.onClusterEvents(all);
     notifications.wake();
   }
-  const directory = directoryModule(context, { tracker: (): NodeTracker => queue, onEvents });
+  const directory = directoryModule(context, linkProtocol, {
+    tracker: (): NodeTracker => queue,
+    onEvents,
+  });
   const { nodeDirectory, links } = directory;
   const install = installModule(context, {
     links,

@@ -7,6 +7,7 @@ import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { servesShares } from '../../domain/nodes/served-shares.ts';
 import { driversModule } from '../../drivers/node-module.ts';
 import { gatewayModule } from '../../gateway/node-module.ts';
+import { linkProtocol } from '../../link-messages.ts';
 import { memoryModule } from '../../memory/node-module.ts';
 import { inventoryModule, probesModule } from '../../nodes/inventory/node-module.ts';
 import { lendingModule } from '../../nodes/lending/node-module.ts';
@@ -60,6 +61,7 @@ export function createWorkerModules(
   { gossip, controllers, nodeModules, leave }: WorkerModulesDeps,
 ) {
   const controlLink = linkModule(context, adapters, {
+    protocol: linkProtocol,
     controllers,
     httpsAddressesOf: (nodeId) => httpsAddressesOf(context.membership(), nodeId),
     modules: () => [...list, ...nodeModules()],

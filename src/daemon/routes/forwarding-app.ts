@@ -110,7 +110,7 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
         return reply;
       }
       const call = contextForCaller(deps.authenticator.caller(request.raw));
-      return success(request, await deps.localFallback.invokeUntyped(at, {}, call));
+      return success(request, await deps.localFallback.invoke(at, {}, call));
     });
   }
 }

@@ -1,6 +1,7 @@
 /** The `/mcp` route, which serves the Model Context Protocol over Streamable HTTP. */
 
 import { finished, Readable } from 'node:stream';
+import type { Api } from '../../api.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { cappedCaller, requireRole } from '../../platform/http/api/caller.ts';
@@ -60,8 +61,7 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
           finished(reply.raw, () => void client.close().catch(() => {}));
           return client;
         },
-        callEndpoint: (at, input) =>
-          endpoints.invoke(at, input, { caller, abortSignal: () => signal }),
+        callEndpoint: endpoints.callerFor<Api>({ caller, abortSignal: () => signal }),
       };
       const response = await serveMcp(mcpRequest, body, context, version);
       reply.code(response.status).headers(Object.fromEntries(response.headers));

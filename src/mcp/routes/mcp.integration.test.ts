@@ -7,6 +7,7 @@ import {
   StreamableHTTPClientTransport,
 } from '@modelcontextprotocol/client';
 import * as fc from '../../../tests/support/properties.ts';
+import type { Api } from '../../api.ts';
 import {
   type TestCluster,
   testCluster,
@@ -209,11 +210,10 @@ test('a viewer can neither list nor call tools that make changes', async () => {
 test('a scoped API key lists only the tools in its scopes', async () => {
   const keySpec = { name: 'metrics-only', role: 'operator', scopes: ['nodes'] } as const;
   const { endpoints: answers } = cluster;
-  const { key } = await answers.invoke(
-    'POST /keys',
-    { ...keySpec, scopes: ['nodes'] },
-    contextForCaller(admin),
-  );
+  const { key } = await answers.callerFor<Api>(contextForCaller(admin))('POST /keys', {
+    ...keySpec,
+    scopes: ['nodes'],
+  });
   const client = await assistant(key);
   assert.match(
     (await call(client, 'read_endpoint', { route: 'GET /tasks' })).text,
@@ -353,7 +353,7 @@ test('an assistant sends an input file, and reads a part of an output file', asy
   const { id } = JSON.parse((await call(client, 'run_command', args)).text);
   const attempt = await worker.run();
   const [input] =
-    (await cluster.endpoints.invoke('GET /tasks/:id', { id }, contextForCaller(admin))).spec
+    (await cluster.endpoints.callerFor<Api>(contextForCaller(admin))('GET /tasks/:id', { id })).spec
       ?.inputs ?? [];
   assert.ok(input);
   assert.deepEqual([input.path, input.size_bytes, input.mode], ['run.sh', 10, 0o755]);

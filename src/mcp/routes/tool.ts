@@ -1,6 +1,6 @@
 /** The definition of an MCP tool, the arguments that tools share, and the formatting of results. */
 
-import type { InputOf, OutputOf, Route } from '../../api.ts';
+import type { Api } from '../../api.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -8,6 +8,7 @@ import { printable } from '../../lib/printable.ts';
 import { type Static, type TSchema, Type } from '../../lib/schema.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
+import type { CallEndpoint } from '../../platform/http/api/handlers.ts';
 import type { FileOperations } from '../../tasks/controller/files.ts';
 import type { LogOperations } from '../../tasks/controller/logs/logs.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
@@ -59,7 +60,7 @@ export interface ToolContext {
   };
   readonly caller: AuthenticatedCaller;
   /** Calls an API endpoint with the caller's permissions. */
-  callEndpoint<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>>;
+  readonly callEndpoint: CallEndpoint<Api>;
   /** Returns a client with the caller's permissions, whose requests are validated. */
   connect(this: void): Promise<MusterClient>;
   readonly log: Log;

@@ -20,7 +20,7 @@ import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts';
-import { requiresTrust } from '../../platform/link/model/untrusted.ts';
+import { requiresTrust } from '../../platform/link/model/protocol.ts';
 import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
 import { isTrustedFor } from '../../scheduler/placement/trust.ts';
 import type { NodeStatus } from '../../scheduler/scheduler-node.ts';

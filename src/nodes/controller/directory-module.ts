@@ -1,6 +1,7 @@
 /** Controller module for the node directory and the registry of control links. */
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { Links } from '../../platform/link/controller/links.ts';
+import type { LinkProtocol } from '../../platform/link/model/protocol.ts';
 import { NodeDirectory, type NodeDirectoryDeps } from './directory.ts';
 
 export function directoryModule(
@@ -10,9 +11,11 @@ export function directoryModule(
     boot,
     log,
   }: Pick<ControllerContext, 'clock' | 'boot' | 'log'> & Pick<NodeDirectoryDeps, 'store'>,
+  protocol: LinkProtocol,
   deps: Pick<NodeDirectoryDeps, 'tracker' | 'onEvents'>,
 ) {
   const links: Links = new Links({
+    protocol,
     clock,
     boot,
     peerOf: (nodeId) => nodeDirectory.record(nodeId),

@@ -11,7 +11,7 @@ import { requestAbortSignal } from './streams.ts';
 /** Lists the API endpoints and dispatches calls to their handlers. */
 export interface EndpointDispatcher {
   endpoints(): readonly ApiEndpoint[];
-  invokeUntyped(at: string, input: object, context: EndpointContext): Promise<unknown>;
+  invoke(at: string, input: object, context: EndpointContext): Promise<unknown>;
 }
 
 /** Middleware for individual endpoints, keyed by route. Used to throttle password checks. */
@@ -45,7 +45,7 @@ export function endpointRoutes(
         const input = Object.assign({}, method === 'POST' ? body : query, params);
         const getSignal = () => requestAbortSignal(reply, stopping);
         const data = await wrap(request, input, () =>
-          dispatcher.invokeUntyped(endpoint.route, input, { caller, abortSignal: getSignal }),
+          dispatcher.invoke(endpoint.route, input, { caller, abortSignal: getSignal }),
         );
         if (endpoint.creates) reply.statusCode = 201;
         if (!endpoint.isPaged) return success(request, data);

@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { linkProtocol } from '../../link-messages.ts';
 import { message } from '../../scheduler/testing/cluster.ts';
 import { handle, type LinkHandlers, PendingLinkRequests } from './api.ts';
 import type { OutgoingMessage } from './model/messages.ts';
@@ -22,7 +23,7 @@ const state = {
 function requester() {
   const clock = new ManualClock();
   const sent: OutgoingMessage[] = [];
-  const questions = new PendingLinkRequests((ms, run) => clock.after(ms, run), 'b');
+  const questions = new PendingLinkRequests(linkProtocol, (ms, run) => clock.after(ms, run), 'b');
   const ask = () =>
     questions.request('a', 'lending_request', lendingRequest, (outgoing) => {
       sent.push(outgoing);
@@ -37,7 +38,7 @@ async function responseTo(
 ): Promise<OutgoingMessage> {
   assert.ok(outgoing);
   const { promise, resolve } = Promise.withResolvers<OutgoingMessage>();
-  assert.ok(handle(handlers, message(outgoing), 'c', resolve));
+  assert.ok(handle(linkProtocol, handlers, message(outgoing), 'c', resolve));
   return await promise;
 }
 
@@ -94,7 +95,7 @@ test('a disconnect, timeout, unknown request type or invalid response rejects wi
 test('a message without a handler is reported as unhandled', () => {
   const outgoing = { message_type: 'lending', data: state } as const;
   assert.equal(
-    handle({}, message(outgoing), 'c', () => assert.fail()),
+    handle(linkProtocol, {}, message(outgoing), 'c', () => assert.fail()),
     false,
   );
 });
@@ -121,6 +122,7 @@ test('invalid list entries in a response are dropped and reported, and the other
   };
   const reports: unknown[] = [];
   const questions = new PendingLinkRequests(
+    linkProtocol,
     () => () => {},
     'b',
     (dropped) => reports.push(dropped),

@@ -3,15 +3,15 @@
 import { dropInvalidEntries } from '../../lib/drop-invalid-entries.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
 import { matches } from '../../lib/validate.ts';
-import {
-  type DataOf,
-  type LinkMessage,
-  type LinkRequestType,
-  type LinkResponse,
-  type MessageType,
-  messageDefinitions,
-  type OutgoingMessage,
+import type {
+  DataOf,
+  LinkMessage,
+  LinkRequestType,
+  LinkResponse,
+  MessageType,
+  OutgoingMessage,
 } from './model/messages.ts';
+import type { LinkProtocol } from './model/protocol.ts';
 
 /** Timeout for a response from the peer. */
 const responseTimeoutMs = 10_000;
@@ -53,12 +53,13 @@ export function mergeLinkHandlers<From>(
 }
 
 /** Whether this message type expects a response. */
-export function isLinkRequest(kind: MessageType): kind is LinkRequestType {
-  return messageDefinitions[kind].response !== undefined;
+export function isLinkRequest(protocol: LinkProtocol, kind: MessageType): kind is LinkRequestType {
+  return protocol.definitions[kind].response !== undefined;
 }
 
 /** Dispatches a message to its handler. Returns false if there is no handler. */
 export function handle<From>(
+  protocol: LinkProtocol,
   handlers: LinkHandlers<From>,
   { message_type: kind, message_id: id, data }: LinkMessage,
   from: From,
@@ -68,7 +69,7 @@ export function handle<From>(
   const handler = handlers[kind] as ((data: unknown, from: From) => unknown) | undefined;
   if (handler === undefined) return false;
   const result = handler(data, from);
-  if (isLinkRequest(kind)) void toResponse(id, Promise.resolve(result)).then(reply);
+  if (isLinkRequest(protocol, kind)) void toResponse(id, Promise.resolve(result)).then(reply);
   return true;
 }
 
@@ -104,6 +105,7 @@ interface PendingRequest {
 
 /** Tracks the requests that one end of a link has sent and that await a response. */
 export class PendingLinkRequests {
+  readonly #protocol: LinkProtocol;
   readonly #after: (delayMs: number, run: () => void) => () => void;
   readonly #boot: string;
   readonly #pending = new Map<string, PendingRequest>();
@@ -116,10 +118,12 @@ export class PendingLinkRequests {
    * @param onDropped Called when invalid entries are dropped from a listing.
    */
   constructor(
+    protocol: LinkProtocol,
     after: (delayMs: number, run: () => void) => () => void,
     boot: string,
     onDropped: (dropped: DroppedEntries) => void = () => {},
   ) {
+    this.#protocol = protocol;
     this.#onDropped = onDropped;
     this.#after = after;
     this.#boot = boot;
@@ -145,7 +149,7 @@ export class PendingLinkRequests {
       // The signature guarantees that `data` matches `kind`.
       send({ message_type: kind, message_id: id, data } as OutgoingMessage);
       const response = await promise;
-      const { response: schema, isListing } = messageDefinitions[kind];
+      const { response: schema, isListing } = this.#protocol.definitions[kind];
       const answer = isListing ? this.#validEntries(peerId, kind, response) : response;
       if (!matches(schema, answer)) throw noResponse();
       // Validated against the response schema above.
@@ -157,7 +161,10 @@ export class PendingLinkRequests {
   }
 
   #validEntries(node: string, request: LinkRequestType, response: unknown): unknown {
-    const { value, dropped } = dropInvalidEntries(messageDefinitions[request].response, response);
+    const { value, dropped } = dropInvalidEntries(
+      this.#protocol.definitions[request].response,
+      response,
+    );
     // Truncate the JSON Pointer, because the peer chooses its keys and can make them arbitrarily
     // long.
     const first = dropped[0]?.slice(0, 256);

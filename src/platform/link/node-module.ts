@@ -10,6 +10,7 @@ import type { NodeModule } from '../node/module.ts';
 import { handle, mergeLinkHandlers } from './api.ts';
 import { LinkEnvelope } from './model/line-codec.ts';
 import type { OutgoingMessage } from './model/messages.ts';
+import type { LinkProtocol } from './model/protocol.ts';
 import { LinkClient, type LinkClientHandlers } from './node.ts';
 import type { ControllerClient, ControllerTarget } from './ports.ts';
 
@@ -23,6 +24,7 @@ export interface LinkAdapters {
 }
 
 interface LinkModuleDeps {
+  readonly protocol: LinkProtocol;
   /** The current addresses of the controllers, most likely first. */
   controllers(): readonly ControllerAddress[];
   /** Every known address of a controller's HTTPS port, its main address first. */
@@ -40,7 +42,7 @@ interface LinkModuleDeps {
 export function linkModule(
   context: NodeContext,
   { dial }: LinkAdapters,
-  { controllers, httpsAddressesOf, modules, later }: LinkModuleDeps,
+  { protocol, controllers, httpsAddressesOf, modules, later }: LinkModuleDeps,
 ) {
   const { identity, boot, config, clock, random, log, localAddresses, ports } = context;
   let handlers = mergeLinkHandlers<void>([]);
@@ -85,6 +87,7 @@ export function linkModule(
   }
 
   const link: LinkClient = new LinkClient({
+    protocol,
     dial,
     targets: (failures) =>
       controllers().flatMap((controller) => {
@@ -106,7 +109,7 @@ export function linkModule(
       },
       message(message) {
         const reply = (response: OutgoingMessage) => void link.send(response);
-        if (!handle(handlers, message, undefined, reply)) later().message(message);
+        if (!handle(protocol, handlers, message, undefined, reply)) later().message(message);
       },
       lease: (sentMs) => later().lease(sentMs),
       connected(controllerId) {

@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineHandlers } from '../../lib/ports/network.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
+import { linkProtocol } from '../../link-messages.ts';
 import { registration } from '../../scheduler/testing/cluster.ts';
 import { encodeLine, LinkEnvelope } from './model/line-codec.ts';
 import { type LinkMessage, linkVersion } from './model/messages.ts';
@@ -79,6 +80,7 @@ function setup() {
     handlers.lines([encodeLine({ ...envelope, message_type: 'ack', data }).trimEnd()]);
   };
   const client = new LinkClient({
+    protocol: linkProtocol,
     dial: async ({ host, nodeId }, handlers) => {
       controller.dials.push(host);
       const accepts = controller.answers && nodeId === controller.leaderId;

@@ -23,10 +23,10 @@ import {
   type LinkRequestType,
   type LinkResponse,
   linkVersion,
-  messageDefinitions,
   type OutgoingMessage,
   versionMismatch,
 } from './model/messages.ts';
+import type { LinkProtocol } from './model/protocol.ts';
 
 /** Bounds of the reconnect delay, which doubles after each failure and has jitter. */
 const backOffMinMs = 500;
@@ -77,6 +77,7 @@ export interface LinkClientHandlers {
 }
 
 interface LinkClientDeps {
+  readonly protocol: LinkProtocol;
   readonly dial: DialLine;
   /** @param failures The number of consecutive rounds in which no link was established. */
   readonly targets: (failures: number) => readonly LineTarget[];
@@ -141,6 +142,7 @@ export class LinkClient {
     this.#deps = deps;
     const { clock, random } = deps;
     this.#requests = new PendingLinkRequests(
+      deps.protocol,
       (ms, run) => clock.after(ms, run),
       random.uint32().toString(16),
     );
@@ -496,7 +498,7 @@ export class LinkClient {
     for (const line of lines) {
       // An earlier line of the same batch may have closed the link.
       if (this.#connection === null) return;
-      const decoded = decodeLine(line);
+      const decoded = decodeLine(this.#deps.protocol, line);
       if (!decoded.ok) {
         const { problem, detail } = decoded;
         this.#deps.log.warn('received an invalid message from the controller', { problem, detail });
@@ -508,7 +510,7 @@ export class LinkClient {
   /** Handles a message that the controller sent on a replaced connection. */
   #handleLate(message: LinkMessage): void {
     if (this.#requests.acceptResponse(this.#connection?.peerNodeId ?? '', message)) return;
-    if (!messageDefinitions[message.message_type].isResentOnRegister)
+    if (!this.#deps.protocol.definitions[message.message_type].isResentOnRegister)
       this.#deps.handlers.message(message);
   }
 

@@ -1,4 +1,6 @@
 /** A queue with its node directory and control links, connected as they are in the daemon. */
+
+import { linkProtocol } from '../../link-messages.ts';
 import { directoryModule } from '../../nodes/controller/directory-module.ts';
 import { Queue } from '../../tasks/controller/queue.ts';
 
@@ -10,6 +12,7 @@ export function createScheduler(deps: Omit<QueueDeps, 'nodeDirectory' | 'links'>
   const { store, clock, onEvents = () => {} } = deps;
   const { nodeDirectory, links } = directoryModule(
     { store, clock, log, boot: 'test' },
+    linkProtocol,
     { tracker: (): Queue => queue, onEvents },
   );
   const queue = new Queue({ ...deps, nodeDirectory, links });

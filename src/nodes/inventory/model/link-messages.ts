@@ -1,6 +1,5 @@
 /** Control link messages for node metrics. */
 
-import { Measurement } from '../../../domain/nodes/inventory.ts';
 import { Type } from '../../../lib/schema.ts';
 import { defineMessages } from '../../../platform/link/model/define-messages.ts';
 
@@ -15,10 +14,5 @@ export const inventoryMessages = defineMessages({
       interval_ms: Type.Integer({ minimum: 1000, maximum: 60_000 }),
       for_ms: Type.Integer({ minimum: 1000, maximum: 600_000 }),
     },
-  },
-
-  /** Carries the same measurements as a heartbeat, between heartbeats. */
-  metrics: {
-    data: Measurement,
   },
 });

@@ -1,6 +1,5 @@
 /** The registry of endpoint handlers, and the role checks that run before them. */
 
-import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import type { ApiRole } from '../../../domain/roles.ts';
 import {
   type AuthenticatedCaller,
@@ -35,6 +34,15 @@ export type EndpointMiddleware<Call> = <Result>(
   work: (call: Call) => Promise<Result>,
 ) => Promise<Result>;
 
+/** The input and output types of a registry of endpoints, by route. */
+type EndpointTypes = Readonly<Record<string, { readonly input: object; readonly output: unknown }>>;
+
+/** Calls an endpoint in this process. The input must be valid. */
+export type CallEndpoint<Api extends EndpointTypes> = <Route extends keyof Api & string>(
+  route: Route,
+  input: Api[Route]['input'],
+) => Promise<Api[Route]['output']>;
+
 type Operation<Call> = (input: object, call: Call) => unknown;
 
 /** The endpoints that this node handles, independent of the transport. */
@@ -58,18 +66,13 @@ export class EndpointHandlers<Call> {
     return [...this.#handlers.values()].map(([endpoint]) => endpoint);
   }
 
-  /** @param input Must already have been validated against the endpoint's schema. */
-  async invoke<Where extends Route>(
-    route: Where,
-    input: InputOf<Where>,
-    context: EndpointContext,
-  ): Promise<OutputOf<Where>> {
-    // The handler registered for this route returns this type.
-    return (await this.invokeUntyped(route, input, context)) as OutputOf<Where>;
+  /** Returns `invoke` for one request, with the types of a registry. */
+  callerFor<Api extends EndpointTypes>(context: EndpointContext): CallEndpoint<Api> {
+    return (route, input) => this.invoke(route, input, context);
   }
 
-  /** Untyped variant of `invoke`, for routes that are known only at run time. */
-  async invokeUntyped(route: string, input: object, context: EndpointContext): Promise<unknown> {
+  /** @param input Must already have been validated against the endpoint's schema. */
+  async invoke(route: string, input: object, context: EndpointContext): Promise<unknown> {
     const [endpoint, operation] = this.#handlers.get(route) ?? [];
     if (endpoint === undefined || operation === undefined)
       throw new Error(`no handler is registered for ${route}`);

@@ -2,11 +2,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
+import { linkProtocol } from '../../../link-messages.ts';
 import { Links } from './links.ts';
 
 function linksOf(...nodeIds: readonly string[]) {
   const clock = new ManualClock();
-  const links = new Links({ clock, boot: 'b', peerOf: (name) => ({ name }) });
+  const links = new Links({
+    protocol: linkProtocol,
+    clock,
+    boot: 'b',
+    peerOf: (name) => ({ name }),
+  });
   const closed: number[] = [];
   for (const [id, nodeId] of nodeIds.entries())
     links.add(nodeId, { id, address: '', send: () => {}, close: () => closed.push(id) });

@@ -10,21 +10,15 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { platformLimits } from '../../limits.ts';
 import { type DroppedEntries, PendingLinkRequests } from '../api.ts';
-import {
-  type DataOf,
-  type LinkMessage,
-  type LinkRequestType,
-  type LinkResponse,
-  type MessageType,
-  messageDefinitions,
-  type OutgoingMessage,
+import type {
+  DataOf,
+  LinkMessage,
+  LinkRequestType,
+  LinkResponse,
+  MessageType,
+  OutgoingMessage,
 } from '../model/messages.ts';
-import {
-  acceptedFromUntrusted,
-  requiresTrust,
-  sentOnlyToGateways,
-  sentToUntrusted,
-} from '../model/untrusted.ts';
+import { type LinkProtocol, requiresTrust } from '../model/protocol.ts';
 
 /** How long a node may take to connect back to the controller after being requested to. */
 const callbackTimeoutMs = 10_000;
@@ -52,6 +46,7 @@ interface LinkPeer {
 
 /** Sends messages and requests to nodes. Each node has at most one current link. */
 export class Links {
+  readonly protocol: LinkProtocol;
   readonly #sessions = new Map<string, LinkSession>();
   /** Replaced links that are still open, with their node ids and close timers. */
   readonly #replaced = new Map<LinkSession, { readonly nodeId: string; cancelTimer(): void }>();
@@ -63,14 +58,17 @@ export class Links {
 
   /** @param boot Distinguishes the request ids of this run of the controller from earlier ones. */
   constructor(deps: {
+    readonly protocol: LinkProtocol;
     readonly clock: Clock;
     readonly boot: string;
     readonly peerOf: (nodeId: string) => LinkPeer | undefined;
     readonly onDropped?: ((dropped: DroppedEntries) => void) | undefined;
   }) {
+    this.protocol = deps.protocol;
     this.#clock = deps.clock;
     this.#peerOf = deps.peerOf;
     this.#requests = new PendingLinkRequests(
+      deps.protocol,
       (ms, run) => deps.clock.after(ms, run),
       deps.boot,
       deps.onDropped,
@@ -84,13 +82,13 @@ export class Links {
   /** Whether the node is trusted enough to receive this type of message. */
   maySend(nodeId: string, kind: MessageType): boolean {
     const { roles = [], isUntrusted = false } = this.#peerOf(nodeId) ?? {};
-    if (sentOnlyToGateways.has(kind)) return isGateway({ roles, isUntrusted });
-    return sentToUntrusted.has(kind) || !isUntrusted;
+    if (this.protocol.sentOnlyToGateways.has(kind)) return isGateway({ roles, isUntrusted });
+    return this.protocol.sentToUntrusted.has(kind) || !isUntrusted;
   }
 
   /** Whether the node is trusted enough to send this type of message. */
   mayAccept(nodeId: string, kind: MessageType): boolean {
-    return acceptedFromUntrusted.has(kind) || !this.#peerOf(nodeId)?.isUntrusted;
+    return this.protocol.acceptedFromUntrusted.has(kind) || !this.#peerOf(nodeId)?.isUntrusted;
   }
 
   /** The ids of the connected nodes. */
@@ -199,7 +197,8 @@ export class Links {
     const name = this.#peerOf(nodeId)?.name ?? 'the node';
     return new MusterError('UNAVAILABLE', `${name} is not connected`, {
       suggestion:
-        messageDefinitions[kind].offlineSuggestion ?? 'start Muster on that node and try again',
+        this.protocol.definitions[kind].offlineSuggestion ??
+        'start Muster on that node and try again',
     });
   }
 }

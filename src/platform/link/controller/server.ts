@@ -17,7 +17,7 @@ import {
   type OutgoingMessage,
   versionMismatch,
 } from '../model/messages.ts';
-import { requiresTrust } from '../model/untrusted.ts';
+import { requiresTrust } from '../model/protocol.ts';
 import type { LinkSession, Links } from './links.ts';
 
 /** A peer must register within this time. */
@@ -166,7 +166,7 @@ export class LinkServer {
     return {
       lines: (lines) => {
         for (const line of lines) {
-          const decoded = decodeLine(line);
+          const decoded = decodeLine(this.#deps.links.protocol, line);
           if (decoded.ok) onMessage(decoded.message);
           else reject(decoded.problem, decoded.detail, decoded.messageId);
         }
@@ -204,12 +204,18 @@ export class LinkServer {
         session.send(errorResponse(message.message_id, requiresTrust(message.message_type)));
         return true;
       }
-      const isRequest = isLinkRequest(message.message_type);
+      const isRequest = isLinkRequest(this.#deps.links.protocol, message.message_type);
       if (isRequest && openCount >= platformLimits.linkPendingRequestsMax) {
         reject(message);
         return true;
       }
-      const isHandled = handle(this.#deps.handlers, message, peerNodeId, reply);
+      const isHandled = handle(
+        this.#deps.links.protocol,
+        this.#deps.handlers,
+        message,
+        peerNodeId,
+        reply,
+      );
       if (isHandled && isRequest) openCount += 1;
       return isHandled;
     };

@@ -111,6 +111,9 @@ export const coreMessages = defineMessages({
     },
   },
 
+  /** Carries the same measurements as a heartbeat, between heartbeats. */
+  metrics: { data: Measurement },
+
   /** Measures the round-trip time. Sent only to nodes that report `pingFeature`. */
   ping_request: { data: {}, response: Type.Object({}) },
 

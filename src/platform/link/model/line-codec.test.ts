@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { linkProtocol } from '../../../link-messages.ts';
 import { decodeLine, encodeLine, LineSplitter } from './line-codec.ts';
-import { type LinkMessage, linkMessages } from './messages.ts';
+import type { LinkMessage } from './messages.ts';
 
 const encode = (text: string) => new TextEncoder().encode(text);
 
@@ -18,7 +19,7 @@ const accepted: LinkMessage = {
 };
 
 function rejection(line: string): string {
-  const decoded = decodeLine(line);
+  const decoded = decodeLine(linkProtocol, line);
   return decoded.ok ? 'accepted' : `${decoded.problem}: ${decoded.detail}`;
 }
 
@@ -31,8 +32,11 @@ test('a message round-trips as one line', () => {
   const line = encodeLine(accepted);
   assert.ok(line.endsWith('\n'));
   assert.equal(line.indexOf('\n'), line.length - 1);
-  assert.deepEqual(decodeLine(line.slice(0, -1)), { ok: true, message: accepted });
-  assert.deepEqual(decodeLine(`${line.slice(0, -1)}\r`), { ok: true, message: accepted });
+  assert.deepEqual(decodeLine(linkProtocol, line.slice(0, -1)), { ok: true, message: accepted });
+  assert.deepEqual(decodeLine(linkProtocol, `${line.slice(0, -1)}\r`), {
+    ok: true,
+    message: accepted,
+  });
 });
 
 test('text with newlines, NUL or any other character stays on one line', () => {
@@ -42,7 +46,7 @@ test('text with newlines, NUL or any other character stays on one line', () => {
       const message: LinkMessage = { ...accepted, message_type: 'task_rejected', data };
       const splitter = new LineSplitter();
       const [line = ''] = splitter.push(encode(encodeLine(message))) ?? [];
-      assert.deepEqual(decodeLine(line), { ok: true, message });
+      assert.deepEqual(decodeLine(linkProtocol, line), { ok: true, message });
     }),
   );
 });
@@ -100,16 +104,19 @@ test('a number that overflows to infinity is rejected', () => {
     message_type: 'metrics',
     data: { system_metrics: { cpu_usage: 7e22 } },
   });
-  assert.equal(decodeLine(line).ok, true);
-  assert.equal(decodeLine(line.replace('7e+22', '1e999')).ok, false);
+  assert.equal(decodeLine(linkProtocol, line).ok, true);
+  assert.equal(decodeLine(linkProtocol, line.replace('7e+22', '1e999')).ok, false);
 });
 
 test('a rejection includes the message id if possible, and quotes little of the line', () => {
-  const decoded = decodeLine(changed({ data: 1, message_id: 'x'.repeat(120) }));
+  const decoded = decodeLine(linkProtocol, changed({ data: 1, message_id: 'x'.repeat(120) }));
   assert.equal(decoded.ok ? '' : decoded.messageId, 'x'.repeat(120));
-  const long = decodeLine(changed({ message_type: 'no', message_id: 'x'.repeat(5000) }));
+  const long = decodeLine(
+    linkProtocol,
+    changed({ message_type: 'no', message_id: 'x'.repeat(5000) }),
+  );
   assert.equal(long.ok ? '' : long.messageId?.length, 128);
-  const unnamed = decodeLine(changed({ message_type: 'no', message_id: 5 }));
+  const unnamed = decodeLine(linkProtocol, changed({ message_type: 'no', message_id: 5 }));
   assert.equal('messageId' in unnamed, false);
   const task = { task_id: 'a', attempt: 1, task_type: 'exec', priority: 1, timeout: null };
   const environment = { ['A'.repeat(100_000)]: 5 };
@@ -129,13 +136,16 @@ test('deep nesting never crashes the process', () => {
     assert.match(rejection(`{"message_type":"ack","data":${nested(depth)}}`), /^bad_message/);
     const data = `{"original_message_id":"x","result":${nested(depth)}}`;
     const line = `{"message_type":"ack","sender_id":"a","target_id":"b","message_id":"c","timestamp":"","data":${data}}`;
-    assert.equal(decodeLine(line).ok, true);
+    assert.equal(decodeLine(linkProtocol, line).ok, true);
   }
 });
 
 test('unknown fields from a newer node are allowed', () => {
-  assert.equal(decodeLine(changed({ trace: '00-ab', mood: 'good' })).ok, true);
-  assert.equal(decodeLine(changed({ data: { task_id: 'a', attempt: 1, colour: 'red' } })).ok, true);
+  assert.equal(decodeLine(linkProtocol, changed({ trace: '00-ab', mood: 'good' })).ok, true);
+  assert.equal(
+    decodeLine(linkProtocol, changed({ data: { task_id: 'a', attempt: 1, colour: 'red' } })).ok,
+    true,
+  );
 });
 
 test('__proto__ in a message does not pollute prototypes', () => {
@@ -143,7 +153,7 @@ test('__proto__ in a message does not pollute prototypes', () => {
     '"data":{',
     '"__proto__":{"polluted":1},"data":{"__proto__":{"polluted":1},',
   );
-  assert.equal(decodeLine(line).ok, true);
+  assert.equal(decodeLine(linkProtocol, line).ok, true);
   assert.equal('polluted' in {}, false);
 });
 
@@ -160,7 +170,7 @@ test('every message type with required fields rejects empty data', () => {
     'software_request',
     'disk_request',
   ];
-  for (const type of Object.keys(linkMessages)) {
+  for (const type of Object.keys(linkProtocol.schemas)) {
     if (withoutRequiredFields.includes(type)) continue;
     assert.match(rejection(changed({ message_type: type, data: {} })), /^bad_message/, type);
   }

@@ -5,12 +5,8 @@ import { isTooDeep } from '../../../lib/json-depth.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import { describeViolation } from '../../../lib/validation-message.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import {
-  type LinkMessage,
-  linkMessages,
-  type MessageType,
-  type OutgoingMessage,
-} from './messages.ts';
+import type { LinkMessage, MessageType, OutgoingMessage } from './messages.ts';
+import type { LinkProtocol } from './protocol.ts';
 
 /**
  * The result of decoding one line. An invalid line is counted and reported, but does not end the
@@ -26,12 +22,12 @@ export type Decoded =
       readonly messageId?: string;
     };
 
-function isMessageType(type: unknown): type is MessageType {
-  return typeof type === 'string' && Object.hasOwn(linkMessages, type);
+function isMessageType({ schemas }: LinkProtocol, type: unknown): type is MessageType {
+  return typeof type === 'string' && Object.hasOwn(schemas, type);
 }
 
 /** Decodes one line, given without its newline. Never throws. */
-export function decodeLine(line: string): Decoded {
+export function decodeLine(protocol: LinkProtocol, line: string): Decoded {
   if (isTooDeep(line)) {
     return { ok: false, problem: 'bad_json', detail: 'the line is nested too deeply' };
   }
@@ -49,14 +45,14 @@ export function decodeLine(line: string): Decoded {
       ? { messageId: value.message_id.slice(0, 128) }
       : {};
   const type = 'message_type' in value ? value.message_type : undefined;
-  if (!isMessageType(type)) {
+  if (!isMessageType(protocol, type)) {
     const detail =
       typeof type === 'string'
         ? `unknown message type ${JSON.stringify(type.slice(0, 64))}`
         : 'message_type is missing or not a string';
     return { ok: false, problem: 'unknown_type', detail, ...messageId };
   }
-  const violation = findViolation(linkMessages[type], value);
+  const violation = findViolation(protocol.schemas[type], value);
   if (violation) {
     // Truncate the path, which can be as long as the message itself.
     const detail = `${violation.path.slice(0, 256) || 'the message'} ${describeViolation(violation)}`;

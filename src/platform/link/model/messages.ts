@@ -1,10 +1,7 @@
-/**
- * The envelope and version of control link messages, and the types and schemas that are derived from
- * the features' declarations (src/link-messages.ts). Unknown message types are an error.
- */
+/** The envelope and version of control link messages, and the types derived from their declarations. */
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
-import { messageGroups } from '../../../link-messages.ts';
-import { Id, type MessageDefinition, mergeMessages, text } from './define-messages.ts';
+import type { coreMessages } from './core-messages.ts';
+import { Id, type MessageDefinition, text } from './define-messages.ts';
 
 /**
  * The version of the link protocol. Increment it when a message or field is renamed or removed. Both ends
@@ -12,7 +9,8 @@ import { Id, type MessageDefinition, mergeMessages, text } from './define-messag
  */
 export const linkVersion = 2;
 
-const envelopeFields = {
+/** The fields that every message has besides `message_type` and `data`. */
+export const envelopeFields = {
   /** Node id of the sender. Must match the sender's certificate. */
   sender_id: Id,
   target_id: Id,
@@ -22,18 +20,25 @@ const envelopeFields = {
   timestamp: text(40),
 };
 
-type Merged<Groups> = Groups extends readonly [infer First, ...infer Rest]
+/** Combines a tuple of message groups into one. */
+export type Merged<Groups> = Groups extends readonly [infer First, ...infer Rest]
   ? First & Merged<Rest>
   : unknown;
-type Definitions = Merged<typeof messageGroups>;
+
+/**
+ * The declarations of all messages, by type. src/link-messages.ts adds those of the features by declaration
+ * merging, which spares every user of a link a type parameter.
+ */
+export interface MessageRegistry extends Merged<[typeof coreMessages]> {}
+
 type ObjectOf<Fields extends MessageDefinition['data']> = Static<
   ReturnType<typeof Type.Object<Fields>>
 >;
 // A lookup table lets the compiler resolve each type once instead of at every call site.
-type Payloads = { [Kind in MessageType]: ObjectOf<Definitions[Kind]['data']> };
+type Payloads = { [Kind in MessageType]: ObjectOf<MessageRegistry[Kind]['data']> };
 
 /** The value of `message_type`. */
-export type MessageType = keyof Definitions;
+export type MessageType = keyof MessageRegistry;
 
 /** The payload of a message type. */
 export type DataOf<Kind extends MessageType> = Payloads[Kind];
@@ -57,9 +62,9 @@ export type OutgoingMessage = {
 }[MessageType];
 
 type Responses = {
-  [Kind in MessageType as Definitions[Kind] extends { response: TSchema }
+  [Kind in MessageType as MessageRegistry[Kind] extends { response: TSchema }
     ? Kind
-    : never]: Definitions[Kind] extends { response: infer Schema extends TSchema }
+    : never]: MessageRegistry[Kind] extends { response: infer Schema extends TSchema }
     ? Static<Schema>
     : never;
 };
@@ -69,30 +74,6 @@ export type LinkRequestType = keyof Responses;
 
 /** The result in the `ack` of a request. */
 export type LinkResponse<Kind extends LinkRequestType> = Responses[Kind];
-
-/** The declaration of every message type. */
-// The types above are derived from the same groups, so they have the same keys.
-export const messageDefinitions = mergeMessages(messageGroups) as {
-  readonly [Kind in MessageType]: MessageDefinition &
-    (Kind extends LinkRequestType ? { readonly response: TSchema } : unknown);
-};
-
-function messageSchema(kind: string, { data }: MessageDefinition) {
-  return Type.Object({
-    message_type: Type.Literal(kind),
-    ...envelopeFields,
-    data: Type.Object(data),
-  });
-}
-
-/** The schema of every message type, including the envelope. */
-// `Object.fromEntries` loses the key types.
-export const linkMessages = Object.fromEntries(
-  Object.entries(messageDefinitions).map(([kind, definition]) => [
-    kind,
-    messageSchema(kind, definition),
-  ]),
-) as Readonly<Record<MessageType, ReturnType<typeof messageSchema>>>;
 
 /** The error that either end reports when the link protocol versions differ. */
 export function versionMismatch(nodeVersion: number, controllerVersion: number): DataOf<'error'> {
