@@ -10,28 +10,24 @@ import {
   workerRoutes,
 } from '../gateway/model/routes.ts';
 import { replicaAccessOn } from '../gateway/model/tunnel-access.ts';
+import { isWebPort } from '../gateway/model/web-ports.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import { gatewayAuthFeature, keptContainersFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import { isBelowOwnerQuota } from '../platform/store/controller/collection.ts';
-import type { FileOperations } from '../tasks/controller/files.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
 import { services as serviceEndpoints } from './api.ts';
-import { projects as projectEndpoints } from './compose/api.ts';
-import { ProjectOperations } from './compose/controller/projects.ts';
 import {
   type ImageByDigest,
   ServiceOperations,
   type ServiceOperationsDeps,
 } from './controller/operations.ts';
-import { isWebPort } from '../gateway/model/web-ports.ts';
 import { Services } from './controller/services.ts';
+import type { ServiceSecrets, ServiceVolumes } from './controller/storage.ts';
 import { imageUpdates as imageEndpoints } from './image-updates/api.ts';
 import { ImageUpdates } from './image-updates/controller.ts';
-import type { Secrets } from './secrets/controller.ts';
-import type { Volumes } from './volumes/controller.ts';
 
 export interface ServicesAdapters {
   readonly imageByDigest: ImageByDigest;
@@ -40,12 +36,11 @@ export interface ServicesAdapters {
 interface ServicesDeps {
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
-  readonly volumes: Volumes;
+  readonly volumes: ServiceVolumes;
   onRoutesChanged(this: void): void;
   later(): {
     readonly queue: Queue;
-    readonly secrets: Secrets;
-    readonly files: FileOperations;
+    readonly secrets: ServiceSecrets;
   } & Pick<
     ServiceOperationsDeps,
     | 'access'
@@ -147,6 +142,21 @@ export function servicesModule(
       context.log.warn('the check for image updates failed', { problem: String(error) }),
   });
 
+  let created: ServiceOperations | undefined;
+  /** Available once all modules have been constructed. */
+  const operations = (): ServiceOperations =>
+    (created ??= new ServiceOperations({
+      ...later(),
+      nodeDirectory,
+      services,
+      volumes,
+      clock,
+      imageByDigest,
+      openSecret: (name) => later().secrets.open(name),
+      digestOf: (text) => later().secrets.digestOf(text),
+      stableName: context.stableName,
+    }));
+
   const module: ControllerModule = {
     async start() {
       await services.start();
@@ -155,20 +165,7 @@ export function servicesModule(
     stop: () => imageUpdates.stop(),
     addEndpoints(endpoints) {
       endpoints.add(imageEndpoints, imageUpdates.endpoints);
-      const operations = new ServiceOperations({
-        ...later(),
-        nodeDirectory,
-        services,
-        volumes,
-        clock,
-        imageByDigest,
-        openSecret: (name) => later().secrets.open(name),
-        digestOf: (text) => later().secrets.digestOf(text),
-        stableName: context.stableName,
-      });
-      endpoints.add(serviceEndpoints, operations.endpoints);
-      const projects = new ProjectOperations({ ...later(), operations, services, volumes, clock });
-      endpoints.add(projectEndpoints, projects.endpoints);
+      endpoints.add(serviceEndpoints, operations().endpoints);
     },
     linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
     onRegister: (...node) => [...routesFor(...node), ...containersFor(...node)],
@@ -180,5 +177,5 @@ export function servicesModule(
       links.nodeIds.forEach(sendRoutes);
     },
   };
-  return { ...module, services };
+  return { ...module, services, operations };
 }

@@ -54,6 +54,7 @@ import { type LinkAdapters, linkModule } from '../../platform/link/controller-mo
 import { policyModule } from '../../policy/controller-module.ts';
 import { poolsModule } from '../../pools/controller-module.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
+import { composeModule } from '../../services/compose/controller-module.ts';
 import { ownedWork } from '../../services/controller/owned-work.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
@@ -212,7 +213,6 @@ export function createControllerModules(
       isVolumeEmpty: (volume): Promise<boolean> => volumeTransfers.sizes.isEmpty(volume),
       identities,
       secrets: secrets.secrets,
-      files: tasks.operations.files,
     }),
   });
   const arrays = arraysModule(context, { notifications, later: scheduling });
@@ -451,6 +451,14 @@ export function createControllerModules(
     arrays,
     schedules,
     secrets,
+    compose: composeModule(context, () => ({
+      ...scheduling(),
+      services: services.services,
+      operations: services.operations(),
+      volumes: volumes.volumes,
+      secrets: secrets.secrets,
+      files: tasks.operations.files,
+    })),
     memory,
     // `policy` comes before `scheduler`, so that no task is placed without the policies.
     policy: policyModule(context, {

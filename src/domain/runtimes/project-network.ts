@@ -75,3 +75,11 @@ export type ProjectRoute = Wire<typeof ProjectRoute>;
 export const ProjectRoutes = Type.Unsafe<readonly ProjectRoute[]>(
   Type.Array(ProjectRoute, { maxItems: 10_000 }),
 );
+
+/** The `project` of the owner's shared router. Different owners never get the same name. */
+export function sharedProjectOf(owner: string): string {
+  return (
+    sharedProjectPrefix +
+    owner.replace(/[^A-Za-z0-9-]/g, (char) => (char === ':' ? '.' : `_${char.charCodeAt(0)}_`))
+  );
+}

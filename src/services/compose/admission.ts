@@ -1,7 +1,6 @@
 /** The admission steps for project networks, and for the privileged workloads that can be in them. */
 import type { Authoriser } from '../../access/controller.ts';
-import { sharedProjectPrefix } from '../../domain/runtimes/project-network.ts';
-import { sharedProjectOf } from './model/shared-networks.ts';
+import { sharedProjectOf, sharedProjectPrefix } from '../../domain/runtimes/project-network.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { volumesOf } from '../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';

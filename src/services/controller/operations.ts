@@ -77,7 +77,6 @@ import {
   swappedVolumes,
 } from '../model/storage-changes.ts';
 import { withoutFields } from '../model/unset-fields.ts';
-import type { VolumeRecord, Volumes } from '../volumes/controller.ts';
 import {
   checkAdmittedUsers,
   checkGatewaySettings,
@@ -87,6 +86,7 @@ import {
 } from './gateway-settings.ts';
 import type { Services } from './services.ts';
 import { servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
+import type { ServiceVolume, ServiceVolumes } from './storage.ts';
 import { serviceSummary } from './summary.ts';
 
 /**
@@ -122,14 +122,14 @@ export interface ServiceOperationsDeps extends TaskCreators {
   readonly hosts: ServiceHosts;
   readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
-  readonly volumes: Pick<Volumes, 'find' | 'findUsed' | 'assign'>;
+  readonly volumes: Pick<ServiceVolumes, 'find' | 'findUsed' | 'assign'>;
   readonly admission: Admission;
   readonly granted: GrantedAccess;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
   readonly identities: Pick<Identities, 'hasUser'>;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
-  isVolumeEmpty(volume: VolumeRecord): Promise<boolean>;
+  isVolumeEmpty(volume: ServiceVolume): Promise<boolean>;
   openSecret(name: string): string;
   /** See `Secrets.digestOf`. */
   digestOf(this: void, text: string): string;

@@ -18,17 +18,16 @@ import { type AdmissionRequest, ownerOf, workOf } from '../../tasks/admission/ad
 import { stopBatchWork, type WorkSources } from '../controller/owned-work.ts';
 import type { Services } from '../controller/services.ts';
 import { type Reference, referencesOf } from '../controller/spec-references.ts';
+import type { ServiceSecrets, ServiceVolumes } from '../controller/storage.ts';
 import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
-import type { Secrets } from '../secrets/controller.ts';
-import type { Volumes } from '../volumes/controller.ts';
 
 interface GrantedAccessDeps {
   readonly access: Authoriser;
   readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
   readonly services: Pick<Services, 'find'>;
-  readonly volumes: Pick<Volumes, 'find'>;
-  readonly secrets: Pick<Secrets, 'find'>;
+  readonly volumes: Pick<ServiceVolumes, 'find'>;
+  readonly secrets: Pick<ServiceSecrets, 'find'>;
 }
 
 /** The field of a spec that refers to each kind of resource. */

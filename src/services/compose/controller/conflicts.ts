@@ -3,13 +3,13 @@
 import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Services } from '../../controller/services.ts';
+import type { ServiceVolumes } from '../../controller/storage.ts';
 import {
   type ServiceRecord,
   specForReplicaNumber,
   usesSecret,
   usesVolume,
 } from '../../model/service.ts';
-import type { Volumes } from '../../volumes/controller.ts';
 import { type ComposeProject, isSameProject } from '../model/project.ts';
 
 type Project = ComposeProject | undefined;
@@ -17,7 +17,7 @@ type Planned = Pick<ServiceRecord, 'name' | 'spec' | 'replicas'>;
 
 interface ProjectDeps {
   readonly services: Pick<Services, 'all' | 'find'>;
-  readonly volumes: Pick<Volumes, 'find'>;
+  readonly volumes: Pick<ServiceVolumes, 'find'>;
 }
 
 /** Throws CONFLICT if the existing service belongs to another project. */

@@ -5,10 +5,10 @@
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { storageChangeError, storageOf } from '../../model/storage-changes.ts';
-import { directoryOf } from './loader/paths.ts';
+import { directoryOf, shownPath } from './loader/paths.ts';
 import type { Completed } from './specs.ts';
 import type { Scope } from './translate/draft.ts';
-import { pathVolumeName, shownPath } from './translate/names.ts';
+import { pathVolumeName } from './translate/names.ts';
 
 /**
  * Whether a project's volume may be a bind volume. Anonymous volumes have similar names, but are filled

@@ -1,12 +1,13 @@
 /** Tests the networks that connect projects, from the Compose files to the resolver. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { sharedProjectOf } from '../../../domain/runtimes/project-network.ts';
 import { resolveName, servicesOf } from '../../../drivers/network/projects/model/topology.ts';
 import { checkProjectAddress } from '../../model/project-routes.ts';
 import type { ServiceRecord } from '../../model/service.ts';
 import { serviceRecord } from '../../testing/services.ts';
 import { translated } from '../testing/workspace.ts';
-import { servicesToReconnect, sharedProjectOf, shareNetworks } from './shared-networks.ts';
+import { servicesToReconnect, shareNetworks } from './shared-networks.ts';
 
 function deploy(name: string, file: string, stored: ServiceRecord[] = [], owner = 'ann') {
   const { scope } = translated(file, { name });

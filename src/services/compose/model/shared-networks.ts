@@ -6,19 +6,11 @@
  * the networks as it does within a project. Admission treats the whole router as one project. A project
  * also moves there when another one joins a network such as `PROJECT_default`.
  */
-import { sharedProjectPrefix } from '../../../domain/runtimes/project-network.ts';
+import { sharedProjectOf } from '../../../domain/runtimes/project-network.ts';
 import type { ServiceRecord } from '../../model/service.ts';
 import type { Value } from './loader/value.ts';
 import { applyNetworkSettings, readNetworkSettings } from './network-settings.ts';
 import type { Scope } from './translate/draft.ts';
-
-/** The `project` of the owner's shared router. Different owners never get the same name. */
-export function sharedProjectOf(owner: string): string {
-  return (
-    sharedProjectPrefix +
-    owner.replace(/[^A-Za-z0-9-]/g, (char) => (char === ':' ? '.' : `_${char.charCodeAt(0)}_`))
-  );
-}
 
 function isExternal(definition: Value): boolean {
   const external = definition.get('external');

@@ -14,11 +14,11 @@ import { privilegedReasons } from '../../../drivers/container/model/privileges.t
 import { findViolation } from '../../../lib/validate.ts';
 import { checkSpec } from '../../../tasks/model/check-spec.ts';
 import type { HostPath } from './host-paths.ts';
-import { pathWithin, resolvePath } from './loader/paths.ts';
+import { pathWithin, resolvePath, shownPath } from './loader/paths.ts';
 import { contextInput } from './translate/deploy.ts';
 import type { Bind, Draft, Scope, ServiceOptions } from './translate/draft.ts';
 import { routedPortOf } from './translate/gateway.ts';
-import { pathVolumeName, shownPath } from './translate/names.ts';
+import { pathVolumeName } from './translate/names.ts';
 import { hasImage } from './translate/storage.ts';
 
 export interface Surroundings {

@@ -20,3 +20,9 @@ export function pathWithin(directory: string, path: string): string | undefined 
   const prefix = directory === '/' ? '/' : `${directory}/`;
   return path.startsWith(prefix) ? path.slice(prefix.length) : undefined;
 }
+
+/** Writes a path inside the project directory as `./PATH`. */
+export function shownPath(directory: string, path: string): string {
+  const inside = pathWithin(directory, path);
+  return inside === undefined ? path : `./${inside}`;
+}

@@ -2,7 +2,6 @@
 
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { platformLimits } from '../../../../platform/limits.ts';
-import { pathWithin } from '../loader/paths.ts';
 
 /** FNV-1a. A collision only makes a deployment fail with a conflict. */
 function shortHash(text: string): string {
@@ -30,12 +29,6 @@ const resourceNameLengthMax = taskLimits.secretNameLengthMax - 4;
 /** `PROJECT_KEY`, as in Docker Compose. */
 export function resourceName(project: string, key: string): string {
   return fitted(`${project}_${key}`, resourceNameLengthMax);
-}
-
-/** Writes a path inside the project directory as `./PATH`. */
-export function shownPath(directory: string, path: string): string {
-  const inside = pathWithin(directory, path);
-  return inside === undefined ? path : `./${inside}`;
 }
 
 /** The name of a volume that stands for a path. Paths that read alike get different names. */
