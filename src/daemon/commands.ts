@@ -168,7 +168,6 @@ function startScanner(): HelperProcess<typeof scanOperations> {
     { [Symbol.dispose]() {} },
     {
       name: 'the process that listens on the network',
-      uid: serviceUids.daemon,
       memoryBytesMax: scannerBytesMax,
       clock: createSystemClock(),
     },

@@ -6,7 +6,7 @@ import { openCLibrary } from '../lib/system/libc.ts';
 import type { DaemonReport } from './model/start-report.ts';
 
 /** Runs the daemon, and writes its startup reports to the file descriptor in MUSTER_READY_FD. */
-export async function runAsProcess(argv: readonly string[]): Promise<void> {
+export async function main(argv: readonly string[]): Promise<void> {
   const readyFd = Number(process.env['MUSTER_READY_FD'] ?? Number.NaN);
   delete process.env['MUSTER_READY_FD'];
   let isListening = Number.isInteger(readyFd);

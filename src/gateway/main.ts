@@ -42,7 +42,7 @@ const defaultPorts = [443, 8443, 0] as const;
  * Runs the gateway. It takes its configuration from the daemon and keeps serving while the daemon
  * is down.
  */
-export async function runGateway(home: string): Promise<void> {
+export async function main([home = '']: readonly string[]): Promise<void> {
   restrictServerSyscalls();
   const clock = createSystemClock();
   returnIdleMemory(clock);

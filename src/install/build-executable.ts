@@ -90,7 +90,7 @@ export async function buildExecutable(
  * Entry point of the build subprocess that `executables.ts` starts. Writes any error to stdout as
  * JSON.
  */
-export async function buildAsProcess(
+export async function main(
   [platform, path = '']: readonly string[],
   env: Environment,
 ): Promise<void> {

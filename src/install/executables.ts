@@ -240,7 +240,7 @@ export class ExecutableBuildCache implements ExecutableFiles {
     const [output] = await Promise.all([text(child.stdout), once(child, 'exit')]);
     const { exitCode, signalCode } = child;
     if (exitCode === 0) return;
-    // The output is the `ErrorData` that `buildAsProcess` wrote.
+    // The output is the `ErrorData` that the build process wrote.
     if (output !== '') throw fromErrorData(JSON.parse(output) as ErrorData);
     throw new MusterError('INTERNAL', `failed to build Muster for ${platform}`, {
       details: `the build process exited with ${signalCode ?? `exit code ${exitCode}`}`,

@@ -1,33 +1,6 @@
 /** The arguments and environment variables with which Muster starts its own subprocesses. */
 
-/**
- * Components that run as separate processes. The program re-executes itself with one of these as
- * its first argument, and `src/main.ts` dispatches on it.
- */
-export type Subprocess =
-  | '__daemon'
-  | '__privileged'
-  | '__certificates'
-  | '__terminal'
-  | '__accounts'
-  | '__output'
-  | '__supervisor'
-  | '__sockets'
-  | '__connect'
-  | '__files'
-  | '__snapshot'
-  | '__image'
-  | '__mounts'
-  | '__registry'
-  | '__scan'
-  | '__program'
-  | '__store'
-  | '__upgrade'
-  | '__backup'
-  | '__command'
-  | '__slurm'
-  | '__gateway'
-  | '__memory';
+import type { Subprocess } from './subprocess-table.ts';
 
 /**
  * Root of the virtual file system that holds the modules in the standalone executable (`npm run

@@ -75,7 +75,8 @@ const listedMax = 1000;
  * Runs the memory process, which keeps its regions and connections while the daemon is down. GPU
  * memory has a separate process, because GPU drivers can hang or crash.
  */
-export async function runMemory(home: string, kind: 'mem' | 'gpu'): Promise<void> {
+export async function main([home = '', device]: readonly string[]): Promise<void> {
+  const kind = device === 'gpu' ? 'gpu' : 'mem';
   const clock = createSystemClock();
   returnIdleMemory(clock);
   const restartFile = kind === 'mem' ? new RestartFile<SavedMemory>(home, kind, process.env) : null;

@@ -27,7 +27,7 @@ const idleCheckMs = 250;
 const reconnectMs = 5000;
 
 /** @param argv The daemon's pid, followed by its flags. */
-export async function runPrivileged(argv: readonly string[]): Promise<void> {
+export async function main(argv: readonly string[]): Promise<void> {
   const [daemonPid, ...flags] = argv;
   const clock = createSystemClock();
   const home = ownHome();

@@ -91,7 +91,7 @@ export class AccountDirectories {
   async startProcess(account: string, socket: number): Promise<FileProcessFacts> {
     using directory = Directory.open(join(this.#deps.root, await this.create(account)));
     const facts = await this.facts();
-    const child = await startConfined('__files', [directory.fd, socket], serviceUids.files);
+    const child = await startConfined('__files', [directory.fd, socket]);
     const kill = () => {
       child.kill('SIGKILL');
       if (this.#processes.get(account) === kill) this.#processes.delete(account);

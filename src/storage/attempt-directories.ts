@@ -34,7 +34,6 @@ import type { Clock } from '../lib/ports/clock.ts';
 import { printable } from '../lib/printable.ts';
 import { Slots } from '../lib/slots.ts';
 import { startConfinedHelper } from '../lib/system/confined-process.ts';
-import { serviceUids } from '../lib/system/service-users.ts';
 import type { Ending } from '../scheduler/attempt-result.ts';
 import { AccountDirectories } from './account-directories.ts';
 import { type AttemptStorage, confinedStorage, type DirectoryHandle } from './attempt-storage.ts';
@@ -348,7 +347,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
       throw new MusterError('CONFLICT', 'the working directory is being unmounted');
     await startConfinedHelper('__snapshot', {
       ...snapshotLimits,
-      ...{ uid: serviceUids.files, clock: this.#clock, slots: this.#snapshotSlots },
+      clock: this.#clock,
+      slots: this.#snapshotSlots,
       ...{ directory: work, socket },
       argument: JSON.stringify({ ...query, isOverlay: hasTrees } satisfies HoldQuery),
     });

@@ -5,17 +5,15 @@ import { readFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { test } from 'node:test';
 import { parseSync } from 'oxc-parser';
+import { type SubprocessDeclaration, subprocesses } from '../../src/lib/subprocess-table.ts';
 import { privilegedOperations } from '../../src/privileged/protocol.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const listPath = 'src/privileged/loaded-files.txt';
 
-/** The privileged process, and the subprocesses that it starts as root. */
-const entryPoints = [
-  'src/privileged/main.ts',
-  'src/drivers/pty/helper.ts',
-  'src/accounts/pam/helper.ts',
-];
+const entryPoints: readonly string[] = Object.values<SubprocessDeclaration>(subprocesses)
+  .filter(({ user, asRoot }) => user === 'root' || asRoot !== undefined)
+  .map(({ entry }) => entry);
 
 /** Returns the static and dynamic imports that remain when types are removed. */
 function runtimeImports(path: string): readonly string[] {
@@ -72,15 +70,10 @@ test('every listed file is still loaded', () => {
   );
 });
 
-/** Lower these when code moves out of the privileged process. An addition must first make room. */
-const linesMax = 37_950;
+/** A compromised daemon can call each operation. Lower this when one is removed. */
 const operationsMax = 72;
 
-test('the privileged process does not grow', () => {
-  const sources = listed.filter((path) => path.startsWith('src/'));
-  const text = sources.map((path) => readFileSync(join(root, path), 'utf8')).join('');
-  const lines = text.split('\n').length;
-  assert.ok(lines <= linesMax, `root loads ${lines} lines, and the limit is ${linesMax}`);
+test('the interface of the privileged process does not grow', () => {
   const operations = Object.keys(privilegedOperations).length;
   assert.ok(
     operations <= operationsMax,

@@ -11,6 +11,7 @@ import { metricsPage } from './metrics-page.ts';
 import { platformsPage } from './platforms-page.ts';
 import { policyFieldsPage } from './policy-fields-page.ts';
 import { statesPage } from './states-page.ts';
+import { entryPointsModule, processesPage } from './subprocesses.ts';
 
 /** A file that is generated from the source code, so that it stays accurate. */
 interface GeneratedPage {
@@ -33,6 +34,8 @@ export const generatedPages: readonly GeneratedPage[] = [
   { path: 'docs/reference/limits.md', generate: limitsPage },
   { path: 'docs/reference/metrics.md', generate: metricsPage },
   { path: 'docs/reference/policy-fields.md', generate: policyFieldsPage },
+  { path: 'docs/reference/processes.md', generate: processesPage },
   { path: 'docs/reference/states.md', generate: statesPage },
   { path: 'src/cli/licenses.txt', generate: licensesPage },
+  { path: 'src/entry-points.ts', generate: entryPointsModule },
 ];

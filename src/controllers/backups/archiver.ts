@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type HelperProcess, startUnprivileged } from '../../lib/system/confined-process.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
 import { storeFileName } from '../../platform/store/data-directory.ts';
 import type { Replica } from '../../platform/store/sqlite/store.ts';
 import { assertFreeSpace } from './archive-directory.ts';
@@ -19,7 +18,7 @@ export function startBackupHelper(clock: Clock): HelperProcess<typeof backupOper
   return startUnprivileged(
     '__backup',
     { [Symbol.dispose]() {} },
-    { name: 'the backup helper', uid: serviceUids.daemon, memoryBytesMax: helperBytesMax, clock },
+    { name: 'the backup helper', memoryBytesMax: helperBytesMax, clock },
   );
 }
 

@@ -9,8 +9,7 @@ import { type CopyJob, copyStore } from './copy.ts';
 const handlers = { copy: (job: CopyJob) => copyStore(job, createSystemClock()) };
 export type StoreCopyProtocol = ProtocolOf<typeof handlers>;
 
-export async function runStoreCopy(): Promise<void> {
+export async function main(): Promise<number> {
   await serveParent(handlers);
-  // oxlint-disable-next-line eslint/no-restricted-properties -- the entry point of a subprocess
-  process.exit(0);
+  return 0;
 }

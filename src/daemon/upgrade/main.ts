@@ -20,11 +20,7 @@ import { startProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { prepareRestart } from '../drop-privileges.ts';
 
 /** Resolves with the exit code. */
-export async function runUpgrade([
-  step,
-  argument = '',
-  ...flags
-]: readonly string[]): Promise<number> {
+export async function main([step, argument = '', ...flags]: readonly string[]): Promise<number> {
   try {
     if (step === 'install') return await install(argument);
     await prepareRestart(Number(argument), flags);

@@ -17,7 +17,6 @@ import type { InputOf } from '../../lib/rpc/operations.ts';
 import { Slots } from '../../lib/slots.ts';
 import { startConfinedHelper } from '../../lib/system/confined-process.ts';
 import { runProgram } from '../../lib/system/programs.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ImageConfig, ImageUser } from './model/documents.ts';
 import {
   directoriesToCopy,
@@ -204,7 +203,7 @@ async function copyFiles(
   await using helper = await startConfinedHelper<typeof imageOperations>('__image', {
     name: 'the process that copies files from the image',
     directory,
-    uid: uid ?? serviceUids.files,
+    uid,
     slots,
     memoryBytesMax: driverLimits.imageProcessBytesMax,
     timeoutMs: copyTimeoutMs,

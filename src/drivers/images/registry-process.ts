@@ -5,7 +5,6 @@ import { MusterError, succeeds } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { Slots } from '../../lib/slots.ts';
 import { startUnprivileged } from '../../lib/system/confined-process.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
 import type { StartRegistryProcess } from '../ports.ts';
 import type { registrySetup } from './protocol.ts';
 import { loginOf } from './registry-login.ts';
@@ -26,7 +25,6 @@ export function registryProcesses(
     const login = given === undefined ? await loginOf(reference) : given;
     const helper = startUnprivileged<typeof registrySetup>('__registry', await slots.take(abort), {
       name: 'the process that downloads the image',
-      uid: serviceUids.registry,
       memoryBytesMax: driverLimits.imageProcessBytesMax,
       clock,
       socket,

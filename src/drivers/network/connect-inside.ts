@@ -67,8 +67,8 @@ async function socketFromHelper(network: number, port: number): Promise<number |
 }
 
 /** Entry point of the helper, which sends the connected socket to descriptor 3. */
-export function sendLoopbackSocket(port: number): void {
-  const fd = loopbackSocket(port);
+export function main([port]: readonly string[]): void {
+  const fd = loopbackSocket(Number(port));
   sendMessage(3, { byte: 0, ...(fd !== undefined && { fd }) });
 }
 

@@ -44,10 +44,10 @@ const leaseExpired: Ending = {
 };
 
 /** Resolves when the process should exit. */
-export async function runSupervisor(
+export async function main(
   [directory = '', address = '']: readonly string[],
   systemEnv: Readonly<Record<string, string | undefined>>,
-): Promise<void> {
+): Promise<number> {
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const)
     process.on(signal, () => {});
   const tree = isWindows ? new JobObject(systemEnv) : new ProcessGroup(basename(directory));
@@ -62,6 +62,7 @@ export async function runSupervisor(
   process.stdout.on('error', () => {}).write('ready\n');
   await supervisor.done.promise;
   server.close();
+  return 0;
 }
 
 class Supervisor {

@@ -17,7 +17,7 @@ import {
 } from '../../lib/system/descriptor-passing.ts';
 import { readProcessStat, sendSignal } from '../../lib/system/process-table.ts';
 import { startProgram } from '../../lib/system/programs.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
+import { serviceUids, subprocessUid } from '../../lib/system/service-users.ts';
 import { driverDirectoryName } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import { openLog } from './oldest-output.ts';
@@ -266,7 +266,7 @@ export class OutputPipes {
     using markers = Directory.open(this.#pathOf(markersDirectory));
     const [socket, theirs] = createSocketPair() ?? [];
     if (socket === undefined || theirs === undefined) throw tooManyFiles();
-    const uid = this.#host.uids ? String(serviceUids.output) : '';
+    const uid = this.#host.uids ? String(subprocessUid('__output')) : '';
     let child: ChildProcess;
     try {
       child = startProgram(

@@ -13,14 +13,14 @@ import type { Dispatch, InputOf, Operations, OutputOf } from '../rpc/operations.
 import { channelTo } from '../rpc/subprocess.ts';
 import { formatSize } from '../size.ts';
 import type { Slots } from '../slots.ts';
-import { type Subprocess, subprocessArguments } from '../subprocess.ts';
+import { subprocessArguments } from '../subprocess.ts';
+import type { UnprivilegedSubprocess } from '../subprocess-table.ts';
 import { helperEnvironment, runProgram, startProgram } from './programs.ts';
+import { subprocessUid } from './service-users.ts';
 
 export interface HelperSettings {
   /** Names the subprocess in errors, such as "the process that unpacks the image". */
   readonly name: string;
-  /** The user and group of the subprocess. Ignored unless this process runs as root. */
-  readonly uid: number;
   /** The subprocess is killed when its resident memory exceeds this. */
   readonly memoryBytesMax: number;
   readonly clock: Clock;
@@ -31,6 +31,8 @@ export interface HelperSettings {
 export interface Confinement extends HelperSettings {
   /** Becomes the root directory of the subprocess. */
   readonly directory: Directory;
+  /** Replaces the declared user. Ignored unless this process runs as root. */
+  readonly uid?: number | undefined;
   /** Limits the number of concurrent subprocesses. Each one holds a slot while it runs. */
   readonly slots: Slots;
   /** The subprocess is killed after this time, or when the signal aborts. */
@@ -66,12 +68,11 @@ async function findNamespaceCommand(): Promise<readonly string[]> {
  * @param descriptors The directory that becomes its root directory, and the socket.
  */
 export async function startConfined(
-  subprocess: Subprocess,
+  subprocess: UnprivilegedSubprocess,
   descriptors: readonly [directory: number, socket: number],
-  uid: number,
 ): Promise<ChildProcess> {
   const prefix = await (namespaceCommand ??= findNamespaceCommand());
-  const child = spawnHelper(subprocess, uid, { prefix, descriptors });
+  const child = spawnHelper(subprocess, { prefix, descriptors });
   child.stdin?.destroy();
   child.stdout?.destroy();
   return child;
@@ -79,13 +80,14 @@ export async function startConfined(
 
 /** Starts a subprocess that calls `serveConfined`, with limits on concurrency, time and memory. */
 export async function startConfinedHelper<Remote extends Operations>(
-  subprocess: Subprocess,
-  { directory, slots, timeoutMs, signal, argument, socket, ...settings }: Confinement,
+  subprocess: UnprivilegedSubprocess,
+  { directory, uid, slots, timeoutMs, signal, argument, socket, ...settings }: Confinement,
 ): Promise<HelperProcess<Remote>> {
   const prefix = await (namespaceCommand ??= findNamespaceCommand());
   const helper = holdSlot(await slots.take(signal), () => {
     signal?.throwIfAborted();
-    const child = spawnHelper(subprocess, settings.uid, {
+    const child = spawnHelper(subprocess, {
+      uid,
       prefix,
       descriptors: socket === undefined ? [directory.fd] : [directory.fd, socket],
       argument,
@@ -107,7 +109,7 @@ export async function startConfinedHelper<Remote extends Operations>(
 
 /** Starts a subprocess that calls `serveUnprivileged`, and releases the slot when it has exited. */
 export function startUnprivileged<Remote extends Operations>(
-  subprocess: Subprocess,
+  subprocess: UnprivilegedSubprocess,
   slot: Disposable,
   { socket, ...settings }: HelperSettings & Pick<Confinement, 'socket'>,
 ): HelperProcess<Remote> {
@@ -118,18 +120,15 @@ export function startUnprivileged<Remote extends Operations>(
     env: { NODE_USE_SYSTEM_CA: '1', ...inherited },
     descriptors: socket === undefined ? [] : [socket],
   };
-  return holdSlot(
-    slot,
-    () => new HelperProcess(spawnHelper(subprocess, settings.uid, options), settings),
-  );
+  return holdSlot(slot, () => new HelperProcess(spawnHelper(subprocess, options), settings));
 }
 
 /** Starts a subprocess that keeps this process's user, and has a memory limit. */
 export function startLimited<Remote extends Operations>(
-  subprocess: Subprocess,
-  settings: Omit<HelperSettings, 'uid'>,
+  subprocess: UnprivilegedSubprocess,
+  settings: HelperSettings,
 ): HelperProcess<Remote> {
-  return new HelperProcess(spawnHelper(subprocess, 0, {}), settings);
+  return new HelperProcess(spawnHelper(subprocess, {}), settings);
 }
 
 function holdSlot<Remote extends Operations>(
@@ -147,9 +146,9 @@ function holdSlot<Remote extends Operations>(
 }
 
 function spawnHelper(
-  subprocess: Subprocess,
-  uid: number,
+  subprocess: UnprivilegedSubprocess,
   options: {
+    uid?: number | undefined;
     prefix?: readonly string[];
     descriptors?: readonly number[];
     env?: NodeJS.ProcessEnv;
@@ -161,7 +160,7 @@ function spawnHelper(
     process.execPath,
     ...subprocessArguments(subprocess, import.meta.url),
     ...(options.argument === undefined ? [] : [options.argument]),
-    process.getuid?.() === 0 ? String(uid) : '',
+    process.getuid?.() === 0 ? String(options.uid ?? subprocessUid(subprocess)) : '',
   ];
   return startProgram(program, args, {
     cwd: '/',
@@ -187,11 +186,11 @@ function ownedChannelTo<Remote extends Operations>(
 export class HelperProcess<Remote extends Operations> implements AsyncDisposable {
   readonly exited: Promise<unknown>;
   readonly #channel: RpcChannel<Remote>;
-  readonly #settings: Omit<HelperSettings, 'uid'>;
+  readonly #settings: HelperSettings;
   #killReason: MusterError | undefined;
   #cancelMemoryCheck = () => {};
 
-  constructor(child: ChildProcess, settings: Omit<HelperSettings, 'uid'>) {
+  constructor(child: ChildProcess, settings: HelperSettings) {
     this.exited = new Promise((resolve) => child.on('error', resolve).on('exit', resolve));
     this.#settings = settings;
     this.#channel = ownedChannelTo(child, settings.name, settings.dispatch);

@@ -3,6 +3,7 @@
  * user has a group with the same number.
  */
 import { stat } from 'node:fs/promises';
+import { subprocesses, type UnprivilegedSubprocess } from '../subprocess-table.ts';
 
 /**
  * The first of the ids. The range 65520–65533 is left unused by systemd and Debian, and it is
@@ -29,6 +30,11 @@ export const serviceUids = {
   /** sftp-server and sshfs, each in a sandbox of its own. */
   shares: firstUid + 8,
 } as const;
+
+/** Returns the uid of the user that is declared for a subprocess. */
+export function subprocessUid(name: UnprivilegedSubprocess): number {
+  return serviceUids[subprocesses[name].user];
+}
 
 /** Whether this is a data directory that root shares with the daemon, which can create entries in it. */
 export async function isDivided(directory: string): Promise<boolean> {

@@ -32,10 +32,14 @@ import {
   serverReady,
   spawnServer,
 } from './server-process.ts';
-import { serviceUids } from './service-users.ts';
+import { serviceUids, subprocessUid } from './service-users.ts';
 import { gpuGroups, unprivilegedCommand } from './unprivileged-command.ts';
 
-const uids = { gw: serviceUids.gateway, mem: serviceUids.memory, gpu: serviceUids.memory } as const;
+const uids = {
+  gw: subprocessUid('__gateway'),
+  mem: subprocessUid('__memory'),
+  gpu: subprocessUid('__memory'),
+} as const;
 const kinds = ['gw', 'mem', 'gpu'] as const;
 
 /**

@@ -1,6 +1,6 @@
 /** Runs one of Slurm's commands. It bypasses Muster's command tree, because workflow tools start it often. */
 import { Cli } from '../../../cli/cli.ts';
-import type { CliContext } from '../../../cli/environment.ts';
+import { currentProcessContext } from '../../../cli/environment.ts';
 import { OutputClosed } from '../../../cli/output.ts';
 import { errorText, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -23,10 +23,8 @@ const commands = new Map<string, () => Promise<SlurmCommand>>([
 const queueAdvice = /[;,] or [^;,]*--queue-if-unsatisfiable.*/;
 
 /** Resolves with the exit code. */
-export async function runSlurmCommand(
-  [name = '', ...args]: readonly string[],
-  context: CliContext,
-): Promise<number> {
+export async function main([name = '', ...args]: readonly string[]): Promise<number> {
+  const context = currentProcessContext(null);
   const cli = new Cli(context, { format: 'table', quiet: false, color: false });
   const submits = name === 'sbatch' || name === 'srun';
   try {

@@ -11,7 +11,7 @@ import { serveOwnSockets } from '../socket-server.ts';
 const pollMs = 30_000;
 
 /** Resolves when the router's record has been deleted. */
-export async function runSocketHelper([home = '', id = '', holderPid]: readonly string[]) {
+export async function main([home = '', id = '', holderPid]: readonly string[]) {
   const clock = createSystemClock();
   returnIdleMemory(clock);
   const networks = new AttemptNetworks(home);
