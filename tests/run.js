@@ -31,6 +31,7 @@ const usage = `Usage: npm test -- [OPTION...] [PATTERN...]
 TIER is system, full, machines, peers or soak. A PATTERN is a test file, a feature such as "gateway",
 or any part of a path.
 
+  -t, --name TEXT        run only the tests whose name contains this text
   --only STAGE[,STAGE]   run only these stages
   --list                 list the selected stages and files instead of running them
   --coverage             report line coverage, and write coverage/lcov.info
@@ -75,7 +76,7 @@ async function main() {
   const [, tier] = Object.entries(tiers).find(([name]) => name === options.tier) ?? [];
   if (!tier) throw new UsageError(`Unknown tier "${options.tier}".\n\n${usage}`);
   const only = options.only?.flatMap((names) => names.split(','));
-  const chosen = selectStages(tier, { root, only, patterns });
+  const chosen = selectStages(tier, { root, only, patterns, testName: options.name });
   if (options.list) return printAndSucceed(chosen.map(describeStage).join('\n'));
 
   ensureInstalled(root, { dev: true });
@@ -98,6 +99,7 @@ async function main() {
     reasons,
     portableEnv,
     coverage,
+    testName: options.name,
     // Build in the background; the static checks that run first do not need the executable.
     ...(chosen.some(({ name, startsMuster }) => startsMuster && !reasons.has(name))
       ? { program: buildTestExecutable(runtime, join(scratch, 'muster'), portableEnv) }
@@ -108,6 +110,10 @@ async function main() {
   if (coverage) reportCoverage(coverage);
   const { text, isGreen } = report(outcomes, flaky, { strict: process.env.CI === 'true' });
   console.log(`\n${text}`);
+  if (isGreen && options.name !== undefined && outcomes.every(({ passed }) => passed === 0))
+    throw new UsageError(
+      `No test with "${options.name}" in its name ran. Check the spelling and the file.`,
+    );
   return isGreen ? 0 : 1;
 }
 
@@ -145,6 +151,7 @@ function parseCommandLine() {
       options: {
         tier: { type: 'string', default: 'portable' },
         only: { type: 'string', multiple: true },
+        name: { type: 'string', short: 't' },
         list: { type: 'boolean' },
         coverage: { type: 'boolean' },
         'no-install': { type: 'boolean' },

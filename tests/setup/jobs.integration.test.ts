@@ -54,6 +54,25 @@ describe('tests', () => {
     ]);
   });
 
+  test('are selected by a part of their name, and the others do not count as skipped', async () => {
+    writeFileSync(
+      join(directory, '0.test.ts'),
+      `${head}test('a (b)', () => {}); test('a b', () => { throw 1; });`,
+    );
+    const job = { stage: { ...stage, isPortable: true }, files: ['tests/0.test.ts'] };
+    for (const [testName, passed] of [
+      ['(b)', 1],
+      ['other', 0],
+    ] as const) {
+      const { outcomes, output } = await runJob(job, { ...context, testName });
+      assert.deepEqual(
+        outcomes.map((it) => [it.passed, it.failed]),
+        [[passed, 0]],
+        output,
+      );
+    }
+  });
+
   test('fail when they are skipped in a portable stage', async () => {
     writeFileSync(join(directory, '0.test.ts'), `${head}test('a', (t) => t.skip('needs root'));`);
     const job = { stage: { ...stage, isPortable: true }, files: ['tests/0.test.ts'] };

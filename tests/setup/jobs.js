@@ -40,6 +40,7 @@ const soakSeed = String(randomInt(2 ** 31));
  * @property {string} root
  * @property {string} runtime path of the Bun executable
  * @property {Promise<string | undefined>} [program] the Muster executable, for stages that start it
+ * @property {string | undefined} [testName] only the tests whose name contains this text run
  * @property {NodeJS.ProcessEnv} [portableEnv] additional environment variables for portable stages
  * @property {import('./coverage.js').Coverage | undefined} [coverage] receives the coverage of each job
  */
@@ -157,7 +158,7 @@ function checkOutcome({ name }, failure, seconds) {
  *   files: readonly import('./totals.js').FileTotals[], runnerError: string, output: string }>}
  *   `runnerError` describes errors other than test failures
  */
-async function runTests({ stage, files }, { runtime, coverage }, options) {
+async function runTests({ stage, files }, { runtime, coverage, testName }, options) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-test-'));
   const report = join(directory, 'report.xml');
   const reasons = join(directory, 'skips');
@@ -172,6 +173,12 @@ async function runTests({ stage, files }, { runtime, coverage }, options) {
       '--reporter=junit',
       `--reporter-outfile=${report}`,
       ...(coverage ? ['--coverage-reporter=lcov', `--coverage-dir=${directory}`] : []),
+      ...(testName === undefined
+        ? []
+        : [
+            '--pass-with-no-tests',
+            `--test-name-pattern=${testName.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&')}`,
+          ]),
       // Without "./", Bun treats the name as a filter pattern.
       ...files.map((file) => `./${file}`),
     ];
@@ -196,7 +203,12 @@ async function runTests({ stage, files }, { runtime, coverage }, options) {
       runnerErrors.push(`the test runner exited with status ${result.exitCode}`);
     }
     const output = `${result.output}${runnerErrors.map((runnerError) => `${runnerError}\n`).join('')}`;
-    return { files: totals, runnerError: runnerErrors.join('; '), output };
+    // The runner reports the tests that a name excludes as skipped.
+    const selected = totals.map((file) => ({
+      ...file,
+      skips: file.skips.filter((skip) => skip.includes(testName ?? '')),
+    }));
+    return { files: selected, runnerError: runnerErrors.join('; '), output };
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

@@ -1,5 +1,6 @@
 /** Selects the stages and files of a test run from a tier and the command line. */
-import { isAbsolute, normalize, relative } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { isAbsolute, join, normalize, relative } from 'node:path';
 import { filesOf } from './jobs.js';
 import { stages } from './stages.js';
 import { endToEndPaths, testFileNamed, tiers } from './tiers.js';
@@ -16,13 +17,15 @@ export class UsageError extends Error {}
  * Returns the stages to run, each restricted to the selected files.
  *
  * @param {Tier} tier
- * @param {{ root: string, only?: readonly string[] | undefined, patterns?: readonly string[] }} selection
+ * @param {{ root: string, only?: readonly string[] | undefined, patterns?: readonly string[],
+ *   testName?: string | undefined }} selection
  *   `only` has stage names. A pattern is a feature or any part of a path, and selects files of the tier.
- *   The complete path of a test file selects that file, even if it belongs to another tier.
+ *   The complete path of a test file selects that file, even if it belongs to another tier. Without
+ *   patterns, `testName` selects the files whose source contains it.
  * @returns {readonly Stage[]}
  * @throws {UsageError} if a stage name or a pattern selects nothing
  */
-export function selectStages(tier, { root, only, patterns = [] }) {
+export function selectStages(tier, { root, only, patterns = [], testName }) {
   const unknown = only?.find((name) => !tier.stages.includes(name));
   if (unknown !== undefined) {
     throw new UsageError(
@@ -32,7 +35,8 @@ export function selectStages(tier, { root, only, patterns = [] }) {
   }
   const isAllowed = (/** @type {Stage} */ { name }) => only?.includes(name) ?? true;
   const chosen = stagesOf(tier).filter(isAllowed);
-  if (patterns.length === 0) return chosen;
+  if (patterns.length === 0)
+    return testName === undefined ? chosen : withTest(chosen, root, testName);
 
   /** @type {Map<Stage, readonly string[]>} */
   const selected = new Map();
@@ -63,6 +67,30 @@ export function selectStages(tier, { root, only, patterns = [] }) {
     ...stage,
     filter: (file) => files.includes(file),
   }));
+}
+
+/**
+ * Searches the sources, because loading every test file would take minutes.
+ *
+ * @param {readonly Stage[]} candidates
+ * @param {string} root
+ * @param {string} name
+ * @returns {readonly Stage[]}
+ */
+function withTest(candidates, root, name) {
+  const hasTest = (/** @type {string} */ file) =>
+    readFileSync(join(root, file), 'utf8').includes(name);
+  const found = candidates.flatMap((stage) => {
+    const files = filesOf(stage, root).filter(hasTest);
+    return files.length === 0
+      ? []
+      : { ...stage, filter: (/** @type {string} */ file) => files.includes(file) };
+  });
+  if (found.length > 0) return found;
+  const advice =
+    suggestTier((other) => findFiles(stagesOf(other), root, hasTest).length > 0) ||
+    ' If the name is computed, or is in a shared suite, also give the test file.';
+  throw new UsageError(`No selected test file contains "${name}".${advice}`);
 }
 
 /**

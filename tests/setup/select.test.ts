@@ -91,3 +91,12 @@ test('a path outside the stages of --only is an error', () => {
     /No test file of npm test -- --only lint matches "src\/lib\/size\.test\.ts"\.$/,
   );
 });
+
+test('a test name without a pattern selects the files that contain it', (context) => {
+  const named = (testName: string) => selectStages(tiers.portable, { root, testName });
+  assert.deepEqual(
+    named(context.name).map((stage) => filesOf(stage, root)),
+    [['tests/setup/select.test.ts']],
+  );
+  assert.throws(() => named(context.name.toUpperCase()), /also give the test file/);
+});
