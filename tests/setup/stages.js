@@ -74,8 +74,8 @@ const compile = ['tsc', '--checkers', '1', '-p'];
 export const stages = [
   {
     name: 'format',
-    about: 'formatting (biome)',
-    command: ['biome', 'format'],
+    about: 'formatting and import order (biome)',
+    command: ['biome', 'check'],
     isPortable: true,
   },
   {
