@@ -12,7 +12,7 @@ setpriv --reuid="$3" --regid="$3" --clear-groups --no-new-privs --pdeathsig=TERM
   keepalived --dont-fork --dont-respawn --vrrp --log-console --no-syslog \
   --use-file=/tmp/config --pid=/tmp/pid --vrrp_pid=/tmp/vrrp &
 keepalived=$!
-{ read -r line <&3; kill $keepalived; } &
+{ read -r _ <&3; kill $keepalived; } &
 wait $keepalived
 kill $! 2>/dev/null
 ip address delete "$1/32" dev "$2" 2>/dev/null

@@ -117,6 +117,12 @@ export const stages = [
     isPortable: true,
   },
   {
+    name: 'scripts',
+    about: 'lint rules for shell and Python (ShellCheck, Pyflakes)',
+    tests: ['tests/scripts.test.ts'],
+    needs: ['pyflakes3', 'shellcheck'],
+  },
+  {
     name: 'unit',
     about: 'fast tests next to the code: models, controller, node, console',
     tests: codeDirectories,

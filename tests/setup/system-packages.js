@@ -87,6 +87,7 @@ export const systemPackages = /** @type {const} */ ({
   postgresql: 'pg_ctlcluster',
   powershell: 'pwsh',
   prometheus: 'promtool',
+  pyflakes3: 'pyflakes3',
   python3: 'python3',
   // See `pythonModules`.
   'python3-cloudpickle': 'cloudpickle',
@@ -111,6 +112,7 @@ export const systemPackages = /** @type {const} */ ({
   runc: 'runc',
   s6: 's6-svscan',
   serf: 'serf',
+  shellcheck: 'shellcheck',
   slirp4netns: 'slirp4netns',
   'slurm-client': 'sbatch',
   slurmctld: 'slurmctld',

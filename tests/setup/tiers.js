@@ -68,7 +68,16 @@ export const leftToFullTier = [
 const isInSystemTier = (file) => !leftToFullTier.includes(file);
 
 const portableStages = stages.filter(({ isPortable }) => isPortable).map(({ name }) => name);
-const systemStages = ['drivers', 'conformance', 'e2e', 'interop', 'browser', 'system', 'package'];
+const systemStages = [
+  'scripts',
+  'drivers',
+  'conformance',
+  'e2e',
+  'interop',
+  'browser',
+  'system',
+  'package',
+];
 
 /** @satisfies {Readonly<Record<string, Tier>>} */
 export const tiers = {

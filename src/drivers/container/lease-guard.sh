@@ -4,7 +4,7 @@
 # daemon removes the file when the container has exited.
 while [ -e "$1/lease" ]; do
   read -r end <"$1/lease"
-  read -r uptime idle </proc/uptime
+  read -r uptime _ </proc/uptime
   if [ $((${end:-0} - ${uptime%.*}${uptime#*.})) -le 0 ]; then
     echo lease >"$1/expired"
     "$2" kill "$3"

@@ -1,5 +1,6 @@
 # Sends a byte stream over a serial port, which has no end of file. Each chunk follows a line with its size,
 # and the size 0 ends the stream. The node and the guest both use these functions.
+# shellcheck disable=SC3043,SC3045 # BusyBox has local and these options of read.
 
 # $1 is a temporary file.
 send_chunks() {

@@ -8,6 +8,8 @@
 #
 # Descriptor 3 is the control port. /host/task has the task's settings; see guest-settings.ts. Each new
 # process takes tens of milliseconds under emulation, so prefer builtins.
+# shellcheck disable=SC3043,SC3045 # BusyBox has local and these options of read.
+# shellcheck disable=SC1090,SC2154 # The host generates the files that set the variables.
 
 PATH=/bin
 root=/image
@@ -304,6 +306,7 @@ send_signal() {
   kill "-$signal" "$main" $handlers
   (
     for pid in $handlers; do while grep -qx "$pid" $group/cgroup.procs; do sleep 0.1; done; done
+    # shellcheck disable=SC2046 # Each pid is one argument.
     kill "-$signal" $(grep -vx "$main" $group/cgroup.procs)
   ) 3>&- &
 }
@@ -311,7 +314,7 @@ send_signal() {
 # Reports the task's TCP ports that have opened or closed. QEMU cannot forward to a loopback address, so a
 # relay serves the programs that listen only there.
 watch_ports() {
-  local listeners= relay=61000 table address state entry port target known
+  local listeners='' relay=61000 table address state entry port target known
   for table in /proc/net/tcp*; do
     while read -r _ address _ state _; do
       case $state in st) ;; 0A) listeners="$listeners $address " ;; *) break ;; esac

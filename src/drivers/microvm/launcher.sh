@@ -2,6 +2,8 @@
 # describes the messages. The guest is hostile, so no part of a message is evaluated or used unchecked.
 #
 # /vm/scripts/settings sets QEMU's arguments and the other variables; see guest-settings.ts.
+# shellcheck disable=SC3043,SC3045 # BusyBox has local and these options of read.
+# shellcheck disable=SC2154 # Other parts of the assembled script set these variables.
 . /vm/scripts/settings
 trap '' XFSZ
 rm -rf /tmp/vm
@@ -26,6 +28,7 @@ forward() {
   [ "$is_started" ] || exit $((128 + $1))
   echo "signal $1" >&7
 }
+# shellcheck disable=SC2064 # Each trap gets its own signal.
 for signal in 1 2 10 12 15; do trap "forward $signal" $signal; done
 
 {

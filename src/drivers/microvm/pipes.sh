@@ -2,6 +2,7 @@
 # carries stderr.
 #
 #   busybox sh pipes.sh QUOTED_COMMAND
+# shellcheck disable=SC2154 # Other parts of the assembled script set these variables.
 . /vm/scripts/chunks.sh
 . /vm/scripts/slots.sh
 claim_slot 9 11 13

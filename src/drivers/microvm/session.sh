@@ -2,6 +2,8 @@
 # in the sandbox, beside launcher.sh, which closes the session if this process is killed.
 #
 #   busybox sh session.sh MODE QUOTED_COMMAND     MODE is terminal, main, check or console
+# shellcheck disable=SC3043,SC3045 # BusyBox has local and these options of read.
+# shellcheck disable=SC2154 # Other parts of the assembled script set these variables.
 mode=$1
 . /vm/scripts/slots.sh
 

@@ -1,4 +1,5 @@
 # Functions for session.sh and pipes.sh. A slot is a device of the guest that serves one session at a time.
+# shellcheck disable=SC3043,SC3045 # BusyBox has local and these options of read.
 
 # Sets `slot` to the first free one of the arguments, or exits. Opens descriptor 7 for requests to the guest,
 # and descriptor 8 for its reports about this session.

@@ -56,7 +56,7 @@ guard_lease() {
   while kill -s 0 $$; do
     read -r line <"$1/lease"
     case $line in '' | *[!0-9]*) ;; *) deadline=$line ;; esac
-    read -r uptime idle </proc/uptime
+    read -r uptime _ </proc/uptime
     left=$((${deadline:-0} - ${uptime%.*}${uptime#*.}))
     if [ $left -le 0 ]; then
       echo expired >>"$journal"
@@ -84,6 +84,7 @@ execute() {
   esac
   terminated=
 # Run in the foreground, because the shell ignores SIGINT in background commands.
+  # shellcheck source=/dev/null
   (. "./$home/start")
   status=$?
   if [ "$guard" ]; then
@@ -94,7 +95,7 @@ execute() {
   fi
   end_leftovers
   uptime=
-  read -r uptime idle </proc/uptime
+  read -r uptime _ </proc/uptime
   { times && echo "exit $status ${uptime:--}${terminated:+ terminated}"; } >>"$journal"
 }
 

@@ -28,7 +28,7 @@ has_entries() {
 
 # A socket in TIME_WAIT would block its port for the next item.
 has_sockets() {
-  while read -r protocol name used name orphans name waiting others; do
+  while read -r protocol _ used _ _ _ waiting _; do
     if [ "$protocol" = TCP: ]; then
       [ "$used $waiting" != '0 0' ]
       return
@@ -42,7 +42,7 @@ has_leftovers() {
   has_entries /dev/shm && return
   has_entries /run/muster/mqueue && return
   for kind in shm sem msg; do
-    { read -r titles && read -r object; } </proc/sysvipc/$kind && return
+    { read -r _ && read -r _; } </proc/sysvipc/$kind && return
   done
   [ "$network" = private ] && has_sockets
 }
@@ -54,7 +54,7 @@ while :; do
   )
   status=$?
   has_leftovers && exit $status
-  read -r uptime idle </proc/uptime
+  read -r uptime _ </proc/uptime
   { times && echo "exit $status ${uptime:--} idle"; } >&4 || exit $status
   echo item ended
   read -r request directory && [ "$request" = item ] || exit 0

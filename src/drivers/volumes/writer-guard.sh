@@ -2,6 +2,7 @@
 # $directory/lease holds the expiry time in hundredths of a second since boot, and then PID:START_TICKS for
 # each known process, TASK.ATTEMPT for each attempt, and `starting` if an attempt has no process yet.
 # $directory/stopped lists the processes that a guard has stopped. The file $frozen exists during a snapshot.
+# shellcheck disable=SC2154 # The caller sets $directory and $frozen.
 set -f
 
 # Reads the state and start time of the process $1. Its name can contain spaces, parentheses and newlines.
@@ -47,6 +48,7 @@ stop() {
       [ "$state" != Z ] && is_nsenter "$parent" && held="$held $parent" && remember "$parent"
     done
     [ "$parents" ] || return
+    # shellcheck disable=SC2046 # Each pid is one argument.
     set -- $(set +f; grep -lsE "^PPid:.(${parents#|})\$" /proc/[0-9]*/status | cut -d/ -f3)
   done
 }
@@ -92,9 +94,9 @@ launch_time=12000
 # If a failing disk makes the file unreadable, the last lease stays in force.
 while [ -e "$directory/lease" ] || [ ! -e "${directory%/*}" ]; do
   read -r line <"$directory/lease" && lease=$line
-  read -r uptime idle </proc/uptime
+  read -r uptime _ </proc/uptime
   overdue=$((${uptime%.*}${uptime#*.} - ${lease%% *}))
-  alive= attempts= starting=
+  alive='' attempts='' starting=''
   for word in ${lease#* }; do
     case $word in
     *:*) is_alive "$word" && alive="$alive ${word%:*}" ;;

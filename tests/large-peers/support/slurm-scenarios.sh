@@ -1,4 +1,5 @@
 # Scenarios that must print the same on Slurm and on Muster. The argument names one of the `case_` functions.
+# shellcheck shell=bash
 submit() { sbatch --parsable "$@"; }
 await() {
   for _ in {1..400}; do eval "$1" && return; sleep 0.5; done
@@ -86,6 +87,7 @@ case_exit_codes() {
 case_dependencies() {
   gate='until [ -e open ]; do sleep 0.2; done'
   good=$(submit -J good --wrap "$gate") bad=$(submit --wrap "$gate; false") cancelled=$(submit -b tomorrow --wrap true)
+  # shellcheck disable=SC2034 # element is read by name.
   array=$(submit -a 0-1 --wrap "$gate; exit \$SLURM_ARRAY_TASK_ID") element=${array}_0 ids=()
   for name in good bad cancelled array element; do
     for kind in afterok afterany afternotok; do ids+=("$(submit -J $kind-$name -d "$kind:${!name}" --wrap 'test -e open')"); done

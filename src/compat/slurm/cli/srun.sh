@@ -1,5 +1,7 @@
 # srun inside a job. It waits for free CPUs and memory of the job and starts local processes, without the API.
 # Its variables start with an underscore, so that they do not replace those that the job has exported.
+# shellcheck shell=bash
+# shellcheck disable=SC2034 # redirect.sh reads some of the variables.
 _fail() { echo "srun: error: $1" >&2; exit "${2:-1}"; }
 # Fails the job, which would otherwise complete without a step that Slurm runs.
 _refuse() {
@@ -73,6 +75,7 @@ _need=$((_exact && !_whole ? _tasks * _cpus : _total))
 ((_bound && _tasks > 1)) && _refuse 'cannot bind GPUs to the tasks of a step'
 # 0 means that the job has no limit.
 _available=$((SLURM_MEM_PER_NODE + SLURM_MEM_PER_CPU * _total + SLURM_MEM_PER_GPU * SLURM_GPUS_ON_NODE))
+# shellcheck disable=SC2154 # _megabytes assigns _perCpu.
 _memory=$((_available ? _memory + _perCpu * _need : 0))
 ((_memory <= _available)) || _refuse "cannot give a step ${_memory}M of the job's ${_available}M"
 # Slurm also finds a program in the working directory.
@@ -98,7 +101,7 @@ _enter() {
 _prefix() { while IFS= read -r _line || [ -n "$_line" ]; do printf '%*d: %s\n' ${#_last} "$_rank" "$_line"; done; }
 export SLURM_STEP_ID=$_step SLURM_STEPID=$_step SLURM_NTASKS=$_tasks SLURM_NPROCS=$_tasks SLURM_TASKS_PER_NODE=$_tasks
 export SLURM_STEP_NODELIST=$SLURMD_NODENAME SLURM_STEP_NUM_NODES=1 SLURM_STEP_TASKS_PER_NODE=$_tasks
-_last=$((_tasks - 1)) SLURM_GTIDS= _pipes=()
+_last=$((_tasks - 1)) SLURM_GTIDS='' _pipes=()
 for ((SLURM_PROCID = 0; SLURM_PROCID < _tasks; SLURM_PROCID++)); do
   SLURM_GTIDS+=${SLURM_GTIDS:+,}$SLURM_PROCID
   _pipes+=("/tmp/.slurm/stdin.$_step.$SLURM_PROCID")
@@ -111,6 +114,7 @@ _signal() {
   for _file in $(grep -ls "MUSTER_SLURM_STEP=$_token" /proc/[0-9]*/environ); do kill "-$1" "${_file//[!0-9]/}"; done 2>/dev/null
 }
 _run() { MUSTER_SLURM_STEP=$_token exec -- "$@"; }
+# shellcheck disable=SC2064 # Each trap gets its own signal.
 for _name in INT TERM HUP USR1 USR2; do trap "_signal $_name" $_name; done
 # The timer reads from a pipe that stays empty, because a `sleep` would outlive the step.
 if ((_minutes)); then
