@@ -416,6 +416,13 @@ print(client.recv(1))`;
     assert.match(stdout, /CapEff:\t0+\nCapBnd:\t0+\nNoNewPrivs:\t1\nSeccomp:\t2\n/);
   });
 
+  test(title('/proc/sys is mounted read-only'), async (t) => {
+    const world = await sharedWorld(t, subject);
+    if (!needsLevel(t, world, 'sandbox')) return;
+    const script = 'import os; print(os.statvfs("/proc/sys/kernel").f_flag & os.ST_RDONLY)';
+    assert.equal((await world.run(['python3', '-c', script], atLevel)).stdout, '1\n');
+  });
+
   test(title('seccomp denies namespaces, mounts, keyrings, bpf and io_uring'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, 'sandbox')) return;

@@ -84,6 +84,8 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...['--die-with-parent', '--new-session'],
     ...(image ? imageMounts(image, settings) : systemMounts(settings)),
     ...['--proc', '/proc', '--dev', '/dev'],
+    // The task cannot write there, but could pass a descriptor to a container that runs as the host's root.
+    ...['--ro-bind-try', '/proc/sys', '/proc/sys'],
     ...settings.devices.flatMap(([file, mountPath]) => ['--dev-bind-try', file, mountPath]),
     ...(image && forDevices.length > 0
       ? tmpfsOptions('/sys', { ...settings, memoryBytes: 1 })
