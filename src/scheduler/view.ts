@@ -177,9 +177,20 @@ export class DispatcherView {
     return this.#state.ownerOf(owner).starter?.hasStarted(nodeId) ?? false;
   }
 
+  /**
+   * Whether Docker or Podman may run the work.
+   * @param nodeId Null for any present or future node.
+   */
+  mayRunInEngine(spec: TaskSpec, owner: string, nodeId: string | null): boolean {
+    const node = this.node(nodeId ?? '');
+    if (node?.online && !node.isolationLevels.has('container')) return false;
+    return this.demandFor(spec, owner).isolationLevels?.includes('container') === true;
+  }
+
   /** Returns a notice if the task may get less isolation only because its owner started the node. */
   isolationNotice(spec: TaskSpec, owner: string): string | null {
-    const needs = { isolationLevels: levelsOf(spec), network: networkDemandOf(spec) };
+    const role = placementRole(spec, this.#state.ownerOf(owner).role);
+    const needs = { isolationLevels: levelsOf(spec, role), network: networkDemandOf(spec) };
     for (const node of this.nodes()) {
       const gap = gapWithoutConsent(node, needs);
       if (gap === null || !this.hasStartedNode(owner, node.id)) continue;

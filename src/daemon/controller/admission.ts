@@ -33,6 +33,7 @@ import {
   checkOwnerNotReplaced,
   checkSingleNode,
   checkUploads,
+  keepOutOfEngine,
 } from '../../tasks/admission/steps.ts';
 import { checkResume } from '../../tasks/checkpoints/admission.ts';
 import type { Checkpoints } from '../../tasks/checkpoints/controller.ts';
@@ -53,7 +54,13 @@ interface AdmissionDeps extends TaskCreators {
 export function createAdmission({ queue, notifications, ...others }: AdmissionDeps): Admission {
   const deps = { ...others, tasks: queue.dispatcher };
   return new Admission({
-    defaults: [withImpliedNetwork, withoutContainerId, capRole(deps), protectGrantedVolumes(deps)],
+    defaults: [
+      withImpliedNetwork,
+      withoutContainerId,
+      capRole(deps),
+      keepOutOfEngine(deps),
+      protectGrantedVolumes(deps),
+    ],
     validation: [
       checkFields,
       (spec) => notifications.checkChannels(spec),

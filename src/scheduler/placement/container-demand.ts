@@ -40,16 +40,18 @@ export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
 
 /** Returns why the node cannot apply the container settings, or null if it can. */
 export function containerRefusal(node: Candidate, demand: Demanded): string | null {
-  if (demand.container === null) return null;
+  // Without an acceptable level, the rule `isolation` reports the cause.
+  if (demand.container === null || demand.isolationLevels?.length === 0) return null;
   const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
   if (runtimeFor(level).takesContainerSettings) return null;
   // Otherwise the node needs an OCI runtime.
   const { oci_features: available = [] } = node.policy;
   const missing = demand.container.ociFeatures.find((name) => !available.includes(name));
   if (missing === undefined) return null;
+  const engines = demand.isolationLevels?.includes('container') ? 'Docker, Podman or ' : '';
   if (missing === 'container')
-    return `container settings (${demand.container.settings.join(', ') || 'privileges'}) need Docker, Podman or ${ociRequirements[missing]}: remove them, or run sudo muster setup on the node`;
-  return `container settings need Docker, Podman or ${ociRequirements[missing]}: run muster doctor on the node`;
+    return `container settings (${demand.container.settings.join(', ') || 'privileges'}) need ${engines}${ociRequirements[missing]}: remove them, or run sudo muster setup on the node`;
+  return `container settings need ${engines}${ociRequirements[missing]}: run muster doctor on the node`;
 }
 
 function ociFeaturesOf({ init, tty }: ContainerOptions): OciFeature[] {

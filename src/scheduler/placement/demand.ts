@@ -211,13 +211,15 @@ export function demandOf(
 ): Demand {
   const { node = null } = spec.requirements ?? {};
   const where = node === null ? null : parseNodeSelector(node);
+  const placedAs = placementRole(spec, role);
+  const isolationLevels = levelsOf(spec, placedAs);
   return {
     resources: {
       milliCpus: Math.ceil(cpusOf(spec) * 1000),
       memoryBytes: memoryBytesOf(spec),
     },
     nodeCount: spec.nodes ?? 1,
-    gpus: gpuDemandOf(spec, where),
+    gpus: gpuDemandOf(spec, where, isolationLevels),
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
     timeoutMs: spec.timeout_ms ?? 0,
     driver: spec.driver ?? 'exec',
@@ -237,8 +239,8 @@ export function demandOf(
     linuxNeed: linuxNeedOf(spec),
     architecture: spec.requirements?.architecture ?? null,
     tags: spec.requirements?.tags ?? none,
-    role: placementRole(spec, role),
-    isolationLevels: levelsOf(spec),
+    role: placedAs,
+    isolationLevels,
     network: networkDemandOf(hasSetupNetwork(spec) ? { ...spec, network: true } : spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
     container: containerDemandOf(spec),
@@ -291,16 +293,28 @@ export function needsSandbox(spec: TaskSpec): boolean {
 }
 
 /**
- * Returns the acceptable isolation levels, or null for any. An image needs a container or a
- * sandbox.
+ * Returns the acceptable isolation levels, or null for any up to the sandbox. The scheduler and the node both
+ * choose from this list.
+ *
+ * Root in a container of Docker or Podman is root on the host, so only admins get the level `container`. For
+ * other roles, the list is empty if the spec works only in an engine.
+ * @param role See `placementRole`.
  */
-export function levelsOf(spec: TaskSpec): readonly IsolationLevel[] | null {
+export function levelsOf(spec: TaskSpec, role: ApiRole): readonly IsolationLevel[] | null {
   const { isolation, image } = spec;
+  if (role !== 'admin' && needsEngine(spec)) return none;
   if (isolation !== undefined) return [isolation];
   const isLinked = (spec.links ?? spec.project_network) !== undefined;
   if (image === undefined) return isLinked || needsSandbox(spec) ? ['sandbox'] : null;
-  return ['sandbox', 'container'];
+  return role === 'admin' ? ['sandbox', 'container'] : ['sandbox'];
 }
+
+/** A build also has `isolation: container`. */
+export function needsEngine({ isolation, project_network: network }: TaskSpec): boolean {
+  return isolation === 'container' || network?.engine === true;
+}
+
+export const engineRule = 'Docker and Podman run only the work of admins';
 
 function memoryBytesOf({ resources, limits, isolation }: TaskSpec): number {
   const guest = isolation && runtimeFor(isolation).guest;
@@ -313,14 +327,18 @@ function cpusOf({ resources, lifetime }: TaskSpec): number {
   return resources?.cpus ?? (lifetime === 'service' ? defaultServiceCpus : defaultCpus);
 }
 
-function gpuDemandOf(spec: TaskSpec, where: NodeSelector | null): GpuDemand | null {
+function gpuDemandOf(
+  spec: TaskSpec,
+  where: NodeSelector | null,
+  acceptable: Demand['isolationLevels'],
+): GpuDemand | null {
   const { resources: requested = {} } = spec;
   const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = requested;
   const impliesGpu = memoryBytes !== null || capability !== undefined;
   const count = requested.gpus ?? (impliesGpu ? 1 : 0);
   if (count === 0) return null;
   const matchesSelector = where?.gpu && { matchesSelector: where.gpu };
-  const levels = levelsOf(spec) ?? ['none', 'sandbox'];
+  const levels = acceptable ?? ['none', 'sandbox'];
   const runtimes = levels.map((level) => gpuRuntimeOf(level, spec.image !== undefined)).reverse();
   return {
     count,

@@ -143,6 +143,8 @@ export function networkRefusal(
   // A node without a sandbox, such as a phone, cannot keep any task off its network. It still runs
   // tasks that request no network access, unless its owner forbids the host network.
   if (network === null && policy.host_network !== 'forbid') return null;
+  // Such a task runs nowhere, which the rule `isolation` reports.
+  if (acceptable?.length === 0) return null;
   const level = chooseLevel(levels, acceptable);
   if (chooseNetwork(network, level, policy.network_features) !== 'host') return null;
   const cannotCreate = 'the node cannot create a network for the task (run muster doctor on it)';

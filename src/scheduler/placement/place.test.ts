@@ -388,6 +388,29 @@ test('container settings and privileges select only nodes that can honour them',
   assert.equal(fitting(privileged), 'tini');
   assert.equal(fitting(privileged, 'operator'), '');
   assert.equal(keys.size, 7);
+  assert.equal(fitting({ container: { user: '1' } }, 'operator'), 'runc tini');
+});
+
+test('a node with only an engine runs only the images of admins, and states the next step', () => {
+  const docker = node('docker', {
+    features: new Set(['image', 'engine_networks']),
+    isolationLevels: new Set(['none', 'container']),
+  });
+  const failure = (spec: Partial<TaskSpec>, role: 'admin' | 'operator') => {
+    const wanted = demandOf({ command: [], image: 'a', ...spec }, null, { account: 'a', role });
+    return rules.find((rule) => !rule.passes(docker, wanted))?.describe(docker, wanted) ?? 'fits';
+  };
+  const network = { project: 'shop', names: ['db'], engine: true };
+  const cases: [Partial<TaskSpec>, RegExp][] = [
+    [{}, /only the work of admins: run sudo muster setup/],
+    [{ project_network: network }, /only the work of admins: run sudo muster setup/],
+    [{ isolation: 'container' }, /only the work of admins: remove --isolation/],
+  ];
+  for (const [spec, reason] of cases) {
+    assert.equal(failure(spec, 'admin'), 'fits');
+    assert.match(failure({ ...spec, role_max: 'admin' }, 'operator'), reason);
+    assert.match(failure({ ...spec, role_max: 'operator' }, 'admin'), reason);
+  }
 });
 
 const bare = { isolationLevels: new Set(['none', 'limits'] as const), policy: defaultPolicy };

@@ -12,7 +12,7 @@ import {
 } from '../../lib/operating-system.ts';
 import type { Candidate } from './candidate.ts';
 import { containerRefusal, privilegeRefusal } from './container-demand.ts';
-import type { Demand, Feature } from './demand.ts';
+import { type Demand, engineRule, type Feature } from './demand.ts';
 import { consentRefusal, isolationGap } from './isolation-gap.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
 import { isRemote, offlineServer, servedShareRefusal, serversOf } from './remote-mounts.ts';
@@ -176,11 +176,16 @@ export const rules: readonly Rule[] = [
     // A node with no isolation level cannot run commands, because its driver did not start.
     passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
       needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
-    describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
+    describe: ({ isolationLevels: levels }, { isolationLevels: needed, features, role }) => {
       if (levels.size === 0) return 'the node cannot run commands: run muster doctor on it';
       if (needed === null) return `needs any level, the node has ${formatLevels(levels)}`;
       if (needed.includes('microvm'))
         return 'the node cannot run microVMs: run muster doctor on it';
+      if (needed.length === 0 && !features.includes('engine_networks'))
+        return `${engineRule}: remove --isolation container, or have an admin submit the work`;
+      const hasOnlyEngine = levels.has('container') && !levels.has('sandbox');
+      if (needed.length === 0 || (hasOnlyEngine && features.includes('image') && role !== 'admin'))
+        return `${engineRule}: run sudo muster setup on the node to install Muster’s own runtime, or have an admin submit the work`;
       const isRefused = needed.every((one) => [...levels].every((level) => !isAtLeast(one, level)));
       const remedy =
         needed.includes('sandbox') && !levels.has('sandbox')

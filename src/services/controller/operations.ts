@@ -296,6 +296,7 @@ export class ServiceOperations {
     };
     // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
     const own = structuredClone(requested as TaskSpec);
+    const owner = find()?.owner ?? caller.principal.actor;
     const spec = await this.#admit(caller, name, own, find(), batch);
     const isLookedUp =
       batch?.looksUpImage(name) ??
@@ -308,6 +309,7 @@ export class ServiceOperations {
       : await this.#emptySwappedVolumes(find(), spec);
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
+      checkSameOwner(name, owner, known?.owner ?? caller.principal.actor);
       if (batch ? isLookedUp : request.pull) checkPulled(known, spec, image);
       // Check the references again, because a secret may have changed owner during the registry
       // request.
@@ -358,6 +360,7 @@ export class ServiceOperations {
       : null;
     return (): ServiceRecord => {
       const known = this.#findAuthorised(caller, id);
+      checkSameOwner(id, service.owner, known.owner);
       if (request.pull) checkPulled(known, spec, image);
       // A secret can change owner during the registry request.
       this.#checkReferences(caller, spec, known);
@@ -397,8 +400,10 @@ export class ServiceOperations {
               'restore the volume, or pass --allow-storage-change to start with an empty one',
           },
         );
+      const current = this.#findAuthorised(caller, id);
+      checkSameOwner(id, known.owner, current.owner);
       const next = withNewVersion(
-        this.#findAuthorised(caller, id),
+        current,
         derivedSpec(spec, inheritImageVolumes(spec, known)),
         image,
       );
@@ -875,6 +880,14 @@ export class ServiceOperations {
 /** The plan of a project skips the scheduler's rejection, because it explains better why no node fits. */
 function forPlacement(spec: TaskSpec, batch: ProjectBatch | undefined): TaskSpec {
   return batch?.isPlanOnly ? { ...spec, queue_if_unsatisfiable: true } : spec;
+}
+
+/** A spec that was admitted for one owner must not run with the role of another. */
+function checkSameOwner(name: string, admitted: string, current: string): void {
+  if (admitted === current) return;
+  throw new MusterError('CONFLICT', `the owner of the service ${name} changed during the request`, {
+    suggestion: 'run the command again',
+  });
 }
 
 /** Throws if a requested pull would leave the service with its current digest, because the lookup failed. */

@@ -6,7 +6,7 @@ import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { invalidField, MusterError } from '../../lib/errors.ts';
-import { placementRole } from '../../scheduler/placement/demand.ts';
+import { levelsOf, needsEngine, placementRole } from '../../scheduler/placement/demand.ts';
 import { hostNetworkSuggestion } from '../../scheduler/placement/explanation.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { checkSpec } from '../model/check-spec.ts';
@@ -38,6 +38,23 @@ export function capRole(deps: StepDeps): DefaultStep {
   return (spec, request) => {
     const roleMax = roleCapOf(deps, spec, request);
     return roleMax ? { ...spec, role_max: roleMax } : spec;
+  };
+}
+
+/**
+ * Keeps a spec out of Docker and Podman if it would be placed as an admin's, but its author is no admin. An
+ * operator can change an admin's service, and an MCP client has a lower role than its key.
+ */
+export function keepOutOfEngine({ access, identities }: StepDeps): DefaultStep {
+  return (spec, request) => {
+    if (spec.image === undefined || access.may(request.caller, 'workload.usePrivileges'))
+      return spec;
+    const role = placementRole(spec, identities.roleOfAnyOwner(ownerOf(request)) ?? 'submitter');
+    if (!levelsOf(spec, role)?.includes('container')) return spec;
+    // With the lower role, placement rejects the spec and states the reason.
+    return needsEngine(spec)
+      ? { ...spec, role_max: 'operator' }
+      : { ...spec, isolation: 'sandbox' };
   };
 }
 

@@ -459,6 +459,20 @@ export class TaskOperations {
     const { spec, nodeId } = work;
     const { access, admission } = this.#deps;
     admission.check(['command'], spec, { caller, work });
+    // A retry reads streamed input again, possibly on another node.
+    const onNode = spec.stdin === 'stream' ? null : nodeId;
+    if (
+      !access.may(caller, 'workload.usePrivileges') &&
+      this.#deps.queue.dispatcher.mayRunInEngine(spec, work.owner, onNode)
+    )
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        'entering this container requires the admin role',
+        {
+          details: 'it may run in Docker or Podman, where root in a container is root on the node',
+          suggestion: 'ask an admin to do this, or to run the workload with --isolation sandbox',
+        },
+      );
     const roleCap = roleCapOf(this.#deps, spec, { caller, work });
     if (access.may(caller, 'workload.enter', { roleCap })) return;
     admission.check(['access'], spec, { caller, work });

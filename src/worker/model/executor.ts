@@ -45,7 +45,7 @@ import {
   noResources,
   subtractResources,
 } from '../../scheduler/placement/candidate.ts';
-import { type Demand, demandOf } from '../../scheduler/placement/demand.ts';
+import { type Demand, demandOf, engineRule } from '../../scheduler/placement/demand.ts';
 import {
   type GpuReservation,
   GpuReservations,
@@ -485,7 +485,7 @@ export class Executor {
       this.#gpus.release(assignment.taskId);
       this.#dispose(other.assignment);
     }
-    const tracked = this.#track(assignment, demandOf(assignment.spec));
+    const tracked = this.#track(assignment, demandOfAssignment(assignment));
     tracked.isRestartable &&= restarts !== undefined;
     tracked.restarts = restarts ?? 0;
   }
@@ -542,6 +542,7 @@ export class Executor {
     if (busyVolume !== undefined) return `volume ${busyVolume} is still in use on the node`;
     if (!drivers.has(driver)) return `driver ${driver} is not available`;
     if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
+    if (needed?.length === 0) return engineRule;
     if (needed && !needed.some((level) => isolationLevels.has(level))) {
       return `isolation level ${formatLevels(needed, ' or ')} is not available`;
     }

@@ -20,7 +20,7 @@ import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts'
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { AttemptSummary } from '../../scheduler/link-messages.ts';
 import { noResources } from '../../scheduler/placement/candidate.ts';
-import { demandOf, levelsOf } from '../../scheduler/placement/demand.ts';
+import { demandOf, engineRule, levelsOf } from '../../scheduler/placement/demand.ts';
 import {
   chooseLevel,
   chooseNetwork,
@@ -302,8 +302,8 @@ export class Worker {
   }
 
   /** Whether attempts of this task run in the network namespace of the host. */
-  usesHostNetwork(spec: TaskSpec): boolean {
-    return this.#isolationOf(spec).network === 'host';
+  usesHostNetwork(assignment: Assignment): boolean {
+    return this.#isolationOf(assignment).network === 'host';
   }
 
   /** The replicas that this node restarts while it has no controller. */
@@ -493,7 +493,7 @@ export class Worker {
       const kept = spec.container_id
         ? await this.#deps.driver.containerLevel?.(spec.container_id)
         : null;
-      const { isolationLevel, network } = this.#isolationOf(spec, kept);
+      const { isolationLevel, network } = this.#isolationOf(assigned, kept);
       const reused = reusableValues(saved, isolationLevel);
       const others = () =>
         [...this.#attempts.values()].filter((it) => it !== attempt).map((it) => it.assignment);
@@ -619,8 +619,15 @@ export class Worker {
    * The isolation level and the network for which the executor admitted the task.
    * @param kept See `Driver.containerLevel`. No other runtime can read the container's files.
    */
-  #isolationOf(spec: TaskSpec, kept?: IsolationLevel | null) {
-    const [offered, acceptable] = [this.#capabilities?.isolationLevels ?? [], levelsOf(spec)];
+  #isolationOf({ spec, role = 'submitter' }: Assignment, kept?: IsolationLevel | null) {
+    const offered = this.#capabilities?.isolationLevels ?? [];
+    const acceptable = levelsOf(spec, role);
+    if (acceptable?.length === 0) throw new MusterError('PERMISSION_DENIED', engineRule);
+    if (kept === 'container' && !acceptable?.includes(kept))
+      throw new MusterError('PERMISSION_DENIED', engineRule, {
+        details:
+          'the engine has the container’s files; restore the owner’s admin role, or discard the files with muster deploy --force-recreate',
+      });
     const isolationLevel =
       kept && acceptable?.includes(kept) ? kept : chooseLevel(offered, acceptable);
     if (isolationLevel === kept && !offered.includes(kept)) {

@@ -136,7 +136,11 @@ function imageFinding(test: SelfTest): Finding {
         repair,
         engineProblems,
       );
-    return ok('containers', 'images run in the container engine');
+    if (test.isolation_levels.includes('sandbox') && test.oci_features.includes('container'))
+      return ok('containers', 'admins’ images run in the container engine, and others in runc');
+    const summary =
+      'admins’ images run in the container engine, but runc is unavailable for others';
+    return issue('note', 'containers', summary, setup, notesOn(test, 'images'));
   }
   if (!test.isolation_levels.includes('sandbox'))
     return issue('warning', 'containers', 'images cannot run', setup, engineProblems);

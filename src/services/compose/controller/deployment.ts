@@ -26,6 +26,7 @@ import {
 } from '../../../platform/store/controller/collection.ts';
 import { parseNodeSelector } from '../../../scheduler/placement/selector.ts';
 import { PolicyRejection } from '../../../scheduler/placement/task-policy.ts';
+import { ownerOf } from '../../../tasks/admission/admission.ts';
 import type { ProjectBatch } from '../../controller/operations.ts';
 import { serviceLimits } from '../../limits.ts';
 import { comparedServices, serviceLosses, signInLoss } from '../../model/changes.ts';
@@ -302,6 +303,13 @@ export class Deployment {
     });
   }
 
+  /** An existing service keeps its owner, whose role decides the runtime. */
+  #demandFor(service: string, spec: TaskSpec) {
+    const { services, queue, admission } = this.#deps;
+    const request = { caller: this.#caller, work: services.find(service) };
+    return queue.dispatcher.demandFor(admission.withDefaults(spec, request), ownerOf(request));
+  }
+
   #place(): Placement {
     const { services, volumes, queue } = this.#deps;
     const { project, drafts, volumeKeys, externalVolumes } = this.#scope;
@@ -331,11 +339,7 @@ export class Deployment {
     return placeProject(this.#scope, {
       version: this.#version,
       nodes: nodes.filter(({ online }) => online),
-      demandFor: (spec) =>
-        queue.dispatcher.demandFor(
-          this.#deps.admission.withDefaults(spec, { caller: this.#caller }),
-          this.#caller.principal.actor,
-        ),
+      demandFor: (service, spec) => this.#demandFor(service, spec),
       // The load of the nodes must not move a project between its plan and its deployment.
       currentNodeId: known?.nodeId ?? this.#request.plan_id?.split('.')[1] ?? null,
       isTied:
@@ -487,14 +491,18 @@ export class Deployment {
       .filter((one) => one.node === node)
       .map(({ draft: { name, replicas, isStartFirst }, spec }) => {
         const count = replicas === 'each' ? 1 : replicas;
-        return { name, spec, containers: isStartFirst ? 2 * count : count };
+        const { isolationLevels } = this.#demandFor(name, spec);
+        return { name, spec, isolationLevels, containers: isStartFirst ? 2 * count : count };
       });
     const replaced = [...this.#scope.drafts.values(), ...this.#obsolete()].map(({ name }) => name);
     const others = this.#deps.services.all
       .filter(
         ({ name, spec }) => spec.confirmation?.nodes.includes(node.id) && !replaced.includes(name),
       )
-      .map(({ name, spec, replicas }) => ({ name, spec, containers: replicas }));
+      .map(({ name, spec, owner, replicas }) => {
+        const { isolationLevels } = this.#deps.queue.dispatcher.demandFor(spec, owner);
+        return { name, spec, isolationLevels, containers: replicas };
+      });
     return missingNoLocks(node, this.#version, deployed, others);
   }
 

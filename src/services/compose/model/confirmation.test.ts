@@ -8,6 +8,7 @@ import { missingNoLocks, type NodeService } from './confirmation.ts';
 const service = (name: string, source: string, writable = true, containers = 1): NodeService => ({
   name,
   containers,
+  isolationLevels: ['sandbox', 'container'],
   spec: {
     command: [],
     image: 'app',
@@ -66,4 +67,6 @@ test('readers of other projects, siblings, local or unlocked paths, and the cont
     assert.equal(reasonFor(services), 'none', services[1]?.name);
   assert.equal(reasonFor([web], { others: [service('blog', '/nfs', false)] }), 'none');
   assert.equal(reasonFor([web, second], { level: 'container' }), 'none');
+  const inRunc = { ...web, isolationLevels: ['sandbox'] } as const;
+  assert.match(reasonFor([inRunc, second], { level: 'container' }), /^web and job/);
 });

@@ -20,7 +20,7 @@ import { privilegedReasons } from '../../../drivers/container/model/privileges.t
 import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import type { Candidate } from '../../../scheduler/placement/candidate.ts';
-import { levelsOf } from '../../../scheduler/placement/demand.ts';
+import type { Demand } from '../../../scheduler/placement/demand.ts';
 import { chooseLevel } from '../../../scheduler/placement/node-policy.ts';
 
 export interface ProjectVersion {
@@ -81,6 +81,7 @@ function commandFor({ project, digest }: ProjectVersion, grant: Grant): string {
 export interface NodeService {
   readonly name: string;
   readonly spec: TaskSpec;
+  readonly isolationLevels: Demand['isolationLevels'];
   /** How many of its containers can run on the node at the same time. */
   readonly containers: number;
 }
@@ -135,8 +136,11 @@ export function missingNoLocks(
 }
 
 /** An engine's containers have the host's ids, and need no bindfs. */
-function bindfsWritesOf(node: Candidate, { spec, containers }: NodeService): readonly string[] {
-  const { isEngine } = runtimeFor(chooseLevel(node.isolationLevels, levelsOf(spec)));
+function bindfsWritesOf(
+  node: Candidate,
+  { spec, isolationLevels, containers }: NodeService,
+): readonly string[] {
+  const { isEngine } = runtimeFor(chooseLevel(node.isolationLevels, isolationLevels));
   if (isEngine || containers === 0) return [];
   return hostMountsOf(spec).flatMap(({ source, writable }) => (writable ? source : []));
 }

@@ -28,8 +28,8 @@ export interface Permission {
 export interface Cluster {
   /** The nodes that are online. */
   readonly nodes: readonly Candidate[];
-  /** What placement checks for a service of the project’s owner. */
-  demandFor(spec: TaskSpec): Demand;
+  /** What placement checks for this spec of a service. */
+  demandFor(service: string, spec: TaskSpec): Demand;
   /** The node on which the project runs now. */
   readonly currentNodeId: string | null;
   /** The colocated services must stay on the current node, which has their data. */
@@ -112,7 +112,7 @@ function evaluate(
       where === ''
         ? adjusted
         : { ...adjusted, requirements: { ...adjusted.requirements, node: where } };
-    const demand = cluster.demandFor(spec);
+    const demand = cluster.demandFor(draft.name, spec);
     preference += demand.policy?.preference(node) ?? 0;
     isHeld ||= Boolean(demand.policy?.refusal(node));
     const grant = (reason: string, command: string) =>
@@ -137,7 +137,9 @@ function evaluate(
       } else if (rule.name === 'privileged') {
         // A missing admin role or confirmation is reported for the whole project.
       } else if (rule.name === 'isolation' && draft.build) {
-        obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
+        // A missing admin role is reported for the whole project.
+        if (!node.isolationLevels.has('container'))
+          obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
       } else obstacles.push({ draft, text: rule.describe(node, demand) });
     }
     for (const text of demand.policy?.warnings ?? [])
@@ -228,10 +230,12 @@ function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector
     scope.project.root.note(
       `on ${name}, the project uses Docker’s networks, so its services see every client as 192.0.0.8; muster doctor there names what Muster’s own networks need`,
     );
+  const usesEngine = ({ draft, spec }: Completed) =>
+    isolationLevels?.has('container') &&
+    cluster.demandFor(draft.name, spec).isolationLevels?.includes('container');
   if (
     policy &&
-    drafts.some(hasImage) &&
-    !isolationLevels?.has('container') &&
+    chosen?.services.some((service) => hasImage(service.draft) && !usesEngine(service)) &&
     !policy.oci_features?.includes('container')
   )
     scope.project.root.note(

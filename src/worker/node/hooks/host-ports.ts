@@ -79,8 +79,7 @@ export async function connectToPort(
   const port = isDeclared ? ports[to.port] : portNumberOf(to.port);
   if (port === undefined || assignment === undefined)
     throw new MusterError('NOT_FOUND', 'the attempt no longer listens on that port');
-  if (!isDeclared && !worker.usesHostNetwork(assignment.spec))
-    return await terminals.connect(key, port);
+  if (!isDeclared && !worker.usesHostNetwork(assignment)) return await terminals.connect(key, port);
   if (!isDeclared && ownPorts.isMapped(port))
     throw new MusterError('UNAVAILABLE', `port ${port} is in use by another task`);
   const problem = await ownPorts.findPortConflict([port], directory ?? '');
