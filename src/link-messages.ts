@@ -70,6 +70,7 @@ const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
 const sentToUntrusted: ReadonlySet<MessageType> = new Set([
   ...([
     'ack',
+    'image_tag_renew',
     'error',
     'ping_request',
     'software_request',

@@ -52,6 +52,13 @@ export function driversModule(
         const found = await images.find(name);
         return { digest: found?.digest ?? null, size_bytes: found?.sizeBytes ?? 0 };
       },
+      image_tag_request: async ({ service, name }) => ({
+        image: await images.resolveTag(service, name),
+      }),
+      async image_tag_renew({ service, name, source }) {
+        await images.renewTag(service, name, source);
+        return {};
+      },
       image_request: (request) => void sendImage(request),
       async volume_deleted({ name }) {
         await driver.removeVolume(name);

@@ -114,12 +114,30 @@ export interface ImageRequest extends Omit<ImageSource, 'content' | 'isOffline'>
   fetchFromPeerNode?(): Promise<SentImage | string>;
   /** The account that owns the task. An image from another node is trusted only for this account. */
   readonly account?: string;
+  /** Set for the containers of an admin's project, which pull a tag only if the machine lacks it. */
+  readonly prefersLocal?: boolean;
+  /** With `prefersLocal`, the service whose replica this is. The node records its image. */
+  readonly service?: string | undefined;
+}
+
+export interface TaggedImage {
+  readonly digest: string;
+  /**
+   * - `engine`: the engine has the image under the tag.
+   * - `retagged`: the same, but the tag has moved since the service got its image, as after `docker pull`.
+   * - `service`: the service last ran the image, and the engine's tag is older or missing.
+   */
+  readonly source: 'engine' | 'retagged' | 'service';
 }
 
 /** Resolves image names, downloads images for the driver, and serves them to other nodes. */
 export interface NodeImages {
   /** See `Driver.pullImage`. */
   pull(request: ImageRequest, onProgress: (progress: string) => void): Promise<string>;
+  /** Returns the image that a tag means for a service on this machine, without using a registry. */
+  resolveTag(service: string, name: string): Promise<TaggedImage | null>;
+  /** Makes the service's next replica resolve the tag again, if it has no digest. */
+  renewTag(service: string, name: string, source: 'machine' | 'registry'): Promise<void>;
   /** Looks up an image that another node can verify against its digest. Null if there is none. */
   find(name: string): Promise<HeldImage | null>;
   /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */

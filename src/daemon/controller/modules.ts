@@ -458,6 +458,8 @@ export function createControllerModules(
       volumes: volumes.volumes,
       secrets: secrets.secrets,
       files: tasks.operations.files,
+      links,
+      ownNodeId: () => context.node().id,
     })),
     memory,
     // `policy` comes before `scheduler`, so that no task is placed without the policies.

@@ -1,8 +1,10 @@
 /** A scripted worker for controller tests. */
+
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
+import type { TaggedImage } from '../../drivers/ports.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import {
@@ -62,6 +64,8 @@ let sessions = 0;
  */
 export class TestWorker {
   readonly http: TestClient;
+  /** The image that this worker has under every tag. */
+  taggedImage: TaggedImage | null = null;
   readonly #cluster: TestCluster;
   readonly #joined: JoinedNode;
   readonly #sent: OutgoingMessage[] = [];
@@ -85,6 +89,13 @@ export class TestWorker {
     this.#session = ++sessions;
     const send = (outgoing: OutgoingMessage) => {
       this.#sent.push(outgoing);
+      if (outgoing.message_type.startsWith('image_tag_')) {
+        const data = {
+          original_message_id: outgoing.message_id ?? '',
+          result: { image: this.taggedImage },
+        };
+        queueMicrotask(() => this.#send({ message_type: 'ack', data }));
+      }
       this.#changes.notify();
     };
     const session = { id: this.#session, address: '127.0.0.1', send, close: () => undefined };

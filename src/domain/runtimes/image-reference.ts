@@ -54,6 +54,11 @@ export function canonicalImageName(reference: ImageReference): string {
   return `${registryName(reference)}/${repository}${digest === null ? `:${tag}` : `@${digest}`}`;
 }
 
+/** Replaces the tag of a name, which follows the last slash. An earlier colon introduces a port. */
+export function withDigest(name: string, digest: string): string {
+  return `${name.replace(/:[^:/]+$/, '')}@${digest}`;
+}
+
 /** HTTP headers with which the controller describes an image that it relays between nodes. */
 export const imageHeaders = {
   digest: 'muster-image-digest',

@@ -67,7 +67,8 @@ export class EngineImages {
     if (supplied) return await this.#loadOnce(image, musterTag(supplied.id), supplied.download);
     const reference = parseImageName(image.name);
     // An image pinned by digest is immutable, so a local copy is always current.
-    const known = reference?.digest && (await idOf(engine, musterTag(reference.digest)));
+    const held = reference?.digest && (await this.find(image.name));
+    const known = held && (await idOf(engine, held.digest));
     if (known) return known;
     const name =
       reference && engine.program === 'podman' ? canonicalImageName(reference) : image.name;
@@ -195,14 +196,18 @@ export class EngineImages {
     const tagged = canonicalImageName({ ...reference, digest: null });
     // Podman prefixes locally built images with `localhost/`.
     const names = [tagged, `localhost/${tagged.replace(/^docker\.io\/(library\/)?/, '')}`];
-    const pinned = digest === null ? [] : [canonicalImageName(reference), musterTag(digest)];
-    for (const each of [...pinned, ...names]) {
+    // The digest of a local build is its id.
+    const pinned =
+      digest === null ? [] : [canonicalImageName(reference), musterTag(digest), digest];
+    for (const each of digest === null ? names : pinned) {
       const image = await inspectUnlessKept(this.#engine, each);
       if (image === null) continue;
       const { Id: id, Size: sizeBytes } = image;
       const idDigest = id.startsWith('sha256:') ? id : `sha256:${id}`;
-      if (digest === null || digest === idDigest || pinned.includes(each))
-        return { digest: idDigest, sizeBytes };
+      const registryDigest = image.RepoDigests?.map((it) => parseImageName(it)).find(
+        (it) => it?.registry === reference.registry && it.repository === reference.repository,
+      )?.digest;
+      return { digest: idDigest, sizeBytes, ...(registryDigest && { registryDigest }) };
     }
     return null;
   }

@@ -56,6 +56,7 @@ interface InspectResults {
   readonly image: {
     readonly Id: string;
     readonly RepoTags?: readonly string[] | null;
+    readonly RepoDigests?: readonly string[] | null;
     readonly Size: number;
     readonly RootFS: { readonly Layers: readonly string[] };
     readonly Architecture: string;

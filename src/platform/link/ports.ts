@@ -16,6 +16,8 @@ export interface HeldImage {
    * to the config.
    */
   readonly digest: string;
+  /** The digest by which other nodes can pull the image, if an engine got it from the named repository. */
+  readonly registryDigest?: string;
   /** Approximate transfer size. */
   readonly sizeBytes: number;
 }

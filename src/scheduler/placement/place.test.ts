@@ -400,7 +400,7 @@ test('a node with only an engine runs only the images of admins, and states the 
     const wanted = demandOf({ command: [], image: 'a', ...spec }, null, { account: 'a', role });
     return rules.find((rule) => !rule.passes(docker, wanted))?.describe(docker, wanted) ?? 'fits';
   };
-  const network = { project: 'shop', names: ['db'], engine: true };
+  const network = { project: 'shop', names: ['db'], networks: ['default'], engine: true };
   const cases: [Partial<TaskSpec>, RegExp][] = [
     [{}, /only the work of admins: run sudo muster setup/],
     [{ project_network: network }, /only the work of admins: run sudo muster setup/],

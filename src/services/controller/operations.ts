@@ -107,8 +107,8 @@ export interface ProjectBatch {
   readonly project: ComposeProject;
   /** Nothing will be stored, so files need not be uploaded. */
   readonly isPlanOnly: boolean;
-  /** Whether to look up the digest of a service's image. Otherwise the service keeps the one that it has. */
-  looksUpImage(service: string): boolean;
+  /** Resolves with the value for `ServiceRecord.image`. */
+  imageOf(spec: TaskSpec, fromRegistry: () => Promise<string | null>): Promise<string | null>;
   readonly externalVolumes: ReadonlySet<string>;
   /** Whether the transaction creates the secret. */
   isNewSecret(name: string): boolean;
@@ -298,19 +298,18 @@ export class ServiceOperations {
     const own = structuredClone(requested as TaskSpec);
     const owner = find()?.owner ?? caller.principal.actor;
     const spec = await this.#admit(caller, name, own, find(), batch);
-    const isLookedUp =
-      batch?.looksUpImage(name) ??
-      (spec.image === find()?.spec.image ? (request.pull ?? true) : !request.isPlan);
-    const image = isLookedUp
-      ? await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()))
-      : null;
+    const isLookedUp = spec.image === find()?.spec.image ? (request.pull ?? true) : !request.isPlan;
+    const fromRegistry = () =>
+      this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()));
+    const image = await (batch?.imageOf(spec, fromRegistry) ??
+      (isLookedUp ? fromRegistry() : null));
     const emptyVolumes = request.allow_storage_change
       ? []
       : await this.#emptySwappedVolumes(find(), spec);
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
       checkSameOwner(name, owner, known?.owner ?? caller.principal.actor);
-      if (batch ? isLookedUp : request.pull) checkPulled(known, spec, image);
+      if (request.pull) checkPulled(known, spec.image, image);
       // Check the references again, because a secret may have changed owner during the registry
       // request.
       this.#checkReferences(caller, spec, known, batch);
@@ -361,7 +360,7 @@ export class ServiceOperations {
     return (): ServiceRecord => {
       const known = this.#findAuthorised(caller, id);
       checkSameOwner(id, service.owner, known.owner);
-      if (request.pull) checkPulled(known, spec, image);
+      if (request.pull) checkPulled(known, spec.image, image);
       // A secret can change owner during the registry request.
       this.#checkReferences(caller, spec, known);
       const routed = withGatewaySettings(this.#withSpec(caller, known, spec, image), request);
@@ -567,7 +566,7 @@ export class ServiceOperations {
     batch?: ProjectBatch,
   ): ServiceRecord {
     const known = (spec.image === service.spec.image && service.image) || null;
-    const image = resolvedImage ?? known;
+    const image = batch ? resolvedImage : (resolvedImage ?? known);
     if (image === known && isDeepStrictEqual(withoutTimes(service.spec), withoutTimes(spec)))
       return service;
     this.#deps.admission.check(placementStages, forPlacement(spec, batch), {
@@ -891,9 +890,13 @@ function checkSameOwner(name: string, admitted: string, current: string): void {
 }
 
 /** Throws if a requested pull would leave the service with its current digest, because the lookup failed. */
-function checkPulled(known: ServiceRecord | undefined, spec: TaskSpec, image: string | null): void {
-  if (image !== null || !known?.image || known.spec.image !== spec.image) return;
-  throw new MusterError('UNAVAILABLE', `cannot look up ${spec.image} in its registry`, {
+export function checkPulled(
+  known: ServiceRecord | undefined,
+  name: string | undefined,
+  image: string | null,
+): void {
+  if (image !== null || !known?.image || known.spec.image !== name) return;
+  throw new MusterError('UNAVAILABLE', `cannot look up ${name} in its registry`, {
     suggestion: 'try again, or deploy without --pull and pull_policy to keep the current image',
   });
 }

@@ -137,7 +137,9 @@ export function gatewaySettingsOf({ gateway }: ServiceRecord): GatewaySettings {
  * that writes to a shared file system needs a lease, so that it never runs beside its replacement.
  */
 export function replicaSpec(service: ServiceRecord): TaskSpec {
-  const { image } = service;
+  // The node records which image a project's service runs under its tag, so the tag stays in the name.
+  const tag = service.member && service.spec.image?.replace(/@.*/, '');
+  const image = tag ? service.image?.replace(/^[^@]*/, tag) : service.image;
   const spec = gatewaySettingsOf(service).idle_ms === null ? service.spec : wakeable(service.spec);
   const fenced: TaskSpec = writesToShare(spec, 'named')
     ? { ...spec, on_disconnect: 'exclusive' }

@@ -26,6 +26,16 @@ export interface ImageRecord {
 interface Records {
   /** The digest to which a name last resolved. */
   name: string;
+  /** The image that a service last ran under a tag. Muster pulls by digest, which moves no engine tag. */
+  tag: {
+    readonly digest: string | undefined;
+    /**
+     * The id of the image that the engine had under the tag when the service got this digest. Null if it had
+     * none, and undefined if that is unknown, because the engine may have been stopped.
+     */
+    readonly engineId: string | null | undefined;
+    readonly needsPull?: boolean;
+  };
   image: ImageRecord;
   /** The manifests of an image that an engine has pulled. It discards them, but other nodes need them. */
   manifests: readonly string[];
@@ -104,7 +114,7 @@ export class CacheFiles {
     for (const { file, mtimeMs } of await this.#newestFirst()) {
       const [, kind, key = ''] = /^(\w+)-([\w-]+)$/.exec(file) ?? [];
       const isOld = mtimeMs < now.getTime() - unusedRetentionMs;
-      if (kind === 'name') continue;
+      if (kind === 'name' || kind === 'tag') continue;
       if (kind === 'manifests') {
         if (++manifestCount > driverLimits.retainedImageManifestsMax) expired.add(file);
         continue;
@@ -128,7 +138,9 @@ export class CacheFiles {
     }
     const files = await readdir(this.directory).catch(() => []);
     await this.remove(
-      files.filter((file) => /^(?!name-|manifests-)\w+-[\w-]+$/.test(file) && !needed.has(file)),
+      files.filter(
+        (file) => /^(?!name-|tag-|manifests-)\w+-[\w-]+$/.test(file) && !needed.has(file),
+      ),
     );
   }
 

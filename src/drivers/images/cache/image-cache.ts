@@ -5,6 +5,7 @@ import {
   canonicalImageName,
   type ImageReference,
   parseImageName,
+  withDigest,
 } from '../../../domain/runtimes/image-reference.ts';
 import { MusterError, reworded, succeeds, toMusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
@@ -18,6 +19,7 @@ import type {
   KeptImages,
   NeededImage,
   NodeImages,
+  TaggedImage,
 } from '../../ports.ts';
 import { archiveId, buildId, contentId, hashOf } from '../download.ts';
 import { throwImageNotFound, unusableImageError } from '../model/image-errors.ts';
@@ -68,6 +70,64 @@ export class ImageCache implements NodeImages {
 
   async pull(request: ImageRequest, onProgress: Waiter['onProgress']): Promise<string> {
     if (this.#pruning) await this.#pruning;
+    const { name, service, prefersLocal } = request;
+    const reference = parseImageName(name);
+    if (!prefersLocal || !reference) return await this.#pull(request, onProgress);
+    const tag = name.replace(/@.*/, '');
+    const key = service && hashOf(service, tag);
+    const last = key ? await this.#files.read('tag', key) : undefined;
+    const inEngine = await this.#deps.driver.findImage?.(tag);
+    const digest =
+      reference.digest ?? (last?.needsPull ? undefined : (last?.digest ?? digestOf(inEngine)));
+    const pinned = digest ? { ...request, name: withDigest(tag, digest) } : request;
+    const { isEngine } = runtimeFor(request.isolationLevel);
+    const held = digest && isEngine ? await this.#held(pinned) : undefined;
+    const id = held ?? (await this.#pull(pinned, onProgress));
+    if (!key) return id;
+    if (digest === undefined)
+      await this.#files.write('tag', key, await this.#pulledTag(request, reference, id));
+    else if (digest !== last?.digest || digest === digestOf(inEngine))
+      await this.#files.write('tag', key, {
+        digest,
+        engineId: inEngine?.digest ?? (isEngine ? null : undefined),
+      });
+    return id;
+  }
+
+  /** Finds the digest to which a pull has just resolved a tag. */
+  async #pulledTag(request: ImageRequest, reference: ImageReference, id: string) {
+    const inEngine = await this.#deps.driver.findImage?.(request.name);
+    const holder = isScoped(request) ? credentialsOf(request).holder : undefined;
+    const digest = inEngine?.digest.endsWith(id)
+      ? digestOf(inEngine)
+      : ((await this.#files.read('name', nameKey(reference, holder))) ??
+        (await this.#files.read('name', nameKey(reference, request.account))));
+    return { digest, engineId: inEngine?.digest };
+  }
+
+  async resolveTag(service: string, name: string): Promise<TaggedImage | null> {
+    const last = await this.#files.read('tag', hashOf(service, name));
+    const inEngine = await this.#deps.driver.findImage?.(name);
+    const digest = digestOf(inEngine);
+    if (digest && (last?.digest ?? digest) === digest) return { digest, source: 'engine' };
+    if (!last?.digest) return null;
+    // One image can have several digests.
+    const own = digest ? await this.#deps.driver.findImage?.(`${name}@${last.digest}`) : null;
+    if (own && own.digest === inEngine?.digest) return { digest: last.digest, source: 'engine' };
+    if (digest && last.engineId !== undefined && last.engineId !== inEngine?.digest)
+      return { digest, source: 'retagged' };
+    return { digest: last.digest, source: 'service' };
+  }
+
+  async renewTag(service: string, name: string, source: 'machine' | 'registry'): Promise<void> {
+    await this.#files.write('tag', hashOf(service, name), {
+      digest: (await this.resolveTag(service, name))?.digest,
+      engineId: (await this.#deps.driver.findImage?.(name))?.digest,
+      needsPull: source === 'registry',
+    });
+  }
+
+  async #pull(request: ImageRequest, onProgress: Waiter['onProgress']): Promise<string> {
     const { driver, transferCap, plainHttpRegistries } = this.#deps;
     const { name, isolationLevel, archive, build } = request;
     if (build) return await driver.pullImage(request, onProgress);
@@ -349,6 +409,10 @@ export class ImageCache implements NodeImages {
     }
     return Readable.from(chunks());
   }
+}
+
+function digestOf(image: HeldImage | null | undefined): string | undefined {
+  return image?.registryDigest ?? image?.digest;
 }
 
 /** Whether the pull uses neither the machine's login nor its images. */

@@ -6,6 +6,7 @@ import {
   canonicalImageName,
   type ImageReference,
   parseImageName,
+  withDigest,
 } from '../../../domain/runtimes/image-reference.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { RpcChannel } from '../../../lib/rpc/channel.ts';
@@ -100,8 +101,7 @@ export class RegistryClient {
     const access = { reference, login, stop: timeout.signal };
     const digest = await this.resolve(access).catch(() => null);
     cancel();
-    // The tag follows the last slash. An earlier colon introduces a port.
-    return digest && `${name.replace(/:[^:/]+$/, '')}@${digest}`;
+    return digest && withDigest(name, digest);
   }
 
   async #lease(access: RegistryAccess): Promise<Disposable & { readonly channel: Channel }> {

@@ -1,8 +1,14 @@
-/** Control link messages for copying images between nodes. */
+/** Control link messages for looking up images, and copying them between nodes. */
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { Count, Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
+
+const Digest = Type.String({ pattern: '^sha256:[0-9a-f]{64}$' });
+const serviceTag = {
+  service: text(taskLimits.taskNameLengthMax),
+  name: text(taskLimits.pathLengthMax),
+};
 
 /** The messages by type. */
 export const imageMessages = defineMessages({
@@ -13,9 +19,26 @@ export const imageMessages = defineMessages({
     },
     /** `digest` is null if the node does not have the image. */
     response: Type.Object({
-      digest: Type.Union([Type.String({ pattern: '^sha256:[0-9a-f]{64}$' }), Type.Null()]),
+      digest: Type.Union([Digest, Type.Null()]),
       size_bytes: Count,
     }),
+  },
+
+  /** See `NodeImages.resolveTag`. */
+  image_tag_request: {
+    data: serviceTag,
+    response: Type.Object({
+      image: Type.Union([
+        Type.Object({ digest: Digest, source: Type.Enum(['engine', 'retagged', 'service']) }),
+        Type.Null(),
+      ]),
+    }),
+  },
+
+  /** See `NodeImages.renewTag`. */
+  image_tag_renew: {
+    data: { ...serviceTag, source: Type.Enum(['machine', 'registry']) },
+    response: Type.Object({}),
   },
 
   /** Requests an upload of an image over HTTPS to `/internal/streams/{stream_id}`. */

@@ -74,6 +74,7 @@ import { anonymousVolumeName } from '../model/translate/names.ts';
 import { labelledDomainsOf } from '../model/translate/traefik.ts';
 import { translateProject } from '../model/translate/translate.ts';
 import { checkProjectDirectory, checkSecretProject, volumeNamesOf } from './conflicts.ts';
+import { chooseImage, type ImageChoice } from './images.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import {
   mergedSource,
@@ -506,11 +507,51 @@ export class Deployment {
     return missingNoLocks(node, this.#version, deployed, others);
   }
 
-  /** A service keeps its digest unless its image name changes, or a pull is requested. */
-  #looksUpImage(name: string, isPlanOnly: boolean): boolean {
-    const placed = this.#placement.services.find(({ draft }) => draft.name === name);
-    if (this.#deps.services.find(name)?.spec.image !== placed?.spec.image) return !isPlanOnly;
-    return Boolean(this.#request.pull || placed?.draft.alwaysPulls);
+  /** @param spec The admitted spec of a service. */
+  async #chooseImage(
+    spec: TaskSpec,
+    isPlanOnly: boolean,
+    fromRegistry: () => Promise<string | null>,
+  ): Promise<ImageChoice> {
+    const { services, queue, links, access } = this.#deps;
+    const placed = this.#placement.services.find(({ draft }) => draft.name === spec.name);
+    if (placed === undefined || spec.image === undefined) return { image: null };
+    const { name: service, pullPolicy } = placed.draft;
+    const { id, name, isUntrusted } = placed.node;
+    const usesMachine =
+      !isUntrusted &&
+      access.may(this.#caller, 'workload.usePrivileges') &&
+      this.#demandFor(service, spec).role === 'admin';
+    const mayPin =
+      [this.#deps.ownNodeId(), this.#request.origin?.node_id].includes(id) ||
+      queue.dispatcher.hasStartedNode(this.#caller.principal.actor, id);
+    const stored = services.find(service);
+    const owner = stored?.owner ?? this.#caller.principal.actor;
+    return await chooseImage(links, {
+      ...{ service, isPlanOnly, fromRegistry, name: spec.image },
+      policy: pullPolicy ?? (this.#request.pull ? 'always' : 'missing'),
+      known: [stored, ...services.inProject(this.#project.name)].find(
+        (it) => it?.owner === owner && it.spec.image === spec.image,
+      ),
+      node: usesMachine ? { id, name, mayPin } : null,
+    });
+  }
+
+  /** See `ImageChoice.renewal`. Only the services of admins keep a tag's image on their nodes. */
+  async #renewTag(spec: TaskSpec, source: NonNullable<ImageChoice['renewal']>): Promise<void> {
+    const { links, queue } = this.#deps;
+    const { name: service = '', image: name = '' } = spec;
+    const placed = this.#placement.services.find(({ draft }) => draft.name === service);
+    if (this.#demandFor(service, spec).role !== 'admin') return;
+    const nodes = placed?.isColocated ? [placed.node] : [...queue.dispatcher.nodes()];
+    await Promise.all(
+      nodes
+        .filter(
+          (it) =>
+            it.online && it.features.has('image') && (!it.isUntrusted || spec.allow_untrusted),
+        )
+        .map(({ id }) => links.request(id, 'image_tag_renew', { service, name, source })),
+    );
   }
 
   /** The named and anonymous volumes that the deployment would create. */
@@ -644,10 +685,16 @@ export class Deployment {
     const { operations, services, secrets } = this.#deps;
     const { drafts, externalVolumes } = this.#scope;
     const records: ServiceRecord[] = [];
+    const renewed = new Set<string | undefined>();
     const batch: ProjectBatch = {
       project: this.#project,
       isPlanOnly,
-      looksUpImage: (name) => this.#looksUpImage(name, isPlanOnly),
+      imageOf: async (spec, fromRegistry) => {
+        const { image, renewal } = await this.#chooseImage(spec, isPlanOnly, fromRegistry);
+        if (renewal) renewed.add(spec.name);
+        if (renewal && !isPlanOnly) await this.#renewTag(spec, renewal);
+        return image;
+      },
       externalVolumes: new Set(externalVolumes.keys()),
       isNewSecret: (name) => this.#scope.secrets.has(name) && secrets.find(name) === undefined,
       otherServices: () => {
@@ -688,12 +735,10 @@ export class Deployment {
           );
         }
         const isSame = known?.generation === prepared.service.generation;
-        // Without a digest, only a new replica makes the node look up the tag.
-        const isUnpinned = placed.spec.image !== undefined && !placed.spec.build && !known?.image;
         const { force_recreate: recreates = false } = this.#request;
         const mustRestart =
           recreates ||
-          (this.#request.pull === true && isUnpinned) ||
+          renewed.has(name) ||
           dependsOn.some((one) => one.followsUpdates && restarted.has(one.name)) ||
           this.#changedSecrets(known).length > 0;
         if (!isSame || mustRestart) restarted.add(key);

@@ -2,6 +2,7 @@
 
 import type { Authoriser } from '../../../access/controller.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
 import type { Admission } from '../../../tasks/admission/admission.ts';
 import type { FileOperations } from '../../../tasks/controller/files.ts';
@@ -13,6 +14,9 @@ import type { Volumes } from '../../volumes/controller.ts';
 export interface ProjectDeps {
   readonly access: Authoriser;
   readonly clock: Clock;
+  readonly links: Pick<Links, 'request'>;
+  /** The id of the node that this controller runs on. */
+  ownNodeId(): string;
   readonly services: Services;
   readonly operations: ServiceOperations;
   readonly secrets: Secrets;

@@ -1,8 +1,8 @@
 /** Makes a task's image available to the driver, from an input file, a registry or another node. */
 
-import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
 import { type ApiRole, hasRole } from '../../../domain/roles.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
 import { omittedPrefix } from '../../../drivers/images/model/image-paths.ts';
 import type { ImageRequest, NodeImages } from '../../../drivers/ports.ts';
 import { errorText, toMusterError } from '../../../lib/errors.ts';
@@ -44,6 +44,8 @@ export function imageHook({
         abort,
         account,
         isPublicOnly,
+        prefersLocal: role === 'admin' && (spec.container_id ?? spec.project_network) !== undefined,
+        service: spec.container_id && spec.name,
         login: await loginOf(link, assignment),
         ...origin,
       };

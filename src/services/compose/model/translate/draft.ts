@@ -29,6 +29,7 @@ export interface ProjectSource extends Workspace {
 }
 
 export type Mutable<Of> = { -readonly [Key in keyof Of]: Of[Key] };
+export type PullPolicy = 'always' | 'missing' | 'never';
 export type ContainerOptions = Mutable<NonNullable<TaskSpec['container']>>;
 
 export interface Bind {
@@ -71,7 +72,7 @@ export interface Draft {
   /** Terms of a node selector. A service that has any is placed on its own. */
   readonly constraints: string[];
   isStartFirst: boolean;
-  alwaysPulls?: boolean;
+  pullPolicy?: PullPolicy;
   networks?: readonly NetworkSettings[];
   /** The public host names in the service's Traefik labels. */
   labelledDomains?: readonly string[];

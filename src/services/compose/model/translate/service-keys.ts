@@ -1,6 +1,7 @@
 /** The keys of a Compose service: what each one means in Muster, and how it is translated. */
-import { registryTargetOf } from '../../../../domain/tasks/registry-secret.ts';
+
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import { registryTargetOf } from '../../../../domain/tasks/registry-secret.ts';
 import type { Value } from '../loader/value.ts';
 import {
   readBuild,
@@ -267,9 +268,11 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
     },
   ),
   pull_policy: honoured(
-    'with `always`, or a period such as `daily`, every deployment looks up the tag, as with `--pull`',
+    'with `always`, or a period such as `daily`, every deployment looks up the tag, as with `--pull`; with `never`, an admin’s service needs the image on its node',
     (value, draft) => {
-      draft.alwaysPulls = /^(always|daily|weekly|refresh|every_.*)$/.test(value.text() ?? '');
+      const policy = value.text() ?? '';
+      if (policy === 'never') draft.pullPolicy = policy;
+      if (/^(always|daily|weekly|refresh|every_.*)$/.test(policy)) draft.pullPolicy = 'always';
     },
   ),
   pull_refresh_after: mapped('with pull_policy: refresh, each deployment looks up the tag'),
