@@ -55,6 +55,7 @@ export const reasonCodes = [
   'image_volumes',
   'invalid_field',
   'invalid_policy',
+  'path_missing',
   'proxy_failed',
   'store_damaged',
   'untrusted_node',

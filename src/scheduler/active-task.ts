@@ -1,5 +1,6 @@
 /** The scheduler's in-memory state for one unfinished task. */
 
+import type { HostPathTerms } from '../domain/tasks/assignment.ts';
 import { timedSpec } from '../domain/tasks/assignment.ts';
 import type { Rendezvous } from '../domain/tasks/multi-node.ts';
 import type { AttemptOutcome, Readiness } from '../domain/tasks/outcome.ts';
@@ -41,7 +42,10 @@ export function slotsOf(spec: TaskSpec): number {
  * Returns the account and role for the `owner` field of a task record. For example, a task that is
  * owned by an API key belongs to the account of the key's user.
  */
-export type OwnerOf = (owner: string) => TaskOwner;
+export type OwnerOf = (owner: string) => TaskOwner & {
+  /** Called for each assignment of a task with `mounts`. */
+  hostPathsOf?(task: TaskRecord, nodeId: string): HostPathTerms;
+};
 
 /** The default `OwnerOf`: each owner gets a separate account and the `submitter` role. */
 export const separateOwner: OwnerOf = (account) => ({ account, role: 'submitter' });

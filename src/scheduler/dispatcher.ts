@@ -492,6 +492,7 @@ export class Dispatcher {
       isOwn: demand.starter?.hasStarted(node.id) === true,
       gpus: reserved,
       existingVolumes,
+      hostPaths: record.spec.mounts && this.#ownerOf(record.owner).hostPathsOf?.(record, node.id),
       rendezvous,
     });
   }

@@ -67,6 +67,13 @@ export const taskMessages = defineMessages({
         account: Type.Optional(text(512)),
         /** The volumes that an earlier attempt has used. The node must not create them again. */
         existing_volumes: Type.Optional(Type.Array(VolumeName)),
+        /** See `HostPathTerms`. */
+        host_paths: Type.Optional(
+          Type.Object({
+            existing: Type.Array(Type.String()),
+            refusal: Type.Optional(Type.String()),
+          }),
+        ),
         /** The attempt may share a sandbox with others that have the same value and account. */
         series: Type.Optional(text(64)),
         /** Present for a rank of a multi-node job. */

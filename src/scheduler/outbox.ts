@@ -5,6 +5,7 @@
 
 import type { NodeChange } from '../domain/nodes/liveness.ts';
 import type { ApiRole } from '../domain/roles.ts';
+import type { HostPathTerms } from '../domain/tasks/assignment.ts';
 import { timedSpec } from '../domain/tasks/assignment.ts';
 import type { Rendezvous } from '../domain/tasks/multi-node.ts';
 import { traceOfAttempt } from '../domain/tasks/origin.ts';
@@ -194,6 +195,7 @@ export function assignDraft(
     role = 'submitter',
     gpus = [],
     existingVolumes = [],
+    hostPaths,
     isOwn = false,
     rendezvous,
   }: {
@@ -204,6 +206,7 @@ export function assignDraft(
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
     readonly existingVolumes?: readonly string[];
+    readonly hostPaths?: HostPathTerms | undefined;
     readonly rendezvous?: Rendezvous | undefined;
   },
 ): OutgoingMessage {
@@ -228,6 +231,7 @@ export function assignDraft(
         lease_ms: leaseMs,
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
+        ...(hostPaths && { host_paths: { ...hostPaths, existing: [...hostPaths.existing] } }),
         ...(rendezvous && { rendezvous }),
         ...(isOwn && { is_own: true }),
         ...(series !== undefined && { series }),

@@ -56,6 +56,8 @@ export const serviceLimits = {
   copyPauseMsDefault: 5000,
   /** Scheduled rounds of replication in which a node takes part at the same time. Others wait. */
   replicationRoundsMax: 3,
+  /** Host directories that a service remembers as created, over all nodes. The oldest are forgotten. */
+  createdPathsMax: 2000,
   /** Replications in the cluster. Further ones are rejected. */
   replicationsMax: 100,
   /** Snapshots that are kept of a volume, unless `--keep` is set. */

@@ -133,7 +133,7 @@ describe('confirmed projects', () => {
     const submit = (one: HostMount) => client.submitTask({ command: ['true'], mounts: [one] });
     await assert.rejects(client.submitTask(spec as TaskSpec), /only the machine's owner/);
     await assert.rejects(submit(mount), { code: 'UNSATISFIABLE' });
-    await assert.rejects(submit({ ...mount, project: 'album' }), { code: 'UNSATISFIABLE' });
+    await assert.rejects(submit({ ...mount, project: 'album' }), { code: 'PERMISSION_DENIED' });
 
     const remote = ['deploy', '--node-directory', cwd];
     const refusal = await run(admin, ...remote);

@@ -58,8 +58,9 @@ export const composeDifferences: readonly Difference[] = [
   },
   {
     description:
-      'A missing source of a bind mount is created with the owner of its parent directory, and not as root.',
-    reason: 'A file server may deny access to root.',
+      'A missing source of a bind mount is created only by a deployment, with the owner of its parent directory, and not as root.',
+    reason:
+      'At a later start, an empty directory would hide the loss of its data. A file server may deny access to root.',
     observed: { 'owner of a created source': '1000:1000 755' },
   },
   {

@@ -259,7 +259,12 @@ export class Identities implements IdentitySource {
 
   /** Whether both owners are the local users of trusted nodes, in a cluster without user accounts. */
   areMachinesOfOnePerson(owner: string, other: string): boolean {
-    const isTrustedMachine = (actor: string) =>
+    return this.#users.isEmpty && this.isTrustedMachine(owner) && this.isTrustedMachine(other);
+  }
+
+  /** Whether the actor is the local user of a trusted, permanent node. */
+  isTrustedMachine(actor: string): boolean {
+    return (
       actor === 'local' ||
       (actor.startsWith('node:') &&
         this.#nodes
@@ -267,8 +272,8 @@ export class Identities implements IdentitySource {
           .some(
             ({ name, state, isUntrusted, isEphemeral }) =>
               actor === `node:${name}` && state === 'active' && !isUntrusted && !isEphemeral,
-          ));
-    return this.#users.isEmpty && isTrustedMachine(owner) && isTrustedMachine(other);
+          ))
+    );
   }
 
   #userOf(owner: string): string | null {

@@ -14,7 +14,11 @@ import {
   withoutContainerId,
 } from '../../services/compose/admission.ts';
 import type { TaskCreators } from '../../services/controller/spec-references.ts';
-import { checkRevokedGrants, checkShares } from '../../services/grants/admission.ts';
+import {
+  checkHostPaths,
+  checkRevokedGrants,
+  checkShares,
+} from '../../services/grants/admission.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { checkSecrets } from '../../services/secrets/admission.ts';
 import type { Secrets } from '../../services/secrets/controller.ts';
@@ -70,6 +74,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkSingleNode,
       // Not an access step, because those also run for stored specs that the caller does not change.
       checkConfirmations(deps),
+      checkHostPaths(deps),
     ],
     access: [
       checkPrivileges(deps),
@@ -90,6 +95,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkOwnerNotReplaced(deps),
       checkPrivileges(deps),
       checkRevokedGrants(deps),
+      checkHostPaths(deps),
       checkLinks(deps),
     ],
     command: [checkPrivileges(deps), checkConfirmations(deps)],

@@ -53,12 +53,13 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { policyModule } from '../../policy/controller-module.ts';
 import { poolsModule } from '../../pools/controller-module.ts';
+import type { OwnerOf } from '../../scheduler/active-task.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { composeModule } from '../../services/compose/controller-module.ts';
 import { ownedWork } from '../../services/controller/owned-work.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
-import { GrantedAccess } from '../../services/grants/controller.ts';
+import { GrantedAccess, hostPathTerms } from '../../services/grants/controller.ts';
 import { grantsModule } from '../../services/grants/controller-module.ts';
 import {
   type RecoveryAdapters,
@@ -179,7 +180,8 @@ export function createControllerModules(
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
   const access: Authoriser = new Authoriser(identities);
 
-  const ownerOf = (owner: string) => ({
+  const ownerOf: OwnerOf = (owner) => ({
+    hostPathsOf: (task, nodeId) => hostPathTerms(granted, services.services.all, task, nodeId),
     account: accountOf(owner),
     role: workloadRoleOf(owner),
     starter: { key: owner, hasStarted: (id: string) => accounts.hasStartedNode(owner, id) },

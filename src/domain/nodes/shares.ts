@@ -116,6 +116,20 @@ export function unconfirmedPaths(shares: Shares, project: string, wanted: Projec
   );
 }
 
+/**
+ * Whether a spec is confirmed for the project that its mount names, on this node or else on any. Anyone can
+ * name a project in a mount, but admission protects `confirmation`.
+ */
+export function isConfirmedFor(
+  project: string,
+  confirmation: { readonly project: string; readonly nodes: readonly string[] } | undefined,
+  nodeId?: string,
+): boolean {
+  return (
+    confirmation?.project === project && confirmation.nodes.some((id) => id === (nodeId ?? id))
+  );
+}
+
 /** Directories that hold kernel interfaces, the sockets of system services or the state of an engine. */
 const systemDirectories = [
   ...['/proc', '/sys', '/dev', '/run', '/var/run', '/var/snap/docker', '/var/snap/lxd'],

@@ -26,6 +26,7 @@ export interface Assignment {
   readonly isOwn?: boolean;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
+  readonly hostPaths?: HostPathTerms;
   /** The attempt may share a sandbox with others that have the same value and account. */
   readonly series?: string;
   /** Present for a rank of a multi-node job. */
@@ -46,4 +47,12 @@ export function timedSpec({
   extendedTimeoutMs,
 }: Pick<Assignment, 'spec' | 'extendedTimeoutMs'>): TaskSpec {
   return extendedTimeoutMs === undefined ? spec : { ...spec, timeout_ms: extendedTimeoutMs };
+}
+
+/** What the controller has decided about the `mounts` of one attempt. */
+export interface HostPathTerms {
+  /** The sources that a replica has used since its deployment. The launch fails if one of them is missing. */
+  readonly existing: readonly string[];
+  /** Why the task's owner may not use one of the sources now. The launch fails with this text. */
+  readonly refusal?: string;
 }

@@ -51,6 +51,7 @@ export function withMountCheck(
         ? `"muster lend withdraw ${mount.project}" there and deploy again`
         : `"muster shares remove ${share}" there and share it again`;
       throw new MusterError('UNAVAILABLE', `the file system at ${missing} is not mounted`, {
+        reason: { code: 'path_missing' },
         details: `mount it on the node; to use the local disk instead, run ${step}`,
       });
     },

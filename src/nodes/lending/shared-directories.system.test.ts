@@ -53,7 +53,7 @@ test('only a directory that is shared for writing can be written to or extended'
   const share = at('models');
   assert.deepEqual(await write('nfs/file'), { path: at('models/file'), share });
   assert.deepEqual(await write('nfs/current/a/b', true), { path: at('models/llama/a/b'), share });
-  await assert.rejects(write('nfs/a/b'), { details: /no such directory or file/ });
+  await assert.rejects(write('nfs/a/b'), { message: /is missing on its node/ });
   for (const source of [at('private'), 'nfs/out', 'nfs/out/new', 'nfs/new/../../private', 'other'])
     await assert.rejects(write(source, true), { code: 'INVALID_ARGUMENT' }, source);
   await assert.rejects(directories.shareable('/etc', true), { details: /system directories/ });

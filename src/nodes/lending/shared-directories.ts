@@ -16,6 +16,7 @@ import {
   writersOf,
 } from '../../domain/nodes/shares.ts';
 import { syntaxProblem } from '../../domain/tasks/mount-points.ts';
+import { shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { readMounts } from '../../lib/linux/mount-table.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
@@ -71,7 +72,7 @@ export class HostDirectories implements SharedDirectories {
     // Check again on each use: the data directory may since have moved into a shared directory.
     await this.#assertNotHidden(path);
     if (type === 'missing' && !(mount.create && writableShareOf(shares, real) !== undefined))
-      throw notShared(requested, 'no such directory or file on this machine');
+      throw missingPath(requested);
     if (type === 'other') throw notShared(requested, 'it is not a directory or a regular file');
     assertShared(real);
     // Each share has its own grants, so a symbolic link must not lead into another one.
@@ -113,8 +114,7 @@ export class HostDirectories implements SharedDirectories {
     const path = join(real, missing);
     if (path !== source) throw refusal(`a symbolic link leads from it to ${path}`);
     if (type === 'other') throw refusal('it is not a directory or a regular file');
-    if (type === 'missing' && (!create || isSystemPath(path, true)))
-      throw refusal('no such directory or file on this machine');
+    if (type === 'missing' && (!create || isSystemPath(path, true))) throw missingPath(source);
     await this.#assertOrdinary(path, writable);
     await assertNoEngineSocket(path);
     if (process.getuid?.() !== 0) await assertNotReplaceable(real);
@@ -225,6 +225,14 @@ async function assertNotReplaceable(directory: string): Promise<void> {
  */
 function hasMountsBelow(directory: string): boolean {
   return readMounts().some(({ mountPoint }) => mountPoint.startsWith(`${directory}/`));
+}
+
+/** The advice is in `details`, because the status of a task does not show a suggestion. */
+function missingPath(path: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `${path} is missing on its node`, {
+    reason: { code: 'path_missing' },
+    details: `mount its disk or restore its files; to start with an empty directory, run there: mkdir -p ${shellWords([path])}`,
+  });
 }
 
 function notShared(

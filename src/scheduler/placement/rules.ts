@@ -1,7 +1,7 @@
 /** The placement rules: the filters that a node must pass to run a task. */
 
 import type { GpuDemand } from '../../domain/nodes/resources.ts';
-import { missingShare } from '../../domain/nodes/shares.ts';
+import { isConfirmedFor, missingShare } from '../../domain/nodes/shares.ts';
 import { formatLevels, isAtLeast } from '../../domain/runtimes/isolation.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -47,7 +47,6 @@ export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand
 export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
   Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
 
-/** Anyone can name a project in a mount, but admission protects `confirmation`. */
 const firstMissingShare = (node: Candidate, { mounts, confirmation }: Demand) =>
   mounts.find(
     (mount) =>
@@ -57,8 +56,7 @@ const firstMissingShare = (node: Candidate, { mounts, confirmation }: Demand) =>
           isRemote(node, mount) &&
           serversOf(node, mount).length > 0
         )) ||
-      (mount.project !== undefined &&
-        !(confirmation?.project === mount.project && confirmation.nodes.includes(node.id))),
+      (mount.project !== undefined && !isConfirmedFor(mount.project, confirmation, node.id)),
   );
 
 const sourceOfSeveralRanks = (node: Candidate, demand: Demand) =>

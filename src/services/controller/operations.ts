@@ -315,13 +315,17 @@ export class ServiceOperations {
       this.#checkReferences(caller, spec, known, batch);
       if (!known) this.#checkLinksToName(caller, name);
       const next = known
-        ? this.#withSpec(caller, known, spec, image, batch)
+        ? this.#relaunched(this.#withSpec(caller, known, spec, image, batch))
         : this.#newRecord(caller, name, { spec, image, isEach: isEach ?? false }, batch);
       const routed = {
         ...withGatewaySettings(withoutRevokedVersions(this.#deps.granted, next), request),
         isAsleep: false,
       };
-      const { member: _, ...service } = this.#withStorageChecked(
+      const {
+        member: _,
+        createdPaths: _created,
+        ...service
+      } = this.#withStorageChecked(
         inProject(scaled(routed, replicas, isEach), project),
         request,
         emptyVolumes,
@@ -340,6 +344,21 @@ export class ServiceOperations {
         related: volumes.assign(owned, project),
       };
     };
+  }
+
+  /** A deployment creates missing directories, so a replica that failed to launch skips its backoff. */
+  #relaunched(service: ServiceRecord): ServiceRecord {
+    const { id, generation, spec, image = null, createdPaths } = service;
+    const isUnlaunched = this.#deps.queue.dispatcher
+      .tasksInGroup(id)
+      .some(
+        ({ record: { group, state, retries, outcome } }) =>
+          group?.generation === generation &&
+          state !== 'running' &&
+          retries > 0 &&
+          outcome?.isolation_level === undefined,
+      );
+    return createdPaths && isUnlaunched ? withNewVersion(service, spec, image) : service;
   }
 
   /** Like `prepare`, for a partial update. */

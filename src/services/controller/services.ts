@@ -3,12 +3,12 @@
  * its plans, and publishes gateway routes.
  */
 
-import { activityIntervalMs, idleMsMin } from '../../gateway/model/idle.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { derivedSpec } from '../../domain/tasks/admitted-spec.ts';
 import { publicPortNames } from '../../domain/tasks/port-spec.ts';
 import { blobsOf, mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../domain/tasks/timing.ts';
+import { activityIntervalMs, idleMsMin } from '../../gateway/model/idle.ts';
 import type { ServiceRoutes } from '../../gateway/model/routes.ts';
 import { toHex } from '../../lib/bytes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -36,6 +36,7 @@ import {
   historyKeyOf,
   recordedChange,
 } from '../model/changes.ts';
+import { withCreatedPaths } from '../model/created-paths.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
 import {
@@ -338,7 +339,12 @@ export class Services implements Reconciler {
       const plan = planService(state);
       const fallsAsleep = plan.service.isAsleep && !service.isAsleep;
       const next = fallsAsleep ? withSleepers(plan.service, tasks) : plan.service;
-      this.#apply(state, { ...plan, service: next }, changed.slotBudget, result);
+      this.#apply(
+        state,
+        { ...plan, service: withCreatedPaths(next, state.replicas) },
+        changed.slotBudget,
+        result,
+      );
     }
     this.#evictForGpus(tasks, at);
     this.#publishRoutes(tasks, at);

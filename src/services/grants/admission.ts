@@ -1,14 +1,23 @@
 /** The admission steps for shared directories, and for work whose grant was revoked. */
 import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { CheckStep } from '../../tasks/admission/admission.ts';
+import { type CheckStep, workOf } from '../../tasks/admission/admission.ts';
 import type { GrantedAccess } from './controller.ts';
 
 export function checkShares({ granted }: { readonly granted: GrantedAccess }): CheckStep {
   return (spec, request) => {
-    // The path of a project is not a share. It needs the confirmation of the machine's owner instead.
+    // The path of a project is not a share. `checkHostPaths` covers it.
     for (const mount of hostMountsOf(spec))
       if (mount.project === undefined) granted.requireShare(mount, request);
+  };
+}
+
+export function checkHostPaths({ granted }: { readonly granted: GrantedAccess }): CheckStep {
+  return (spec, request) => {
+    for (const mount of hostMountsOf(spec)) {
+      const refusal = granted.hostPathRefusal(workOf(request), spec, mount);
+      if (refusal) throw refusal;
+    }
   };
 }
 

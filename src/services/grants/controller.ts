@@ -5,7 +5,8 @@ import type { Use } from '../../access/model/conditions.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { type GrantKind, type Resource } from '../../accounts/model/grants.ts';
-import type { MountRequest } from '../../domain/nodes/shares.ts';
+import { isConfirmedFor, type MountRequest } from '../../domain/nodes/shares.ts';
+import type { HostPathTerms } from '../../domain/tasks/assignment.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
@@ -14,17 +15,18 @@ import { type Owned, ownedBy, principalId } from '../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { placementRole } from '../../scheduler/placement/demand.ts';
-import { type AdmissionRequest, ownerOf, workOf } from '../../tasks/admission/admission.ts';
+import { type AdmissionRequest, workOf } from '../../tasks/admission/admission.ts';
 import { stopBatchWork, type WorkSources } from '../controller/owned-work.ts';
 import type { Services } from '../controller/services.ts';
 import { type Reference, referencesOf } from '../controller/spec-references.ts';
 import type { ServiceSecrets, ServiceVolumes } from '../controller/storage.ts';
+import { existingPathsOf } from '../model/created-paths.ts';
 import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
 
 interface GrantedAccessDeps {
   readonly access: Authoriser;
   readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
-  readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'isTrustedMachine'>;
   readonly services: Pick<Services, 'find'>;
   readonly volumes: Pick<ServiceVolumes, 'find'>;
   readonly secrets: Pick<ServiceSecrets, 'find'>;
@@ -71,17 +73,62 @@ export class GrantedAccess {
     return resource !== undefined && this.#deps.grants.allows(resource, workOf(request), access);
   }
 
-  /** Throws PERMISSION_DENIED unless the caller may use a path in a shared directory. */
+  /**
+   * Decides whether the owner of work may use a host path now, and returns the error if not. Admission, each
+   * assignment and each copy call this, because a stored spec proves nothing about its owner's rights. The
+   * node checks separately that it still offers the path.
+   * @param nodeId Undefined until the work has a node.
+   */
+  hostPathRefusal(
+    work: Owned,
+    spec: TaskSpec,
+    mount: MountRequest,
+    nodeId?: string,
+  ): MusterError | undefined {
+    const { access, grants, identities } = this.#deps;
+    const { source, project } = mount;
+    if (project !== undefined) {
+      if (isConfirmedFor(project, spec.confirmation, nodeId)) return undefined;
+      return new MusterError(
+        'PERMISSION_DENIED',
+        `only a confirmed deployment of the project ${project} may use ${source}`,
+        {
+          suggestion:
+            'deploy the project on the node that has the path, or mount a shared directory',
+        },
+      );
+    }
+    const role = identities.roleOfAnyOwner(work.owner);
+    // Work outlives the session or key that started it. A machine cannot hold a grant, and its work must not
+    // stop when the cluster gets its first user. Both keep the paths that `requireShare` has admitted.
+    const keepsAccess = role === null || identities.isTrustedMachine(work.owner);
+    const isRevoked = enclosingShareNames(source).some((name) =>
+      grants.hasWithdrawn(shareNamed(name), work.owner, shareReferenceOf(mount).access),
+    );
+    if (keepsAccess && !isRevoked) return undefined;
+    return this.#shareRefusal(
+      access.ownerOf(work, placementRole(spec, role ?? 'submitter')),
+      work,
+      mount,
+    );
+  }
+
+  /** Throws PERMISSION_DENIED unless the caller, whose role may be below the owner's, may use a shared path. */
   requireShare(mount: MountRequest, request: AdmissionRequest): void {
-    const { caller } = request;
+    const refusal = this.#shareRefusal(request.caller, workOf(request), mount);
+    if (refusal) throw refusal;
+  }
+
+  #shareRefusal(actor: Actor, work: Owned, mount: MountRequest): MusterError | undefined {
     const { name, access } = shareReferenceOf(mount);
-    const isGranted = this.#coversMount(workOf(request), mount);
-    if (this.#deps.access.may(caller, 'share.mount', { ...shareNamed(name), isGranted })) return;
-    const grantee = ownerOf(request);
+    const isGranted = this.#coversMount(work, mount);
+    if (this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted }))
+      return undefined;
+    const grantee = work.owner;
     const command = /^(user|key):/.test(grantee)
       ? `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`
       : promotionOf(grantee);
-    throw new MusterError(
+    return new MusterError(
       'PERMISSION_DENIED',
       `using the shared directory ${name} requires a grant or the operator role`,
       {
@@ -162,6 +209,21 @@ export class GrantedAccess {
       return !access.may(access.ownerOf(work, role), 'grant.ignoreRevocation', resource);
     });
   }
+}
+
+export function hostPathTerms(
+  granted: GrantedAccess,
+  services: readonly ServiceRecord[],
+  task: TaskRecord,
+  nodeId: string,
+): HostPathTerms {
+  const [error] = hostMountsOf(task.spec).flatMap(
+    (mount) => granted.hostPathRefusal(task, task.spec, mount, nodeId) ?? [],
+  );
+  return {
+    existing: existingPathsOf(services, task, nodeId),
+    ...(error && { refusal: `${error.message}; ${error.suggestion}` }),
+  };
 }
 
 export interface Workloads extends WorkSources {

@@ -95,6 +95,8 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   readonly requestId?: string;
   /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */
   readonly dataNode?: { readonly nodeId: string; readonly sources: readonly string[] };
+  /** The host directories that must not be created again. A deployment clears it. See created-paths.ts. */
+  readonly createdPaths?: readonly string[];
   /** The volumes in the spec that Muster added for `VOLUME` paths of the image. */
   readonly imageVolumes?: readonly string[];
   /** The user has requested separate volumes for each replica. */

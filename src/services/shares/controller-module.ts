@@ -52,7 +52,7 @@ export function sharesModule({ nodeDirectory, links, tasks }: SharesDeps) {
         !project &&
         source === request.source &&
         writable === request.writable &&
-        create === request.create,
+        (create || !request.create),
     );
     if (!mount || !isRemote(node, mount))
       throw new MusterError('PERMISSION_DENIED', 'the task has no such remote mount');

@@ -395,6 +395,7 @@ export class Executor {
       ...(task.account === undefined ? {} : { account: task.account }),
       ...(task.series !== undefined && { series: task.series }),
       ...(task.role === undefined ? {} : { role: task.role }),
+      ...(task.host_paths && { hostPaths: task.host_paths }),
       ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
       ...(task.request_id !== undefined && { requestId: task.request_id }),
       ...(task.rendezvous && {

@@ -7,6 +7,7 @@ import type { TreeEntry } from '../../domain/tasks/spec.ts';
 import { hostMountsOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { Launch, MountOptions } from '../../drivers/ports.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The volumes of the spec. A seed is needed only until an attempt has started with the volume. */
@@ -36,6 +37,8 @@ export async function mountsOf(
   assignment: Assignment,
   isolationLevel: IsolationLevel,
 ): Promise<Pick<Launch, 'volumes' | 'mounts' | 'mountOptions' | 'files'>> {
+  const { existing = [], refusal } = assignment.hostPaths ?? {};
+  if (refusal !== undefined) throw new MusterError('PERMISSION_DENIED', refusal);
   const volumes: Record<string, string> = {};
   const mounts: Record<string, string> = {};
   const mountOptions: Record<string, MountOptions> = {};
@@ -53,7 +56,11 @@ export async function mountsOf(
     assignment.spec,
   )) {
     const { isEngine = false } = runtimeFor(isolationLevel);
-    const options = { writable, create, ...(project && { project }) };
+    const options = {
+      writable,
+      create: create && !existing.includes(source),
+      ...(project && { project }),
+    };
     const { path, ...share } = await sharedDirectory({ source, ...options }, isEngine, assignment);
     mounts[target] = path;
     mountOptions[target] = { ...options, ...share };

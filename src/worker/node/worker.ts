@@ -14,7 +14,7 @@ import type { LogName } from '../../domain/tasks/log-times.ts';
 import type { Readiness } from '../../domain/tasks/outcome.ts';
 import { publicTitle } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
+import { hostMountsOf, mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
@@ -511,7 +511,11 @@ export class Worker {
       if (!attempt.isRestartable) return;
       this.#saved.save({
         ...fetchedValues(prepared),
-        assignment: { ...attempt.assignment, existingVolumes: mountedVolumesOf(spec) },
+        assignment: {
+          ...attempt.assignment,
+          existingVolumes: mountedVolumesOf(spec),
+          hostPaths: { existing: hostMountsOf(spec).map(({ source }) => source) },
+        },
         isolationLevel,
         restarts,
       });

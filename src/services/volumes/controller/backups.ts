@@ -4,6 +4,7 @@ import { userRefusal } from '../../../domain/nodes/served-shares.ts';
 import { missingShare } from '../../../domain/nodes/shares.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { ownedBy } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
 import { Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
@@ -50,7 +51,7 @@ interface BackupDeps extends TransferDeps {
   readonly store: Store;
   readonly clusterId: string;
   readonly accountOf: AccountOf;
-  readonly granted: Pick<GrantedAccess, 'requireShare'>;
+  readonly granted: Pick<GrantedAccess, 'requireShare' | 'hostPathRefusal'>;
   readonly transfers: VolumeTransfers;
   readonly secrets: Pick<Secrets, 'find' | 'open'>;
 }
@@ -325,8 +326,9 @@ export class VolumeBackups {
     const refusal = userRefusal(lending?.rules ?? {}, destination.path, account);
     if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
     const command = missingShare(lending?.rules ?? {}, mount);
+    const chosenBy = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
     if (command === undefined)
-      return { kind, location: destination.path, nodeId, password, account };
+      return { kind, location: destination.path, nodeId, password, account, chosenBy };
     throw new MusterError(
       'INVALID_ARGUMENT',
       `${name} does not share ${destination.path} for writing`,
@@ -354,8 +356,11 @@ export class VolumeBackups {
     return { name, createdAt: secret.createdAt };
   }
 
-  #opened({ kind, location, password, s3 }: RepositoryRef): Repository {
-    const { secrets } = this.#deps;
+  #opened({ kind, location, password, s3, chosenBy }: RepositoryRef): Repository {
+    const { secrets, granted } = this.#deps;
+    const mount = { source: location, writable: true };
+    const refusal = chosenBy && granted.hostPathRefusal(chosenBy, { command: [] }, mount);
+    if (refusal) throw refusal;
     const open = ({ name, createdAt }: SecretRef) => {
       // Compare the creation time, because another user could have created a new secret with the same
       // name.

@@ -39,6 +39,8 @@ export interface RepositoryRef {
   readonly nodeId?: string;
   /** The account that a share with `--user` must admit. Absent in the settings of an earlier release. */
   readonly account?: string;
+  /** The caller who chose a repository in a shared directory, and must still have access to it. */
+  readonly chosenBy?: Owned;
   readonly password: SecretRef;
   readonly s3?: { readonly keyId: SecretRef; readonly key: SecretRef; readonly region?: string };
 }
