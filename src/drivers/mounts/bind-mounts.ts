@@ -17,6 +17,7 @@ import { containerIdMax } from '../images/model/accounts.ts';
 import type { Launch, MountOptions } from '../ports.ts';
 import { checkNestedMounts } from '../process/check-mounts.ts';
 import { isCache, type VolumeDirectories } from '../process/volumes.ts';
+import { clearMarkIfEmpty } from '../volumes/version-marks.ts';
 import { BindfsMounts } from './bindfs-mounts.ts';
 import { MountStage, run } from './mount-stage.ts';
 import { mountRemoteShares, remoteMountsOf } from './remote-mounts.ts';
@@ -176,6 +177,8 @@ export async function prepareBindMounts(
   const remote = remoteMountsOf(launch);
   if (sources.length + remote.length === 0)
     return { binds: [], writable: [], exposesPrivateFiles: false };
+  for (const { kind, base, path } of sources.filter(({ isReadOnly }) => !isReadOnly))
+    await clearMarkIfEmpty({ base, path: kind === 'volume' ? '' : path });
   for (const name of Object.values(launch.volumes ?? {})) await volumes.finishFill(name);
   const writable = sources.filter(({ isReadOnly }) => !isReadOnly).map(hostPathOf);
   const resolved = [

@@ -5,6 +5,7 @@
  * - `stage`: on the source, the files at the last snapshot.
  * - `incoming`: on the destination, a transfer that is not complete.
  * - A number: on the destination, a complete generation that is on disk. Only the highest one counts.
+ *   It also contains `versionsFile`.
  */
 import { fstatSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -24,7 +25,9 @@ import {
   type SandboxedCommand,
   warnOfTrustedXattrs,
 } from './job-sandbox.ts';
-import type { CopyJob, SnapshotReport } from './model/jobs.ts';
+import { type DataVersion, discontinuity, parseVersions } from './model/data-versions.ts';
+import type { CopyJob, SnapshotReport, VolumeJob } from './model/jobs.ts';
+import { advanceMark, markOf } from './version-marks.ts';
 
 export interface CopiesDeps {
   readonly volumes: VolumeDirectories;
@@ -32,11 +35,14 @@ export interface CopiesDeps {
   readonly clock: Clock;
 }
 
-type Job<Action> = Extract<CopyJob, { action: Action }>;
+type Job<Action> = Extract<VolumeJob, { action: Action }>;
 
 /** These entries are next to the volumes. No volume can have such a name. */
 const copiesDirectory = '.copies';
 export const frozenList = '.frozen';
+/** The versions are kept with the copy, because the controller may be restored from an older backup. */
+const versionsFile = '.versions';
+const versionsBytesMax = 8 << 20;
 /** Some file systems round times to whole seconds. */
 const timeMarginMs = 1100;
 /** A longer pass is repeated before the pause, so that few changes are left. */
@@ -94,7 +100,53 @@ export class VolumeCopies {
         return await this.#receive(job, copy, streams);
       case 'activate':
         return await this.#activate(job, copy);
+      case 'copied-versions':
+        return await streams.output?.(Buffer.from(JSON.stringify(await copiedVersions(copy))));
+      case 'set-aside': {
+        const part = join(String(await generationOf(copy)), job.part);
+        if (!copy.stat(part)?.isDirectory()) return volumes.assertExist([job.to]);
+        // An interrupted transfer has hard links to these files.
+        await copy.removeTreeSafely('incoming');
+        return await volumes.createFrom(job.to, copy, part);
+      }
     }
+  }
+
+  async reportVersions(
+    { names, paths, advance }: Job<'source-versions'>,
+    { output, warn }: JobStreams,
+    place: string,
+  ): Promise<void> {
+    const { volumes } = this.#deps;
+    // A new attribute changes the ctime of its directory, which would fail the frozen pass of another copy.
+    using _ = await volumes.lock([...names, frozenList]);
+    for (const name of names) await volumes.openForReading(name, place);
+    const sources = [
+      ...names.map((name) => ({ source: name, part: name, base: volumes.filesOf(name), path: '' })),
+      ...paths.map(({ name, source }) => ({
+        source,
+        part: name,
+        base: '/',
+        path: source.slice(1),
+      })),
+    ];
+    const versions: DataVersion[] = [];
+    for (const [at, { source, part, ...location }] of sources.entries()) {
+      const current = { source, part, ...(await markOf(location)) };
+      const before = advance?.from[at];
+      const details = before && discontinuity(before, current);
+      if (details)
+        throw new MusterError('CONFLICT', 'the source changed during the copy', { details });
+      const next = advance
+        ? await advanceMark(location, current, advance.renewed.includes(part))
+        : current;
+      if (!next)
+        warn?.(
+          `${source} cannot store an extended attribute, so its copy is not protected if it is rolled back, or emptied and filled again`,
+        );
+      versions.push({ ...current, ...next });
+    }
+    await output?.(Buffer.from(JSON.stringify(versions)));
   }
 
   /** A time for find(1). If the clock has been set back, it selects all files. */
@@ -202,7 +254,11 @@ export class VolumeCopies {
     return (await Promise.all(writers)).filter(({ pids }) => pids.length > 0);
   }
 
-  async #receive({ is_last: isLast }: Job<'receive'>, copy: Directory, streams: JobStreams) {
+  async #receive(
+    { is_last: isLast, versions = [] }: Job<'receive'>,
+    copy: Directory,
+    streams: JobStreams,
+  ) {
     const generation = await generationOf(copy);
     if (!isLast) await copy.removeTreeSafely('incoming');
     // After a promotion, the stage of the former source has most of the files.
@@ -221,6 +277,7 @@ export class VolumeCopies {
     if (process.getuid?.() !== 0)
       streams.warn?.('the node does not run as root, so its user owns all files');
     const next = String(generation + 1);
+    await copy.writeFile(join('incoming', versionsFile), JSON.stringify(versions), 0o600);
     await copy.syncFileSystem();
     await copy.rename('incoming', next);
     await copy.syncEntries();
@@ -274,6 +331,18 @@ export class VolumeCopies {
 /** The number of the newest complete generation, or 0. */
 async function generationOf(copy: Directory): Promise<number> {
   return Math.max(0, ...(await copy.list()).filter((name) => /^\d{1,15}$/.test(name)).map(Number));
+}
+
+/** The versions of the newest generation, without the parts that have been set aside. */
+async function copiedVersions(copy: Directory): Promise<readonly DataVersion[]> {
+  const generation = String(await generationOf(copy));
+  if (generation === '0') return [];
+  const file = join(generation, versionsFile);
+  const versions = parseVersions(String((await copy.read(file, versionsBytesMax))?.bytes));
+  if (versions) return versions.filter(({ part }) => copy.stat(join(generation, part)));
+  throw new MusterError('CONFLICT', `the copy is damaged: cannot read ${file}`, {
+    details: `to start a new copy, move ${copy.realPath()} away on its node`,
+  });
 }
 
 function step(name: string, args: readonly string[]) {

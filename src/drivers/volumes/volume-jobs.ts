@@ -146,8 +146,12 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     const reading = { ...streams, input: undefined };
     if ('id' in job) return await this.#copies.run(job, streams, place);
     switch (job.action) {
-      case 'find':
-        return volumes.assertExist(job.names);
+      case 'source-versions':
+        try {
+          return await this.#copies.reportVersions(job, streams, place);
+        } finally {
+          await volumes.close(job.names, place);
+        }
       case 'rename':
         return await volumes.rename(job.name, job.to);
       case 'measure': {

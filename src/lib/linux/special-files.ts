@@ -4,6 +4,7 @@ import { openCLibrary } from '../system/libc.ts';
 
 const functions = {
   mkfifo: { args: ['ptr', 'int'], returns: 'int' },
+  getxattr: { args: ['ptr', 'ptr', 'ptr', 'u64'], returns: 'int' },
   listxattr: { args: ['ptr', 'ptr', 'u64'], returns: 'int' },
   setxattr: { args: ['ptr', 'ptr', 'ptr', 'u64', 'int'], returns: 'int' },
 } as const;
@@ -26,6 +27,14 @@ export function setXattr(path: Buffer, name: string, value: string): boolean {
   const bytesOf = (text: string) => Buffer.from(`${text}\0`, 'latin1');
   const { setxattr } = loadSpecialFileCalls();
   return setxattr(terminated(path), bytesOf(name), bytesOf(value), value.length, 0) === 0;
+}
+
+/** Follows a symbolic link. Undefined on failure, and for a value of more than 256 bytes. */
+export function getXattr(path: Buffer, name: string): string | undefined {
+  const value = Buffer.alloc(256);
+  const { getxattr } = loadSpecialFileCalls();
+  const size = getxattr(terminated(path), Buffer.from(`${name}\0`), value, value.length);
+  return size < 0 ? undefined : value.toString('latin1', 0, size);
 }
 
 /** The real path behind /proc/self/fd/N, if the file has a `trusted.*` attribute. Needs CAP_SYS_ADMIN. */

@@ -85,7 +85,8 @@ const volumeFields: Fields<VolumeView> = {
       it
         ? `${it.to ?? 'removed node'}: ${it.state}${it.age_ms === null ? '' : `, ${roundedDuration(it.age_ms)} old`}`
         : null,
-    tone: (it) => (['failed', 'late'].includes(it.replication?.state ?? '') ? 'danger' : 'plain'),
+    tone: (it) =>
+      ['failed', 'late', 'held'].includes(it.replication?.state ?? '') ? 'danger' : 'plain',
   },
   operation: {
     value: ({ operation }) => (operation?.state === 'running' ? operation.kind : null),

@@ -286,7 +286,7 @@ const replicationView = viewOf<ReplicationView>('name', {
   name: {},
   from: {},
   to: {},
-  state: { tone: ({ state }) => (state === 'late' || state === 'failed' ? 'danger' : 'plain') },
+  state: { tone: ({ state }) => (state === 'ok' || state === 'pending' ? 'plain' : 'danger') },
   age_ms: { title: 'age', as: roundedDuration },
   every_ms: { title: 'every', as: roundedDuration },
   pause_ms: { title: 'pause', as: (ms) => `${ms}ms` },
@@ -309,15 +309,22 @@ interface ReplicateFlags extends CopyFlags {
   readonly to?: string;
   readonly every?: number;
   readonly failover?: 'manual' | 'auto';
+  readonly acceptSource?: boolean;
   readonly off?: boolean;
 }
 
 export async function replicateVolume(
   cli: Cli,
   [id]: Arguments,
-  { to, every, failover, maxPause, off }: ReplicateFlags,
+  { to, every, failover, maxPause, acceptSource, off }: ReplicateFlags,
 ): Promise<void> {
-  const settings = defined({ to, failover, every_ms: every, max_pause_ms: maxPause });
+  const settings = defined({
+    to,
+    failover,
+    every_ms: every,
+    max_pause_ms: maxPause,
+    accept_source: acceptSource,
+  });
   const hasSettings = Object.keys(settings).length > 0;
   if (!id) {
     if (hasSettings || off)

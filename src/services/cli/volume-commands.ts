@@ -84,6 +84,7 @@ export function defineVolumeTransfers(volumes: MusterCommand, run: Run): void {
       ]),
     )
     .duration(...maxPause)
+    .option('--accept-source', 'resume from new or older files, and set the copy aside')
     .option('--off', 'end the replication, and delete the copy')
     .remoteAction(run(async () => (await actions()).replicateVolume));
 

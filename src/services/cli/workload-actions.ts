@@ -124,8 +124,9 @@ async function explain(cli: Cli, service: ServiceView) {
   }
   // The explanation is useful without this hint, which the caller's scopes may not allow.
   const replications = await cli.request('GET /volume-replications').catch(() => []);
-  for (const one of replications)
-    if (one.services.includes(name) && !one.is_source_online && one.to && one.copied_at)
+  for (const one of replications.filter((it) => it.services.includes(name)))
+    if (one.state === 'held' && one.error) details.push(one.error);
+    else if (!one.is_source_online && one.to && one.copied_at)
       details.push(
         `to continue from the copy on ${one.to}, run: muster volumes promote ${one.name}`,
       );

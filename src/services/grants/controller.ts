@@ -102,10 +102,10 @@ export class GrantedAccess {
     // Work outlives the session or key that started it. A machine cannot hold a grant, and its work must not
     // stop when the cluster gets its first user. Both keep the paths that `requireShare` has admitted.
     const keepsAccess = role === null || identities.isTrustedMachine(work.owner);
-    const isRevoked = enclosingShareNames(source).some((name) =>
+    const isWithdrawn = enclosingShareNames(source).some((name) =>
       grants.hasWithdrawn(shareNamed(name), work.owner, shareReferenceOf(mount).access),
     );
-    if (keepsAccess && !isRevoked) return undefined;
+    if (keepsAccess && !isWithdrawn) return undefined;
     return this.#shareRefusal(
       access.ownerOf(work, placementRole(spec, role ?? 'submitter')),
       work,
@@ -113,7 +113,7 @@ export class GrantedAccess {
     );
   }
 
-  /** Throws PERMISSION_DENIED unless the caller, whose role may be below the owner's, may use a shared path. */
+  /** Throws PERMISSION_DENIED unless the caller, whose role may be below the owner's, may use a share. */
   requireShare(mount: MountRequest, request: AdmissionRequest): void {
     const refusal = this.#shareRefusal(request.caller, workOf(request), mount);
     if (refusal) throw refusal;

@@ -141,6 +141,9 @@ const ReplicateRequest = Type.Object({
       description: 'default: five minutes',
     }),
     failover,
+    accept_source: Type.Boolean({
+      description: 'if the source is new or older than the copy, set the copy aside and resume',
+    }),
   }),
 });
 export type ReplicateRequest = Wire<typeof ReplicateRequest>;

@@ -40,6 +40,8 @@ export interface VolumeRecord extends Owned {
   readonly isSuperseded?: boolean;
   /** The volume that had these files until a copy on another node, which may be older, replaced them. */
   readonly setAsideFrom?: string;
+  /** When a restore, an import or a move last wrote all files, in wall-clock ms. */
+  readonly replacedAt?: number;
   /** The writable host path that a promotion has replaced with this volume. */
   readonly movedFrom?: MovedPath;
 }

@@ -41,9 +41,16 @@ export function volumeJobsModule(
   async function start(request: DataOf<'volume_job'>): Promise<Readable> {
     const { job, stream_id: streamId, accounts = [] } = request;
     const resolved = await withResolvedPaths(job, async (mount) => {
-      const found = await sharedDirectories.find(mount, shares(), false);
-      // The node's owner has confirmed the paths of a project, and `find` reads no files.
-      if (mount.project !== undefined || job.action === 'find') return found;
+      const found = await sharedDirectories
+        .find(mount, shares(), false)
+        .catch((thrown: unknown) => {
+          const { reason, message, details } = toMusterError(thrown);
+          // The result of a job has only a code, and this is the code of a missing volume.
+          const isMissing = reason?.code === 'path_missing' && 'paths' in job;
+          throw isMissing ? new MusterError('NOT_FOUND', message, { details }) : thrown;
+        });
+      // The node's owner has confirmed the paths of a project, and a version reveals no files.
+      if (mount.project !== undefined || job.action === 'source-versions') return found;
       for (const account of accounts.length > 0 ? accounts : ['']) {
         const refusal = userRefusal(shares(), found.path, account);
         if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);

@@ -2,6 +2,7 @@
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import type { MusterError } from '../../../lib/errors.ts';
 import { optional, type Static, Type, type Wire } from '../../../lib/schema.ts';
+import { DataVersions } from './data-versions.ts';
 
 const closed = { additionalProperties: false } as const;
 const Name = Type.String({ maxLength: 256, pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$' });
@@ -58,13 +59,22 @@ export const VolumeJob = Type.Union([
   }),
   /** Sends the stage to `receive`: first all files by size and time, then the changed ones by content. */
   jobOf('send', { id: Name, changed_since: Type.Optional(Type.Number({ minimum: 0 })) }),
-  /** The last of the two transfers completes a generation. */
-  jobOf('receive', { id: Name, is_last: Type.Boolean() }),
+  /** The last of the two transfers completes a generation, and stores `versions` with it. */
+  jobOf('receive', { id: Name, is_last: Type.Boolean(), versions: Type.Optional(DataVersions) }),
+  /** Outputs the `DataVersions` of the newest generation. */
+  jobOf('copied-versions', { id: Name }),
+  /** Turns one directory of the newest generation into the volume `to`. */
+  jobOf('set-aside', { id: Name, part: Name, to: Name }),
   /** Turns the newest generation into volumes, or only checks that it has them. It can be repeated. */
   jobOf('activate', { id: Name, names: Names, is_check: Type.Boolean() }),
   jobOf('discard', { id: Name }),
-  /** Fails if a volume or path is missing. */
-  jobOf('find', { names: Names, paths: Paths }),
+  /** Outputs the `DataVersions` of volumes and paths, in order. Fails with NOT_FOUND if one is missing. */
+  jobOf('source-versions', {
+    names: Names,
+    paths: Paths,
+    /** Increases the generations, if the sources continue `from`. The `renewed` parts get new identities. */
+    advance: Type.Optional(Type.Object({ from: DataVersions, renewed: Names }, closed)),
+  }),
   /** Renames an idle volume. Fails with NOT_FOUND if neither name exists. */
   jobOf('rename', { name: Name, to: Name }),
   /** Outputs the lines of `du -k`. */

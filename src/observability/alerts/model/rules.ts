@@ -190,7 +190,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: 0,
   },
   volume_replication: {
-    about: 'the copy of a replicated volume is late or has failed',
+    about: 'the copy of a replicated volume is late, is held or has failed',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

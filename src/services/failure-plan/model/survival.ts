@@ -22,7 +22,12 @@ export interface SurvivalFacts {
   /** Null if the application has no data on its node. `standby` is a node that could take over. */
   readonly data: { readonly node: string; readonly standby: string } | null;
   readonly replication?:
-    | { readonly state: ReplicationState; readonly failover: string; readonly every_ms: number }
+    | {
+        readonly state: ReplicationState;
+        readonly failover: string;
+        readonly every_ms: number;
+        readonly error?: string | null;
+      }
     | undefined;
 }
 
@@ -39,6 +44,7 @@ export function survivalOf(facts: SurvivalFacts): Survival {
       ? `muster controllers add ${spareNodes.join(' ')}`
       : 'muster nodes invite';
   const replicate = `muster volumes replicate ${name}`;
+  if (replication?.state === 'held') return no(replication.error ?? 'its copy is held', null);
   if (!facts.hasOtherWorker) return no('the cluster has no other worker', 'muster nodes invite');
   if (obstacle !== null) return no(obstacle, null);
   if (data && !replication)

@@ -1,5 +1,6 @@
 /** Runs the jobs of a consistent copy: a snapshot on the source, and its transfer to another node. */
 import { randomUUID } from 'node:crypto';
+import { type DataVersion, parseVersions } from '../../../drivers/volumes/model/data-versions.ts';
 import { type CopiedPath, copiesFeature } from '../../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -8,7 +9,7 @@ import { serviceLimits } from '../../limits.ts';
 import type { Volumes } from '../controller.ts';
 import type { Copy } from '../model/replication.ts';
 import { parseSnapshotReport } from '../model/snapshot-report.ts';
-import type { NodeJobs } from './node-jobs.ts';
+import type { NodeJobs, PlacedJob } from './node-jobs.ts';
 import type { StaleCopies } from './stale-copies.ts';
 
 interface Deps {
@@ -17,6 +18,14 @@ interface Deps {
   readonly staleCopies: StaleCopies;
   readonly nodeDirectory: NodeDirectory;
   readonly clock: Clock;
+}
+
+/** The volumes and host paths that have a version. A nested path has the name of the outermost one. */
+interface Versioned {
+  readonly names: readonly string[];
+  readonly paths: readonly CopiedPath[];
+  /** See the job `source-versions`. */
+  readonly advance?: { readonly from: readonly DataVersion[]; readonly renewed: readonly string[] };
 }
 
 interface Source {
@@ -29,6 +38,8 @@ interface Source {
   readonly pauseMsMax?: number | undefined;
   /** The source will be deleted, so no writer may be left. */
   readonly isFinal?: boolean;
+  /** Absent for a temporary copy. */
+  readonly versioned?: Versioned;
 }
 
 export class Copier {
@@ -70,6 +81,36 @@ export class Copier {
     };
   }
 
+  copiedVersions(id: string, nodeId: string, signal: AbortSignal) {
+    return this.#readVersions({ nodeId, job: { action: 'copied-versions', id } }, signal);
+  }
+
+  /** Rejects with NOT_FOUND if a source is missing. */
+  async sourceVersions(
+    nodeId: string,
+    versioned: Versioned,
+    signal: AbortSignal,
+    warnings?: string[],
+  ): Promise<readonly DataVersion[]> {
+    const job = { action: 'source-versions', ...versioned } as const;
+    const reported = await this.#readVersions({ nodeId, job }, signal, warnings);
+    const sources = [
+      ...versioned.names.map((name) => ({ name, source: name })),
+      ...versioned.paths,
+    ];
+    // The node reports real paths, which can differ from those in the specs.
+    return sources.map(({ name, source }, at) => {
+      const { identity = null, generation = 0 } = reported[at] ?? {};
+      return { source, part: name, identity, generation };
+    });
+  }
+
+  async #readVersions(job: PlacedJob, signal: AbortSignal, warnings?: string[]) {
+    const versions = parseVersions(await this.#deps.jobs.read(job, signal, warnings));
+    if (versions) return versions;
+    throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
+  }
+
   async snapshot(source: Source, signal: AbortSignal): Promise<Copy> {
     const { id, fromId, names, paths = [], pauseMsMax = serviceLimits.copyPauseMsDefault } = source;
     const { accounts = [] } = source;
@@ -105,18 +146,21 @@ export class Copier {
     previous: Copy | null,
     signal: AbortSignal,
   ): Promise<Copy> {
-    const { id, fromId } = source;
+    const { id, fromId, versioned } = source;
     const copy = await this.snapshot(source, signal);
     const omissions = [...copy.omissions];
+    const versions = versioned
+      ? await this.sourceVersions(fromId, versioned, signal, omissions)
+      : [];
     for (const isLast of [false, true]) {
       const since = isLast && { changed_since: previous?.sourceTime ?? 0 };
       const warnings = await this.#deps.jobs.pipe(
         { nodeId: fromId, job: { action: 'send', id, ...since } },
-        { nodeId: toId, job: { action: 'receive', id, is_last: isLast } },
+        { nodeId: toId, job: { action: 'receive', id, is_last: isLast, versions } },
         signal,
       );
       omissions.push(...warnings);
     }
-    return { ...copy, omissions };
+    return { ...copy, omissions, versions };
   }
 }

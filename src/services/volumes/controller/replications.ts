@@ -6,15 +6,20 @@
  *
  * Invariants: a replication has at most one activity at a time. Its record names a copy only after that copy
  * is on disk. No replica starts between the stop and the activation. Unless it is forced, a promotion without
- * the source takes effect only after the lease of every replica has expired.
+ * the source takes effect only after the lease of every replica has expired. No round replaces a copy
+ * unless `planRound` allows it.
  */
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { ControllersView } from '../../../controllers/api.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { defaultTiming } from '../../../domain/tasks/timing.ts';
+import { type DataVersion, planRound } from '../../../drivers/volumes/model/data-versions.ts';
+import type { CopiedPath } from '../../../drivers/volumes/model/jobs.ts';
 import type { Events } from '../../../events/controller.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { principalId } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -24,6 +29,7 @@ import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { pathVolumeName } from '../../compose/model/translate/names.ts';
 import type { Services } from '../../controller/services.ts';
+import type { GrantedAccess } from '../../grants/controller.ts';
 import { serviceLimits } from '../../limits.ts';
 import { replicaSpec } from '../../model/service.ts';
 import type { ReplicateRequest, ReplicationView } from '../api.ts';
@@ -32,17 +38,17 @@ import {
   type Anchor,
   type Application,
   applicationOf,
-  type Copy,
   copyAgeMsMax,
   failoverRefusal,
   hasLocalData,
+  isCopied,
   ownerKey,
   type ReplicationRecord,
   replicationState,
   stopOrder,
   withMovedPaths,
 } from '../model/replication.ts';
-import { roundedDuration, witnessWarning } from '../model/replication-text.ts';
+import { holdText, roundedDuration, witnessWarning } from '../model/replication-text.ts';
 import { type ImageDeps, obstaclesTo, prepareImage } from './standby.ts';
 import type { Operation, TransferDeps, VolumeTransfers, Warnings } from './transfers.ts';
 import { WriterLeases } from './writer-leases.ts';
@@ -51,6 +57,7 @@ export interface ReplicationDeps extends TransferDeps, Omit<ImageDeps, 'queue'> 
   readonly store: Store;
   readonly services: Services;
   readonly transfers: VolumeTransfers;
+  readonly granted: Pick<GrantedAccess, 'hostPathRefusal'>;
   readonly events: Pick<Events, 'record'>;
   controllerStates(this: void): ControllersView;
 }
@@ -254,7 +261,7 @@ export class VolumeReplications {
   }
 
   #view(record: ReplicationRecord): ReplicationView {
-    const { anchor, fromId, toId, copy, failover, error } = record;
+    const { anchor, fromId, toId, copy, failover, error, hold } = record;
     const { services, volumes, paths } = this.#applicationOf(record);
     const wallMs = this.#deps.clock.wallNow();
     return {
@@ -268,7 +275,7 @@ export class VolumeReplications {
       every_ms: record.everyMs,
       failover,
       state: replicationState(record, wallMs),
-      error,
+      error: hold ? holdText(anchor.name, hold) : error,
       copied_at: copy && isoTime(copy.at),
       age_ms: copy && Math.max(0, Math.round(wallMs - copy.at)),
       age_ms_max: copyAgeMsMax(record),
@@ -294,7 +301,40 @@ export class VolumeReplications {
     ];
   }
 
-  /** What a round copies now. Throws CONFLICT if the application cannot be copied at one instant. */
+  /** The mounts of the host paths that are copied, each with the error if its service may not use it now. */
+  #mountsOf(record: ReplicationRecord) {
+    return this.#applicationOf(record).services.flatMap((service) =>
+      hostMountsOf(service.spec)
+        .filter(isCopied)
+        .map((mount) => ({
+          ...mount,
+          service,
+          refusal: this.#deps.granted.hostPathRefusal(service, service.spec, mount, record.fromId),
+        })),
+    );
+  }
+
+  /**
+   * The sources that have a version. Deployments and builds replace the files that a project only reads.
+   * @param parts The outermost host paths, with their names in the copy.
+   */
+  #versionedOf(record: ReplicationRecord, parts: readonly CopiedPath[]) {
+    const { volumes, services } = this.#deps;
+    const uploaded = services.projects.flatMap(({ copies }) => copies);
+    const names = this.#applicationOf(record).volumes.filter(
+      (name) => volumes.findUsed(name)?.nodeId === record.fromId && !uploaded.includes(name),
+    );
+    const paths = this.#mountsOf(record).flatMap(({ source, project, writable, refusal }) => {
+      const { name } = parts.find((part) => isInside(source, part.source)) ?? {};
+      return name && writable && !refusal ? { name, source, ...(project && { project }) } : [];
+    });
+    return { names, paths: [...new Map(paths.map((path) => [path.source, path])).values()] };
+  }
+
+  /**
+   * What a round copies now. Throws CONFLICT if the application cannot be copied at one instant, and
+   * PERMISSION_DENIED if a service may not use one of its host paths.
+   */
   #contentOf(record: ReplicationRecord) {
     const { volumes } = this.#deps;
     const { id, anchor, owners, fromId } = record;
@@ -314,6 +354,7 @@ export class VolumeReplications {
     const other = this.#covering(application).find((one) => one.id !== id);
     if (other)
       throw refusal(`the replication of ${other.anchor.name} covers it too; turn off one of them`);
+    for (const mount of this.#mountsOf(record)) if (mount.refusal) throw mount.refusal;
     const names = application.volumes.filter((name) => volumes.findUsed(name));
     const paths = application.paths.map(({ source, project }) => {
       let name = pathVolumeName(project ?? anchor.name, source);
@@ -353,7 +394,7 @@ export class VolumeReplications {
 
   /** Saves the settings, and starts a round. */
   async replicate(
-    { id: name, to, ...settings }: ReplicateRequest,
+    { id: name, to, accept_source: acceptsSource = false, ...settings }: ReplicateRequest,
     { caller, commit }: Call,
   ): Promise<Operation> {
     const { transfers, copier, volumes, store, clock, controllerStates } = this.#deps;
@@ -411,17 +452,17 @@ export class VolumeReplications {
         'RESOURCE_EXHAUSTED',
         `a cluster can have ${serviceLimits.replicationsMax} replications`,
       );
+    this.#contentOf(record);
     for (const nodeId of [fromId, toId]) copier.assertAble(nodeId);
     for (const one of [anchor.name, ...application.volumes]) transfers.assertNotBusy(one);
     this.#assertNotPromoting(record);
-    this.#contentOf(record);
     this.#assertMovable(record);
     await commit.commit(store, [], [volumes.replications.put(id, record)]);
     this.#delays.delete(id);
     const operation = transfers.start('replication', anchor.name, () =>
       this.#run(id, true, [fromId, toId], async (signal) => {
         if (record.failover === 'manual') await this.#unfence(known);
-        const { omissions } = await this.#copy(id, signal);
+        const omissions = await this.#copy(id, signal, { acceptsSource });
         while (!(await this.#prepareImages(id))) signal.throwIfAborted();
         await this.#update(id, { error: null });
         while (!(await this.#fence(this.#get(id)))) {
@@ -454,35 +495,44 @@ export class VolumeReplications {
     );
   }
 
+  /** Rejects unless the source still has the data of the copy. */
+  async #assertCopyIsRedundant(record: ReplicationRecord): Promise<void> {
+    const { copier, stopping } = this.#deps;
+    const { id, anchor, fromId, toId, copy } = record;
+    const refusal = (details: string, suggestion?: string) =>
+      new MusterError('CONFLICT', `the copy of ${anchor.name} may be the only one that is left`, {
+        details,
+        suggestion,
+      });
+    const copied = this.#node(toId)?.online
+      ? await copier.copiedVersions(id, toId, stopping)
+      : (copy?.versions ?? []);
+    const versioned = this.#versionedOf(record, [{ name: 'path', source: '/' }]);
+    if (copied.length === 0 || versioned.names.length + versioned.paths.length === 0) return;
+    const current = await copier
+      .sourceVersions(fromId, versioned, stopping)
+      .catch((error: unknown) => {
+        throw refusal(
+          errorText(error),
+          `repair its node, or first run: muster volumes promote ${anchor.name} --last-copy`,
+        );
+      });
+    const plan = planRound({
+      copied,
+      current,
+      restored: this.#restoredOf(record),
+      acceptsSource: false,
+    });
+    if (plan.type === 'hold') throw refusal(holdText(anchor.name, { ...plan, isMissing: false }));
+  }
+
   async turnOff(name: string, { caller, commit }: Call): Promise<void> {
-    const { volumes, jobs, staleCopies, store, stopping } = this.#deps;
+    const { volumes, staleCopies, store } = this.#deps;
     const record = this.#require(name);
-    const { id, fromId, toId, copy } = record;
+    const { id, fromId, toId } = record;
     this.#authorise(caller, record);
     this.#assertNotStranded(record);
-    if (copy && this.#node(toId)) {
-      const { paths: mounts } = this.#applicationOf(record);
-      const names = copy.volumes.filter((one) => volumes.find(one)?.nodeId === fromId);
-      const paths = mounts.map(({ source, project }) => ({
-        name: 'path',
-        source,
-        ...(project && { project }),
-      }));
-      if (names.length + paths.length > 0) {
-        await jobs
-          .run({ nodeId: fromId, job: { action: 'find', names, paths } }, stopping)
-          .catch((error: unknown) => {
-            throw new MusterError(
-              'CONFLICT',
-              `the copy of ${name} may be the only one that is left`,
-              {
-                details: errorText(error),
-                suggestion: `repair its node, or first run: muster volumes promote ${name} --last-copy`,
-              },
-            );
-          });
-      }
-    }
+    if (this.#node(toId)) await this.#assertCopyIsRedundant(record);
     this.#assertNotPromoting(this.#get(id));
     const disposals = [fromId, toId].map((nodeId) =>
       volumes.stepToDispose({ name: id, nodeId, disposal: 'copy' }),
@@ -601,6 +651,7 @@ export class VolumeReplications {
     if (from.draining && isOpen) return this.#startPromotion(record, 'complete').ended;
     const isCurrent =
       copy !== null &&
+      !record.hold &&
       Math.abs(clock.wallNow() - copy.at) < everyMs &&
       this.#uncopied(record).length === 0;
     const isLocked = this.#applicationOf(record).volumes.some((name) =>
@@ -663,29 +714,125 @@ export class VolumeReplications {
     return result;
   }
 
-  async #copy(id: string, signal: AbortSignal, isFinal = false): Promise<Copy> {
+  /** Runs one round. Rejects with CONFLICT if the copy is held. */
+  async #copy(
+    id: string,
+    signal: AbortSignal,
+    { isFinal = false, acceptsSource = false } = {},
+  ): Promise<Warnings> {
     const { copier, transfers } = this.#deps;
     const record = this.#get(id);
     const content = this.#contentOf(record);
     for (const nodeId of [record.fromId, record.toId])
       copier.assertAble(transfers.storageNode(nodeId));
-    const round = copier.round(
-      { ...record, ...content, isFinal },
-      record.toId,
-      record.copy,
-      signal,
-    );
+    const round = (async () => {
+      const { versioned, warnings } = await this.#protectCopy(
+        record,
+        content.paths,
+        acceptsSource,
+        signal,
+      );
+      const source = { ...record, ...content, isFinal, versioned };
+      return { warnings, copy: await copier.round(source, record.toId, record.copy, signal) };
+    })();
     for (const name of content.names)
       transfers.rounds.set(
         name,
         round.catch(() => undefined),
       );
-    const copy = await round.finally(() => {
+    const { copy, warnings } = await round.finally(() => {
       for (const name of content.names) transfers.rounds.delete(name);
     });
     await this.#leases.deliver(record.fromId);
     await this.#update(id, { copy });
-    return copy;
+    return [...warnings, ...copy.omissions];
+  }
+
+  #restoredOf(record: ReplicationRecord): readonly string[] {
+    const copiedAt = record.copy?.at ?? record.startedAt;
+    return this.#applicationOf(record).volumes.filter(
+      (name) => (this.#deps.volumes.find(name)?.replacedAt ?? 0) > copiedAt,
+    );
+  }
+
+  /** Applies `planRound`, so that the round that follows replaces only data that the source continues. */
+  async #protectCopy(
+    record: ReplicationRecord,
+    parts: readonly CopiedPath[],
+    acceptsSource: boolean,
+    signal: AbortSignal,
+  ) {
+    const { copier } = this.#deps;
+    const { id, anchor, fromId, toId } = record;
+    const held = async (reason: string, isMissing: boolean) => {
+      const hold = { reason: printable(reason), isMissing };
+      await this.#update(id, { hold });
+      return new MusterError('CONFLICT', holdText(anchor.name, hold));
+    };
+    const sources = this.#versionedOf(record, parts);
+    const copied = await copier.copiedVersions(id, toId, signal);
+    const current = await copier
+      .sourceVersions(fromId, sources, signal)
+      .catch(async (error: unknown) => {
+        const { code, message } = toMusterError(error);
+        // A path that a deployment has just added is missing until its service starts.
+        const isLost =
+          code === 'NOT_FOUND' && copied.length > 0 && this.#uncopied(record).length === 0;
+        throw isLost ? await held(message, true) : error;
+      });
+    const plan = planRound({ copied, current, restored: this.#restoredOf(record), acceptsSource });
+    if (plan.type === 'hold') throw await held(plan.reason, false);
+    const byPart = new Map(plan.setAside.map((version) => [version.part, version]));
+    const warnings: string[] = [];
+    for (const version of byPart.values()) warnings.push(await this.#setAside(id, version, signal));
+    if (record.hold) await this.#update(id, { hold: undefined });
+    return {
+      warnings,
+      versioned: { ...sources, advance: { from: current, renewed: [...byPart.keys()] } },
+    };
+  }
+
+  /** Turns a part of the copy into a volume, and returns a warning that names it. It can be repeated. */
+  async #setAside(id: string, version: DataVersion, signal: AbortSignal): Promise<string> {
+    const { volumes, jobs, clock, log } = this.#deps;
+    const record = this.#get(id);
+    const { copy, toId: nodeId } = record;
+    const { part, source } = version;
+    const suffix = hash('sha256', JSON.stringify([id, version, record.startedAt])).slice(0, 8);
+    const name = `${part.slice(0, 46)}-aside-${suffix}`;
+    // Only operators may read data whose service or volume is gone.
+    const [user] = this.#mountsOf(record).filter((mount) =>
+      copy?.paths.some((path) => path.name === part && path.source === mount.source),
+    );
+    const known = user?.service ?? volumes.find(source);
+    const { owner, ownerId } =
+      known && record.owners.includes(ownerKey(known))
+        ? known
+        : { owner: 'local', ownerId: principalId('local', 0) };
+    const volume = volumes.find(name) ?? {
+      name,
+      nodeId,
+      owner,
+      ownerId,
+      createdAt: clock.wallNow(),
+      setAsideFrom: part,
+    };
+    if (volume.setAsideFrom !== part || volume.nodeId !== nodeId)
+      throw new MusterError(
+        'CONFLICT',
+        `cannot set the copy aside, because the volume ${name} exists`,
+      );
+    await volumes.place(volume);
+    await jobs.run({ nodeId, job: { action: 'set-aside', id, part, to: name } }, signal);
+    await this.#update(id, {
+      copy: copy && {
+        ...copy,
+        volumes: copy.volumes.filter((one) => one !== part),
+        paths: copy.paths.filter((one) => one.name !== part),
+      },
+    });
+    log.warn('a copy was set aside', { name: record.anchor.name, volume: name });
+    return `the earlier copy of ${source} is kept as the volume ${name}`;
   }
 
   /** Resolves with whether the destination has all images. */
@@ -760,6 +907,7 @@ export class VolumeReplications {
     const { volumes, services, transfers, copier, jobs, staleCopies, queue, stopping } = this.#deps;
     const { locations } = volumes;
     const { anchor, fromId, toId } = this.#get(id);
+    this.#contentOf(this.#get(id));
     copier.assertAble(transfers.storageNode(toId));
     // On request, the last copy is promoted even if a service cannot start, because that recovers the data.
     if (mode === 'complete' || mode === 'automatic') this.#assertMovable(this.#get(id));
@@ -825,7 +973,7 @@ export class VolumeReplications {
         await transfers.stopAll(remaining, reason, signal);
       }
       await transfers.stopAll(replicas, reason, signal);
-      if (mode === 'complete') await this.#copy(id, signal, true);
+      if (mode === 'complete') await this.#copy(id, signal, { isFinal: true });
       // The source may have been cut off before it received the cancellations.
       if (wasOnline) await awaitLease();
       assertStillAway();
@@ -872,6 +1020,7 @@ export class VolumeReplications {
       startedAt: at,
       copy: null,
       error: null,
+      hold: undefined,
       witnessIds: undefined,
     };
     await volumes.commit([

@@ -435,7 +435,8 @@ export class VolumeTransfers {
         warnings.push(...(await work()));
       };
       await (isNew ? volumes.reserve(volume, write) : write());
-      await volumes.place({ ...volume, ...volumes.find(name), nodeId }, isMove);
+      const replacedAt = this.#deps.clock.wallNow();
+      await volumes.place({ ...volume, ...volumes.find(name), nodeId, replacedAt }, isMove);
       // The request is retried if it times out, or if the node is offline.
       await staleCopies.clear({ name, nodeId: previousId }).catch(() => staleCopies.wake());
       return [...warnings, ...this.setAsideWarnings([name]).filter((it) => !earlier.includes(it))];

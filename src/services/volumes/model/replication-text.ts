@@ -1,7 +1,7 @@
 /** The states of a replication, and the texts with which the CLI and the console state the possible loss. */
 import { formatDuration } from '../../../lib/duration.ts';
 
-export const replicationStates = ['pending', 'ok', 'late', 'failed'] as const;
+export const replicationStates = ['pending', 'ok', 'late', 'failed', 'held'] as const;
 export type ReplicationState = (typeof replicationStates)[number];
 
 /** The fields of the API's `VolumeReplication` that these texts need. */
@@ -30,6 +30,17 @@ const pathsText = ({ paths }: Described) =>
   paths.length > 0
     ? ` A promotion replaces these host paths with volumes: ${paths.join(', ')}.`
     : '';
+
+/** States why a copy is held, and both ways to continue. */
+export function holdText(
+  name: string,
+  { reason, isMissing }: { readonly reason: string; readonly isMissing: boolean },
+): string {
+  const other = isMissing
+    ? 'Replication resumes if the files return'
+    : `To keep the current files and set the copy aside, run \`muster volumes replicate ${name} --accept-source\``;
+  return `${reason}, so the copy is kept. To continue from the copy, run \`muster volumes promote ${name} --last-copy\`. ${other}`;
+}
 
 export function lossText(it: Described): string {
   const step =

@@ -8,6 +8,7 @@ import {
   volumesOf,
   writtenVolumesOf,
 } from '../../../domain/tasks/storage-spec.ts';
+import type { DataVersion } from '../../../drivers/volumes/model/data-versions.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import type { ServiceRecord, ServiceVersion } from '../../model/service.ts';
 import { storageOf } from '../../model/storage-changes.ts';
@@ -37,6 +38,8 @@ export interface Copy {
   readonly omissions: readonly string[];
   readonly volumes: readonly string[];
   readonly paths: readonly MovedPath[];
+  /** Only for when the destination is offline. After a restore of the controller, it has newer ones. */
+  readonly versions?: readonly DataVersion[];
 }
 
 export interface ReplicationRecord extends Owned {
@@ -54,6 +57,8 @@ export interface ReplicationRecord extends Owned {
   readonly copy: Copy | null;
   /** Why the last round or promotion failed. */
   readonly error: string | null;
+  /** Why the source may not replace the copy, as of the last round. */
+  readonly hold?: { readonly reason: string; readonly isMissing: boolean } | undefined;
   /** When the source was last online, each replica had a lease. */
   readonly isFenced: boolean;
   /** The length of those leases, which a new leader cannot learn from a node that is offline. */
@@ -77,7 +82,7 @@ export interface Application {
 }
 
 /** A read-only share is not copied, because a job could read more of it than a workload can. */
-const isCopied = ({ source, writable, project }: HostMount) =>
+export const isCopied = ({ source, writable, project }: HostMount) =>
   source.startsWith('/') && (writable === true || project !== undefined);
 
 export const hasLocalData = (spec: TaskSpec): boolean =>
@@ -183,6 +188,7 @@ export const copyAgeMsMax = ({ everyMs }: Pick<ReplicationRecord, 'everyMs'>): n
   2 * everyMs + 180_000;
 
 export function replicationState(record: ReplicationRecord, wallMs: number): ReplicationState {
+  if (record.hold) return 'held';
   if (wallMs - (record.copy?.at ?? record.startedAt) > copyAgeMsMax(record)) return 'late';
   if (record.error !== null) return 'failed';
   return record.copy === null ? 'pending' : 'ok';
@@ -192,6 +198,6 @@ export function replicationState(record: ReplicationRecord, wallMs: number): Rep
 export function failoverRefusal(record: ReplicationRecord, wallMs: number): string | null {
   if (record.copy === null) return 'there is no complete copy';
   if (!record.isFenced) return 'a replica without a lease may still be running';
-  if (replicationState(record, wallMs) !== 'late') return null;
+  if (wallMs - record.copy.at <= copyAgeMsMax(record)) return null;
   return `the copy is more than ${roundedDuration(copyAgeMsMax(record))} old`;
 }
