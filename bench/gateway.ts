@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { freePort, isPortTaken } from '../src/drivers/network/free-port.ts';
+import { emptyAccessTable } from '../src/gateway/model/access.ts';
 import type { ServiceReplica } from '../src/gateway/model/routes.ts';
 import type { FromGateway, ToGateway } from '../src/gateway/ports.ts';
 import { testCertificates } from '../src/gateway/testing/gateways.ts';
@@ -365,7 +366,10 @@ async function startGateways(directory: string, server: number): Promise<readonl
   ): Promise<Proxy> => {
     const gateway = await processes.start();
     const place = { host: '127.0.0.1', port: 0, ownPorts: [] };
-    const routes = { services: [{ name: 'web', replicas: [routed] }] };
+    const routes = {
+      services: [{ name: 'web', replicas: [routed] }],
+      tunnel_access: { gateways: [otherNode.nodeId], replicas: [] },
+    };
     const port = await new Promise<number>((resolve, reject) => {
       const onMessage = (message: FromGateway) => {
         if (message.kind === 'listening') resolve(message.port);
@@ -385,6 +389,7 @@ async function startGateways(directory: string, server: number): Promise<readonl
         published: [],
         credentials,
         routes,
+        access: emptyAccessTable,
       });
     });
     const pid = (await listenersOf(port))[0] ?? 0;

@@ -130,7 +130,6 @@ async function enrol(home: string, count: number): Promise<LightweightWorkers> {
       ...model,
       ...own,
       isCertificateUsed: true,
-      hasProcessKeys: false,
       outbound: 'configured',
       hasNoGossipKey: true,
     };

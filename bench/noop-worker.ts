@@ -34,7 +34,7 @@ process.once('message', (start: NoopWorker) => {
     closedReason: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
-    isolationLevels: new Set(['none']),
+    isolationLevels: new Set(['none', 'limits', 'sandbox']),
     policy: defaultPolicy,
   });
   const silent = { debug() {}, info() {}, warn() {}, error() {} };

@@ -27,7 +27,6 @@ test('filters by name, node and owner, and treats a bare word as a name', () => 
 
 test('the tasks of a job array are listed only when the filter names the array', () => {
   assert.deepEqual(taskQuery(''), { ok: true, query: { array: 'none' } });
-  assert.deepEqual(queryOf('group:g12'), { array: 'g12' });
   assert.deepEqual(queryOf('array:g12 state:bad'), { array: 'g12', state: 'failed,timeout' });
 });
 

@@ -40,8 +40,7 @@ export function taskQuery(text: string): TaskQuery {
   let states: readonly string[] = taskStates;
   for (const term of parseTerms(text)) {
     const { field, operator, value, isNegated } = term;
-    // Links in notifications from earlier releases use `group`.
-    const wanted = field === 'group' ? 'array' : (field ?? 'name');
+    const wanted = field ?? 'name';
     const name = fields.find((known) => known === wanted);
     if (name === undefined) {
       return invalid(`unknown field ${field}; valid fields are ${fields.join(', ')}`);

@@ -310,7 +310,7 @@ function Account() {
         identity.value = session;
         isGuest.value = session.role === 'guest';
       })
-      // Older controllers lack this endpoint. The rest of the console works without it.
+      // The rest of the console works without the identity.
       .catch(() => undefined);
     return () => abortController.abort();
   }, []);

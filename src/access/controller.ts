@@ -77,7 +77,7 @@ export class Authoriser {
 
   /** Stands in for the caller when the rights of a resource's owner decide. */
   ownerOf(resource: Owned, role: ApiRole | null): Actor {
-    return { principal: { id: this.#owners.ownerIdOf(resource), actor: resource.owner, role } };
+    return { principal: { id: resource.ownerId, actor: resource.owner, role } };
   }
 }
 

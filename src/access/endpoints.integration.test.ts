@@ -61,7 +61,11 @@ const confidential = { ...plain, env: { TOKEN: 's3cret' } };
 const privileged = { container: { privileged: true }, allow_privileged: true };
 const array = { first: 1, last: 2 };
 const cron = '0 0 1 1 *';
-const ofAnn = () => ({ owner: 'key:ann', createdAt: Date.now() });
+const ofAnn = () => ({
+  owner: 'key:ann',
+  ownerId: modules.accounts.identities.principalIdOf('key:ann'),
+  createdAt: Date.now(),
+});
 const inProject = (project: string) => ({
   ...plain,
   image: 'alpine',
@@ -229,7 +233,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   },
 
   async 'project.manage'() {
-    const contents = { nodeId: null, secrets: [], volumes: [], copies: [] };
+    const contents = { nodeId: null, secrets: [], volumes: [], copies: [], source: '' };
     const project = { name: 'blog', ...ofAnn(), deployedAt: 0, ...contents };
     await cluster.services.saveProject('blog', project, {}, commitWith());
     const files = { 'compose.yaml': 'services: {web: {image: nginx}}' };
@@ -361,6 +365,10 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       label: '',
       size_bytes: 1,
       lease: 'time',
+      is_persistent: false,
+      replicas: 1,
+      replicas_in_sync: 1,
+      is_backup: false,
       seconds: 1,
     };
     const list = bob.sees('GET memory', /abcd000000000001/);

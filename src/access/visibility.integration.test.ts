@@ -222,9 +222,8 @@ test('a guest is admitted to a service that requires only a sign-in', async () =
   await newKey('friend', 'guest');
   const guarded = { command: ['true'], ports: { http: {} }, queue_if_unsatisfiable: true };
   await create(owner, 'services', { name: 'wiki', spec: guarded, auth: {} });
-  const { credentials, guests = [] } = cluster.modules.gateway.access.currentTable();
-  assert.ok(guests.some(({ key }) => key === 'key:friend'));
-  assert.ok(credentials.every(({ role }) => role !== 'guest'));
+  const { credentials } = cluster.modules.gateway.access.currentTable();
+  assert.equal(credentials.find(({ key }) => key === 'key:friend')?.role, 'guest');
 });
 
 test('the outputs of another account cannot become inputs', async () => {

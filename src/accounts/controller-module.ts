@@ -1,10 +1,9 @@
 /** Controller module for users, API keys, sessions, host accounts and the audit log. */
 
 import type { NodeRecord } from '../domain/nodes/node-record.ts';
-import { type ApiRole, hasRole, lesserRole, parseLinkActor, userOfActor } from '../domain/roles.ts';
+import { type ApiRole, lesserRole, parseLinkActor, userOfActor } from '../domain/roles.ts';
 import { canonicalAddress } from '../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import { type Restriction, recordRestrictions } from '../platform/controller/restrictions.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
 import { keys as keyEndpoints } from './api/keys.ts';
 import { sessions as sessionEndpoints } from './api/sessions.ts';
@@ -21,8 +20,7 @@ import { type SessionDeps, sessionOperations } from './controller/session-operat
 import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
 import {
-  abbreviatedList,
-  type Legacy,
+  type Leftovers,
   type UserDeps,
   userOperations,
   workLeftBy,
@@ -87,7 +85,7 @@ export function accountsModule(
     node: (id) => enrolment.node(id),
     listNodes: () => enrolment.listNodes(),
   });
-  const grants = new Grants({ store, clock, keys, users, identities });
+  const grants = new Grants({ store, clock, keys, users });
   const signin = new SigninOperations({ sessions, users, hostSignins, audit });
   const { oidcProvider: provider } = context;
   const oidc =
@@ -97,11 +95,11 @@ export function accountsModule(
     // Reserve the name of a host account, which could no longer sign in if a cluster user took its
     // name.
     if (await hostSignins?.hasAccount(name)) return 'a system account with a role has this name';
-    return legacyOf(name)?.details;
+    return leftoversOf(name)?.details;
   }
 
   /** Services admit users by name, and running work has the role and the caches of its owner's name. */
-  function legacyOf(name: string): Legacy | undefined {
+  function leftoversOf(name: string): Leftovers | undefined {
     const service = serviceAdmitting(name);
     if (service !== undefined) {
       return {
@@ -110,34 +108,6 @@ export function accountsModule(
       };
     }
     return workLeftBy(later().work, `user:${name}`);
-  }
-
-  /** Before this release, a key owned the work and used the secrets of the user who had created it. */
-  function keyRestrictions(): readonly Restriction[] {
-    return keys.list().flatMap(({ name, role, user, isPersonal }) =>
-      user === undefined || isPersonal
-        ? []
-        : {
-            summary: `the API key ${name} no longer has the work, secrets, caches and services of its creator ${user}`,
-            suggestion: `grant what it needs, as in muster secrets grant NAME key:${name}, or replace it: muster keys create --name NAME --role ${role} --user ${user}`,
-          },
-    );
-  }
-
-  /** Before this release, every role could read the logs, outputs and specs of all work. */
-  function readerRestrictions(): readonly Restriction[] {
-    const readers = [
-      ...users.list().map(({ name, role }) => ({ actor: `user:${name}`, role })),
-      ...keys.list().map(({ name, role }) => ({ actor: `key:${name}`, role })),
-    ].flatMap(({ actor, role }) => (hasRole(role, 'operator') ? [] : actor));
-    if (readers.length === 0) return [];
-    return [
-      {
-        summary: `only summaries of the work of others are visible to ${abbreviatedList(readers)}`,
-        suggestion:
-          'share a service with muster services grant, or all work with muster users role NAME operator',
-      },
-    ];
   }
 
   /**
@@ -171,9 +141,7 @@ export function accountsModule(
   function workloadRoleOf(owner: string): ApiRole {
     const link = parseLinkActor(owner);
     if (link) return lesserRole(link.role, workloadRoleOf(link.creator));
-    const role = identities.roleOfAnyOwner(owner) ?? 'submitter';
-    // Nodes of the previous release reject the role `guest`.
-    return role === 'guest' ? 'viewer' : role;
+    return identities.roleOfAnyOwner(owner) ?? 'submitter';
   }
 
   /** Whether an owner is the local user of a node, which is the person who started it. */
@@ -194,8 +162,6 @@ export function accountsModule(
       await users.start();
       await grants.start();
       await hostSignins?.start();
-      await recordRestrictions(context, 'key-principals', keyRestrictions);
-      await recordRestrictions(context, 'private-work', readerRestrictions);
     },
     stop: () => hostSignins?.stop(),
     linkHandlers: {
@@ -216,7 +182,7 @@ export function accountsModule(
         )
         .add(
           userEndpoints,
-          userOperations({ ...later(), legacyOf, onLimitsChanged, users, sessions, identities }),
+          userOperations({ ...later(), leftoversOf, onLimitsChanged, users, sessions, identities }),
         ),
   };
   return {

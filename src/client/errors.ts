@@ -166,7 +166,7 @@ export function errorFromResponse(httpStatus: number, body: string, target: stri
     ? textOr(envelope['details'], '')
     : `${target} returned HTTP ${httpStatus}: ${printable(body.slice(0, 200))}`;
   const requestId = envelope['request_id'];
-  // Earlier releases send no reason code for this, and this client calls only endpoints that it knows.
+  // This client calls only endpoints that its own version has.
   const isUnknownEndpoint = envelope['message'] === 'no endpoint exists at this path';
   const suggestion = [
     isUnknownEndpoint &&

@@ -209,22 +209,12 @@ export class MusterClient {
     return followNodes(this.#transport, '/stream/nodes', options);
   }
 
-  /** @deprecated Use `followNodes`. */
-  followDevices(options: ReconnectOptions = {}): AsyncGenerator<FollowedNodes> {
-    return this.followNodes(options);
-  }
-
   /** Submits a job array. Resolves once it is on stable storage. */
   submitArray(array: InputOf<'POST /arrays'>): Promise<JobArrayView> {
     return this.#transport.submit(apiPath('arrays'), {
       idempotency_key: crypto.randomUUID(),
       ...array,
     });
-  }
-
-  /** @deprecated Use `submitArray`. */
-  submitGroup(array: InputOf<'POST /arrays'>): Promise<JobArrayView> {
-    return this.submitArray(array);
   }
 
   /** Submits a task. Resolves once it is on stable storage. */

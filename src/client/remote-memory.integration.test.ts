@@ -34,7 +34,7 @@ function goldenFrame(name: string): Buffer {
 
 test('every method sends the golden request frame and decodes the response', async (context) => {
   const { caPem, node } = await testCertificates();
-  const { nodeId, credentials } = await node();
+  const { nodeId, credentials } = await node('memory');
   const { keyPem: key, certificatePem: cert } = credentials;
   const emptyResponse = 'OK 7 to ALLOC';
   let received = '';
@@ -146,7 +146,7 @@ test('every method sends the golden request frame and decodes the response', asy
 
 test('a connection that fails before any command is sent is retried, even for ADD', async (context) => {
   const { caPem, node } = await testCertificates();
-  const { nodeId, credentials } = await node();
+  const { nodeId, credentials } = await node('memory');
   const { keyPem: key, certificatePem: cert } = credentials;
   const server = createServer({ key, cert }, (socket) => {
     socket.on('data', (frame: Buffer) => {
@@ -174,7 +174,7 @@ test('a connection that fails before any command is sent is retried, even for AD
  */
 async function hostileMemory(context: TestContext, size: number, responseBytes: number | null) {
   const { caPem, node } = await testCertificates();
-  const { nodeId, credentials } = await node();
+  const { nodeId, credentials } = await node('memory');
   const { keyPem: key, certificatePem: cert } = credentials;
   const received: number[] = [];
   const sockets = new Set<Socket>();

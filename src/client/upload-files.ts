@@ -78,9 +78,10 @@ export async function uploadFiles(
     else await uploadFile(client, localPath, hashed, onBytes);
   });
   for (const batch of inBatches(small, ({ file }) => file.size_bytes)) {
-    if (batch.length > 1 && (await retryTransfer(() => uploadBatch(client, batch), onBytes)))
+    if (batch.length > 1) {
+      await retryTransfer(() => uploadBatch(client, batch), onBytes);
       onBytes(batch.reduce((sum, { file }) => sum + file.size_bytes, 0));
-    else
+    } else
       for (const { localPath, file } of batch) await uploadFile(client, localPath, file, onBytes);
   }
   return inputs.map((input) => ({
@@ -131,7 +132,7 @@ async function uploadLarge(
     return sha256;
   }, onBytes);
   try {
-    // An upload by hash survives a failover and a rate limit, and works with an older controller.
+    // An upload by hash survives a failover and a rate limit.
     sha256 = await upload().catch((error: unknown) => {
       if (!(isNew || open) || isFinal(error)) throw error;
       [isNew, open] = [false, undefined];
@@ -166,13 +167,9 @@ async function handOver(
   return stored.sha256;
 }
 
-/** Resolves with false if the controller is too old to accept batches. */
-async function uploadBatch(client: MusterClient, batch: readonly HashedInput[]): Promise<boolean> {
+async function uploadBatch(client: MusterClient, batch: readonly HashedInput[]): Promise<void> {
   const paths = new Map(batch.map(({ localPath, file }) => [file.sha256, localPath]));
-  const missing = await client.missingBlobs([...paths.keys()]).catch((error: unknown) => {
-    if (!hasCode(error, 'NOT_FOUND', 'METHOD_NOT_ALLOWED')) throw error;
-  });
-  if (missing === undefined) return false;
+  const missing = await client.missingBlobs([...paths.keys()]);
   const blobs = [];
   for (const [sha256, localPath] of paths) {
     if (!missing.includes(sha256)) continue;
@@ -181,10 +178,9 @@ async function uploadBatch(client: MusterClient, batch: readonly HashedInput[]):
     if (hash('sha256', content) !== sha256) throw changed(localPath);
     blobs.push({ sha256, content });
   }
-  if (blobs.length === 0) return true;
+  if (blobs.length === 0) return;
   const archive = writeBlobBatch(blobs);
   await client.withinRateLimit(() => client.putBlobBatch(archive.length, Readable.from([archive])));
-  return true;
 }
 
 /** Whether an upload by hash would fail in the same way. */

@@ -41,7 +41,7 @@ export class Followers {
   statusOf(nodeId: string, own: Pick<Report, 'keysDigest' | 'settings'>): ControllerStatus {
     const { report = null } = this.#latest.get(nodeId) ?? {};
     const isDifferent = (key: string) =>
-      // An older version reports fewer settings.
+      // During a rolling upgrade, a follower may not know every setting.
       report?.settings[key] !== undefined &&
       !(report.sharedSettings && isShared(key)) &&
       report.settings[key] !== own.settings[key];

@@ -55,7 +55,7 @@ export interface PollResponse {
   readonly update: LeaderUpdate | null;
   /** The controller for which the responding one has just resigned, or null. */
   readonly successorId: string | null;
-  /** The cluster's `controllers.lease`. Absent in older versions. */
+  /** The cluster's `controllers.lease`. Absent if the cluster stores no settings. */
   readonly leaseMs?: number;
 }
 

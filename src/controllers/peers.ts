@@ -48,7 +48,7 @@ export class Peers {
     const sockets = addresses.flatMap((address) => this.#connect(nodeId, address, protocol) ?? []);
     const handshakes = sockets.map(async (socket) => {
       await once(socket, 'secureConnect');
-      if (socket.alpnProtocol !== protocol) throw new Error('the node runs an older version');
+      if (socket.alpnProtocol !== protocol) throw new Error('the node rejected the protocol');
       socket.setTimeout(proofTimeoutMs).write(this.#proof);
       if (!(await receiveProof(socket, nodeId))) throw new Error('the identity proof failed');
       return socket.setTimeout(0);
@@ -75,10 +75,8 @@ export class Peers {
   admit(socket: TLSSocket, serve: (nodeId: string) => void): boolean {
     const peer = readPeerCertificate(socket.getPeerCertificate());
     if (this.#isClosed || !socket.authorized || !peer.ok) return false;
-    const { nodeId, isSharedKey } = peer.value;
-    const { removedNodes, rekeyedControllers } = this.#deps.credentials();
-    if (removedNodes?.includes(nodeId)) return false;
-    if (isSharedKey && rekeyedControllers?.includes(nodeId)) return false;
+    const { nodeId } = peer.value;
+    if (this.#deps.credentials().removedNodes?.includes(nodeId)) return false;
     const isOpenToMembers = socket.alpnProtocol === peerProtocols.controllerSet;
     if (!isOpenToMembers && !this.#mayConnect(nodeId)) return false;
     const expire = () => socket.destroy();

@@ -24,6 +24,7 @@ import { toMusterError } from '../lib/errors.ts';
 import { portableSystem } from '../lib/operating-system.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type HelperProcess, startUnprivileged } from '../lib/system/confined-process.ts';
+import { assertDataFormat } from '../lib/system/data-format.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
 import { readMachineFacts } from '../observability/doctor/machine-facts.ts';
 import type { DoctorReport } from '../observability/doctor/model/diagnose.ts';
@@ -83,6 +84,7 @@ export async function recordConsent(
   key: 'upgrade.remote' | 'worker.allow_unisolated' | 'socket_group',
   value = 'on',
 ): Promise<string> {
+  await assertDataFormat(home);
   await mkdir(home, { recursive: true, mode: 0o700 });
   const { path, text } = (await readConfigFile(home, configPath)) ?? {
     path: join(home, 'muster.toml'),
@@ -134,6 +136,7 @@ export async function migrateStore(
   home: string,
   migration: StoreMigration,
 ): Promise<MigratedStore> {
+  await assertDataFormat(home);
   return await (await import('./migrate-store.ts')).migrateStore(home, migration);
 }
 

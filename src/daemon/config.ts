@@ -7,6 +7,8 @@ import { readConfigFile } from '../platform/config/config-file.ts';
 import { type Config, type ConfigSources, loadConfig } from '../platform/config/model/config.ts';
 import { settings } from '../platform/config/model/settings.ts';
 
+export { assertDataFormat } from '../lib/system/data-format.ts';
+
 /** Returns the absolute path of the data directory (MUSTER_HOME). Throws INVALID_CONFIG. */
 export function ownHome(): string {
   return resolve(musterHome(process.env, process.getuid?.()));
@@ -29,16 +31,12 @@ export interface DaemonArguments {
   readonly acceptsLoss: boolean;
 }
 
-/** Accepted and ignored, because the daemon of the previous release passes it on during an upgrade. */
-const removedFlag = '--agent-rpc';
-
 /** Throws INVALID_ARGUMENT. */
 export function readArguments(argv: readonly string[]): DaemonArguments {
   const known = settings.flatMap(({ flag }) => flag ?? []);
   const switches = ['moved', 'join', 'new-identity', 'accept-loss'];
   const options: Record<string, { type: 'string' | 'boolean' }> = {};
-  for (const flag of ['--config', removedFlag, ...known])
-    options[flag.slice(2)] = { type: 'string' };
+  for (const flag of ['--config', ...known]) options[flag.slice(2)] = { type: 'string' };
   for (const name of switches) options[name] = { type: 'boolean' };
   try {
     const { values } = parseArgs({ args: [...argv], options, strict: true });

@@ -14,6 +14,7 @@ import { forbidTerminalInjection } from '../lib/linux/restrict-syscalls.ts';
 import { isWindows, portableSystem } from '../lib/operating-system.ts';
 import { longRunningEnvironment } from '../lib/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
+import { assertDataFormat } from '../lib/system/data-format.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
 import {
@@ -52,6 +53,7 @@ export async function dropPrivileges(
     });
   const home = ownHome();
   nodeSocketPath(home);
+  await assertDataFormat(home);
   const args = readArguments(daemonArguments);
   await assertNotPlanted(resolve(args.configPath ?? join(home, 'muster.toml')));
   const config = await readConfig(home, args);
@@ -95,6 +97,7 @@ export async function prepareRestart(
   daemonArguments: readonly string[],
 ): Promise<void> {
   const home = ownHome();
+  await assertDataFormat(home);
   const config = await readConfig(home, readArguments(daemonArguments));
   const program = await publicProgram();
   const unlock = await lockDataDirectory(home);

@@ -4,6 +4,7 @@ import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { logUncaughtErrors, returnIdleMemory } from '../lib/system/current-process.ts';
+import { assertDataFormat } from '../lib/system/data-format.ts';
 import { forceExitAfterShutdown, stopOnSignals } from '../lib/system/shutdown.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
 import { isEphemeral, textOf } from '../platform/config/model/config.ts';
@@ -30,6 +31,7 @@ export async function main(
   const home = ownHome();
   // Validate the socket path first, so that nothing is written to an unusable directory.
   nodeSocketPath(home);
+  await assertDataFormat(home);
   const host = await openHost(home, args);
   try {
     return await run(home, args, host, report);

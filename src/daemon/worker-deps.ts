@@ -1,6 +1,5 @@
 /** Creates the real adapters that a worker needs. */
 
-import { existsSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { workerArchives } from '../controllers/backups/archive-directory.ts';
@@ -16,7 +15,6 @@ import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { portableSystem } from '../lib/operating-system.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
-import { removeTree } from '../lib/system/remove-tree.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
 import { isTermux } from '../nodes/inventory/model/platform-detection.ts';
 import { HostProbe } from '../nodes/inventory/probes/host-probe.ts';
@@ -38,8 +36,8 @@ import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
 import { stateFileIn } from '../services/recovery/state-file.ts';
-import { writerLeaseAdapters } from '../services/volumes/lease-adapters.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
+import { writerLeaseAdapters } from '../services/volumes/lease-adapters.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
 import { BlobPeers } from '../storage/blob-peers.ts';
 import { FileBlobs } from '../storage/blob-store.ts';
@@ -61,9 +59,6 @@ export async function createWorkerDeps(
   const { env } = process;
   const { taskPath } = host.facts;
   const cache = new FileBlobs(join(home, 'cache'), clock);
-  // Earlier releases stored environments here, without a record of the files that they depend on.
-  const archives = join(home, 'cache', 'environments');
-  if (existsSync(archives)) removeTree(archives).catch(() => {});
   const controllerBlobs = new FileBlobs(join(home, 'blobs'), clock);
   const peers = new BlobPeers({ clock, cache, credentials });
   const system =

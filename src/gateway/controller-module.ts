@@ -12,7 +12,6 @@ import { MusterError } from '../lib/errors.ts';
 import type { LanProbe } from '../lib/ports/network.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import { type Restriction, recordRestrictions } from '../platform/controller/restrictions.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import { certificates as certificateEndpoints } from './api.ts';
@@ -158,34 +157,6 @@ export function gatewayModule(
     { message_type: 'gateway_credentials', data: access.currentTable() },
   ];
 
-  function gatewayRestrictions(): readonly Restriction[] {
-    const names = enrolment
-      .listNodes()
-      .filter((node) => node.state === 'active' && !node.isUntrusted && !node.isEphemeral)
-      .flatMap((node) => (isGateway(node) ? [] : node.name));
-    const needsGateway = ({ name, domains }: (typeof services.routed)[number]) =>
-      requiresSignIn(name) || hosts.publicNames({ name, domains }).length > 0;
-    const isUsed = certificates.expiries.length > 0 || services.routed.some(needsGateway);
-    if (!isUsed || names.length === 0) return [];
-    return [
-      {
-        summary: `only gateways serve custom certificates, public domains and services with --auth, and these nodes are not gateways: ${names.join(', ')}`,
-        suggestion: 'muster nodes gateway NODE on',
-      },
-    ];
-  }
-
-  function domainRestrictions(): readonly Restriction[] {
-    const names = services.routed.flatMap(({ name, domains }) => (domains.length > 0 ? [] : name));
-    if (names.length === 0) return [];
-    return [
-      {
-        summary: `these services have no --domain, so only clients on the LAN or a VPN reach them: ${names.join(', ')}`,
-        suggestion: 'muster services update NAME --domain HOST',
-      },
-    ];
-  }
-
   const module: ControllerModule = {
     async start() {
       await certificates.start();
@@ -225,11 +196,6 @@ export function gatewayModule(
     access,
     acme,
     hosts,
-    /** Lists what an upgrade has restricted. Call it once the services are loaded. */
-    async recordRestrictions(this: void) {
-      await recordRestrictions(context, 'gateway-role', gatewayRestrictions);
-      await recordRestrictions(context, 'declared-domains', domainRestrictions);
-    },
     certificateExpiries: () => [...certificates.expiries, ...acme.expiries],
     onServicesChanged() {
       access.refresh();

@@ -22,7 +22,6 @@ import { RestartFile } from '../lib/system/restart-file.ts';
 import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import { MdnsResponder } from './mdns-responder.ts';
-import { emptyAccessTable } from './model/access.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
 import { webPorts } from './model/web-ports.ts';
@@ -238,7 +237,7 @@ class RunningGateway {
       publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
     });
     this.#routes = routes;
-    gateway.accessControl.setTable(message.access ?? emptyAccessTable);
+    gateway.accessControl.setTable(message.access);
     gateway.setRoutes(routes);
     try {
       await listenHttps(gateway, message);

@@ -35,7 +35,7 @@ export interface GatewayNodeAdapters {
   readonly driver: WorkerDriver;
   /** Connects the leader's relay to the local gateway. */
   acceptRelay(leader: ControllerTarget, relayId: string, gateway: Endpoint): Promise<void>;
-  /** True on Windows and macOS, where a worker runs only `portableFeatures` and has no gateway. */
+  /** True on Windows and macOS, where a worker has no gateway. */
   readonly isPortable?: boolean;
 }
 

@@ -12,14 +12,11 @@ import { type TestContext, test } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { until } from '../../tests/support/until.ts';
 import { freePort } from '../drivers/network/free-port.ts';
-import { socketsAt } from '../drivers/network/listening-sockets.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { readProcessStat } from '../lib/system/process-table.ts';
 import { sameUserLauncher } from '../lib/system/server-process.ts';
-import { serviceUids } from '../lib/system/service-users.ts';
-import { testServers } from '../lib/system/testing/servers.ts';
 import { version as ownVersion } from '../lib/version.ts';
 import { gatewayFilesIn } from './gateway-files.ts';
 import { NodeGateway } from './node.ts';
@@ -174,29 +171,6 @@ test('a crashed gateway is restarted', async (context) => {
   const { home, routes, ask, daemon } = await testHome(context);
   (await daemon()).setRoutes(routes);
   await until('the service responds', ask);
-  const [pid = 0] = await running(home);
-  process.kill(pid, 'SIGKILL');
-  await until('the gateway has exited', () => readProcessStat(pid) === undefined);
-  assert.equal(await until('the service responds again', ask), 'hello');
-});
-
-test('a root gateway of an earlier version is replaced, and keeps its connections', {
-  skip: process.getuid?.() !== 0 && 'needs root',
-}, async (context) => {
-  const { home, routes, port, ask, talk, daemon } = await testHome(context);
-  (await daemon()).setRoutes(routes);
-  await until('the service responds', ask);
-  const [old = 0] = await running(home);
-  const { socket, say } = await talk();
-  await daemon(ownVersion, await testServers(home));
-  assert.deepEqual(
-    (await socketsAt([port])).map(({ uid }) => uid),
-    [serviceUids.gateway],
-  );
-  assert.equal(await ask(), 'hello');
-  assert.equal(await say('still there?'), 'still there?');
-  socket.close();
-  await until('the old gateway has exited', async () => !(await running(home)).includes(old));
   const [pid = 0] = await running(home);
   process.kill(pid, 'SIGKILL');
   await until('the gateway has exited', () => readProcessStat(pid) === undefined);

@@ -148,7 +148,7 @@ export class NodeGateway {
         if (this.#current === null && hello.port > 0)
           [this.#current, this.#port] = [gateway, hello.port];
         else gateway.send({ kind: 'retire', isReplaced: true });
-        if (this.#current === gateway && (gateway.isLegacyRoot || !this.#isUpToDate(hello)))
+        if (this.#current === gateway && !this.#isUpToDate(hello))
           await this.#replace(gateway, hello);
       }
     });
@@ -350,13 +350,10 @@ export class NodeGateway {
     const { host, port: configuredPort } = this.#deps.listenAddress;
     const isSameAddress = hello.place?.host === host && hello.place.port === configuredPort;
     await this.#launch(isSameAddress ? hello : null);
-    if (this.#current !== old && !old.isLegacyRoot) old.send({ kind: 'retire', isReplaced: true });
+    if (this.#current !== old) old.send({ kind: 'retire', isReplaced: true });
   }
 
-  /**
-   * Makes the current gateway close its listeners and drain. Connections are refused until another
-   * process listens. SO_REUSEPORT would avoid that, but works only between sockets of one user.
-   */
+  /** Makes the current gateway close its listeners and drain. */
   async #releasePorts(): Promise<void> {
     this.#current?.send({ kind: 'retire', isReplaced: false });
     // Messages are handled in order, so the listeners are closed when the report arrives.
@@ -382,7 +379,6 @@ export class NodeGateway {
         if (message.kind === 'listening') resolve(message.port);
         if (message.kind === 'failed') reject(new Error(`${message.problem} ${message.details}`));
       });
-      if (this.#current?.isLegacyRoot) await this.#releasePorts();
       if (this.#relay !== null) gateway.send({ kind: 'relay', relay: this.#relay });
       const routes = this.#currentRoutes();
       gateway.send({
@@ -452,7 +448,7 @@ export class NodeGateway {
           const { port, problem } = message;
           this.#deps.log.warn('cannot listen on published port', { port, problem });
         } else if (message.kind === 'auth_failed') {
-          this.#deps.authFailed(message.listener ?? 'tunnel', message.address);
+          this.#deps.authFailed(message.listener, message.address);
         } else if (message.kind === 'service_used') {
           this.#deps.serviceUsed(message.service);
         } else if (message.kind === 'handover_failed') {

@@ -94,8 +94,7 @@ export type ToGateway =
       readonly published: readonly number[];
       readonly credentials: TlsCredentials;
       readonly routes: ServiceRoutes;
-      /** Absent if the daemon has an older version. */
-      readonly access?: AccessTable;
+      readonly access: AccessTable;
     }
   | { readonly kind: 'access'; readonly access: AccessTable }
   | { readonly kind: 'credentials'; readonly credentials: TlsCredentials }
@@ -148,8 +147,8 @@ export type FromGateway =
   | { readonly kind: 'port_taken'; readonly port: number; readonly problem: string }
   /** A retiring gateway could not route new connections to its replacement. */
   | { readonly kind: 'handover_failed'; readonly problem: string }
-  /** The gateway rejected a credential from this address. An older gateway names no listener. */
-  | { readonly kind: 'auth_failed'; readonly address: string; readonly listener?: GatewayListener }
+  /** The gateway rejected a credential from this address. */
+  | { readonly kind: 'auth_failed'; readonly address: string; readonly listener: GatewayListener }
   | { readonly kind: 'service_used'; readonly service: string }
   | { readonly kind: 'certificate_wanted'; readonly service: string }
   | { readonly kind: 'report'; readonly report: GatewayReport };

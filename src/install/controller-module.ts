@@ -2,7 +2,6 @@
 
 import type { ExecutableFiles } from '../lib/ports/process.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import { recordRestrictions } from '../platform/controller/restrictions.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import { programs as programEndpoints, upgrades as upgradeEndpoints } from './api.ts';
 import { ExecutableOperations } from './controller.ts';
@@ -18,26 +17,14 @@ interface InstallDeps {
   readonly nodeIdOf: (nameOrId: string) => string;
 }
 
-const consentRestriction = {
-  summary:
-    'muster upgrade --all skips the nodes that do not run a signed release, until their owner consents',
-  suggestion: 'run on each such node: muster upgrade --allow-remote',
-};
-
 export function installModule(
-  { programs, clock, store, log }: ControllerContext & InstallAdapters,
+  { programs, clock, store }: ControllerContext & InstallAdapters,
   { links, nodeIdOf }: InstallDeps,
 ) {
   const operations = new ExecutableOperations(programs, clock);
   const statusOf = (nameOrId: string) =>
     links.request(nodeIdOf(nameOrId), 'upgrade_status_request', {});
   const module: ControllerModule = {
-    async start() {
-      const hasOtherNodes = (await store.documents('nodes')).length > 1;
-      await recordRestrictions({ store, clock, log }, 'upgrade-consent', () =>
-        hasOtherNodes ? [consentRestriction] : [],
-      );
-    },
     addEndpoints: (endpoints) =>
       endpoints.add(programEndpoints, operations.endpoints).add(upgradeEndpoints, {
         show: ({ id }) => statusOf(id),

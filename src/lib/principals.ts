@@ -7,11 +7,8 @@
 export interface Owned {
   /** The name of the owner, as the API shows it. */
   readonly owner: string;
-  /**
-   * The owner's principal id. It is absent in records of an earlier release, which can still write while
-   * controllers are upgraded one at a time. `Identities.ownerIdOf` handles both forms.
-   */
-  readonly ownerId?: string | undefined;
+  /** The owner's principal id. */
+  readonly ownerId: string;
   /** Wall-clock ms. */
   readonly createdAt: number;
 }
@@ -27,17 +24,4 @@ export function ownedBy({ actor, id }: { readonly actor: string; readonly id: st
 /** @param since When the principal got the name, in wall-clock ms. 0 for a name that is never reused. */
 export function principalId(name: string, since: number): string {
   return `${name}/${since}`;
-}
-
-/**
- * Infers the owner of a record without `ownerId`: the principal that held the name when the resource was
- * created. If that principal no longer exists, the result is an id that no principal has.
- * @param heldSince When the current holder got the name, or undefined if the name has no holder.
- */
-export function ownerIdAtCreation(
-  { owner, createdAt }: Owned,
-  heldSince: number | undefined,
-): string {
-  const isCurrent = heldSince !== undefined && createdAt >= heldSince;
-  return isCurrent ? principalId(owner, heldSince) : `${owner}/former`;
 }

@@ -15,10 +15,7 @@ import { MusterError } from '../lib/errors.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
-import { processUid } from '../lib/system/process-table.ts';
 import { sameUserLauncher } from '../lib/system/server-process.ts';
-import { serviceUids } from '../lib/system/service-users.ts';
-import { testServers } from '../lib/system/testing/servers.ts';
 import { version as ownVersion } from '../lib/version.ts';
 import {
   commands,
@@ -46,7 +43,7 @@ async function running(home: string): Promise<readonly string[]> {
 async function testHome(context: TestContext) {
   const home = await mkdtemp(join(tmpdir(), 'mem-'));
   const { caPem, node } = await testCertificates();
-  const { nodeId, credentials } = await node();
+  const { nodeId, credentials } = await node('memory');
   let last: NodeMemory | null = null;
   context.after(async () => {
     last?.end();
@@ -343,41 +340,4 @@ test('GPU memory supports the same commands, starts on demand, and is lost when 
   await until('the process exits', () => memory.port === 0);
   await rm(fails);
   await memory.ready();
-});
-
-test('a root server of an earlier version keeps its regions, and is replaced once it is empty', {
-  skip: process.getuid?.() !== 0 && 'needs root',
-}, async (context) => {
-  const home = await testHome(context);
-  const uids = async () =>
-    (await running(home.home)).map((name) => processUid(Number(name.slice(4))));
-  const upgrade = async () =>
-    await home.daemon(ownVersion, 64 * megabyte, false, await testServers(home.home));
-  const store = async (memory: NodeMemory) => {
-    const client = await home.client(memory);
-    const { handle } = await client.request(
-      commands.ALLOC,
-      undefined,
-      region(16, leases.untilFreed, true),
-    );
-    await client.request(commands.WRITE, handle, encodeWrite(0, Buffer.from('hello')));
-    client.close();
-    return handle;
-  };
-  const handle = await store(await home.daemon());
-  const memory = await upgrade();
-  const client = await home.client(memory);
-  assert.equal(
-    String((await client.request(commands.READ, handle, encodeRead(0, 5))).payload),
-    'hello',
-  );
-  assert.deepEqual(await uids(), [0]);
-  await client.request(commands.FREE, handle);
-  client.close();
-  await until(
-    'the server is replaced',
-    async () => (await uids()).join() === String(serviceUids.memory) && memory.port > 0,
-  );
-  // The new server can write to the database that root created.
-  await store(memory);
 });

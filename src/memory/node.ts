@@ -25,8 +25,6 @@ import {
 
 /** Delay between attempts to start the memory process. */
 const retryMs = 5000;
-/** How often a root process of an earlier version is checked for being empty. */
-const retireMs = 1000;
 /** Timeout for any message from the process, so that a hung process does not block the node. */
 const responseTimeoutMs = 10_000;
 /**
@@ -128,7 +126,6 @@ export class NodeMemory {
       const isEmpty = hello?.use.regions === 0 && hello.use.connections === 0;
       const lentBytes = gpu ? (hello?.use.lentBytes ?? 0) : this.#deps.lentBytes;
       const isSame =
-        !memory.isLegacyRoot &&
         hello?.version === version &&
         hello.place?.host === place.host &&
         hello.place.port === place.port;
@@ -138,11 +135,10 @@ export class NodeMemory {
       }
       this.#current = memory;
       this.#port = hello.port;
-      this.#gpuBus = hello.gpuBus ?? null;
+      this.#gpuBus = hello.gpuBus;
       this.#use = { ...hello.use, lentBytes };
       memory.send({ kind: 'lend', lentBytes, server });
       memory.send({ kind: 'credentials', credentials: credentials() });
-      if (memory.isLegacyRoot) this.#retireWhenEmpty(memory);
       if (!isSame) {
         const { regions, connections } = hello.use;
         log.info('keeping the existing memory process because it is in use', {
@@ -303,18 +299,9 @@ export class NodeMemory {
     return this.#isStopped;
   }
 
-  /** Requests at intervals that the process exit, which it does only without regions and connections. */
-  #retireWhenEmpty(memory: MemoryProcess): void {
-    this.#cancelRetry = this.#deps.clock.after(retireMs, () => {
-      if (this.#current !== memory) return;
-      if (this.#use.regions === 0) memory.send({ kind: 'retire' });
-      this.#retireWhenEmpty(memory);
-    });
-  }
-
-  #retryLater(delayMs = retryMs): void {
+  #retryLater(): void {
     this.#cancelRetry();
-    this.#cancelRetry = this.#deps.clock.after(delayMs, () => void this.#launch());
+    this.#cancelRetry = this.#deps.clock.after(retryMs, () => void this.#launch());
   }
 
   /**
@@ -357,8 +344,7 @@ export class NodeMemory {
         if (this.#current !== memory || this.#isStopped) return;
         const isGpu = this.#deps.gpu !== undefined;
         this.#hasLost ||= this.#use.regions > 0;
-        const isRetired = memory.isLegacyRoot && this.#use.regions === 0;
-        if (!isRetired && (!isGpu || this.#use.regions > 0)) {
+        if (!isGpu || this.#use.regions > 0) {
           this.#deps.log.warn('memory process exited; all of its non-persistent regions are lost');
         }
         this.#current = null;
@@ -366,7 +352,7 @@ export class NodeMemory {
         this.#use = unused;
         this.#counts = noRequests;
         this.#deps.changed();
-        if (!isGpu) this.#retryLater(isRetired ? 0 : retryMs);
+        if (!isGpu) this.#retryLater();
       },
     );
     const cancel = this.#deps.clock.after(timeoutMs, () => resolve(null));

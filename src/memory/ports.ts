@@ -191,8 +191,8 @@ export type FromMemory =
       /** 0 if the process is not listening. */
       readonly port: number;
       readonly use: MemoryUsage;
-      /** As in `listen`. Absent in earlier versions. */
-      readonly gpuBus?: string | null;
+      /** As in `listen`. */
+      readonly gpuBus: string | null;
     }
   | { readonly kind: 'listening'; readonly port: number }
   /** The process cannot listen and is exiting. */

@@ -22,7 +22,6 @@ import type { NodeDirectory } from './controller/directory.ts';
 import { NodeMetrics } from './controller/metrics.ts';
 import { MetricsArchive } from './controller/metrics-archive.ts';
 import { leaveCluster, type NodeOperationsDeps, nodeOperations } from './controller/operations.ts';
-import { sharedKeyNodes } from './controller/shared-keys.ts';
 import { storedStepMs } from './inventory/model/node-history.ts';
 
 export interface NodesAdapters {
@@ -65,8 +64,6 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
     });
   }
 
-  const sharedKeys = sharedKeyNodes(() => enrolment.listNodes(), clock, broadcastClusterInfo);
-
   /** What every node needs to know about the cluster. */
   const clusterInfo = (): ClusterFacts => ({ ...settings(), ...restrictedNodes() });
 
@@ -81,18 +78,12 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       ...fieldsOf(deps.controllerSet()),
       gossip_key: key,
       other_gossip_keys: others,
-      rekeyed_controllers: controllerIds().filter((id) => enrolment.node(id)?.hasProcessKeys),
-      shared_key_nodes: sharedKeys.ids(),
       ...ca.facts,
     };
   }
 
-  const controllerIds = () => deps.controllerSet().controllers.map(({ node_id: id }) => id);
-
   /** The lists that the connected nodes have, with their hash. Null until a node registers. */
   let sent: { readonly lists: RestrictedNodes; readonly sha256: string } | null = null;
-  const acceptsChanges = (nodeId: string) =>
-    nodeDirectory.live(nodeId)?.registration?.restricted_nodes_sha256 !== undefined;
 
   /** Sends the changes of the lists of removed and untrusted nodes, and returns the hash of the lists. */
   function publishRestrictedNodes(): string {
@@ -102,9 +93,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
     sent = { lists, sha256: hash('sha256', canonicalText(lists)) };
     if (change === null) return sent.sha256;
     for (const nodeId of links.nodeIds) {
-      if (acceptsChanges(nodeId))
-        links.get(nodeId)?.send({ message_type: 'restricted_nodes_changed', data: change });
-      else links.get(nodeId)?.send(clusterInfoFor(nodeId, clusterInfo()));
+      links.get(nodeId)?.send({ message_type: 'restricted_nodes_changed', data: change });
     }
     return sent.sha256;
   }
@@ -124,7 +113,6 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   const module: ControllerModule = {
     start: scheduleSave,
     stop() {
-      sharedKeys.stop();
       cancelSave();
       return saveMetrics();
     },
@@ -140,15 +128,11 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       const isChanged =
         previous?.name !== node.name || previous.isOutbound !== (node.outbound !== undefined);
       nodeDirectory.update(node);
-      sharedKeys.update(node);
       const isRemoved = node.state === 'removed';
       const isTrustChanged = isUntrusted !== (node.isUntrusted ?? false);
       if (isRemoved || isTrustChanged) publishRestrictedNodes();
       // The message makes the node renew a certificate that no longer matches its name or trust.
       if (isChanged || isTrustChanged) links.get(node.id)?.send(clusterInfoFor(node.id));
-      // Any change of a controller's record may have changed `rekeyed_controllers`.
-      if (node.hasProcessKeys && node.roles.includes('controller'))
-        for (const id of controllerIds()) links.get(id)?.send(clusterInfoFor(id));
       if (isRemoved) metrics.forget(node.id);
     },
   };

@@ -16,13 +16,12 @@ async function homeWith(t: TestContext, rules: string): Promise<string> {
   return home;
 }
 
-test("the daemon's rules are adopted once, with only the directories that root had approved", async (t) => {
+test("the daemon's rules are adopted once, without their shared directories", async (t) => {
   const home = await homeWith(t, '{"cpus":2,"directories":["/etc","/mnt"]}');
-  await writeFile(join(home, 'run/shares.json'), '["/mnt"]');
   await adoptRules(home, false);
   await writeFile(join(home, 'lending.json'), '{}');
   await adoptRules(home, false);
-  assert.deepEqual(await approvedRulesFile(home).read(), { cpus: 2, directories: ['/mnt'] });
+  assert.deepEqual(await approvedRulesFile(home).read(), { cpus: 2, directories: [] });
   assert.deepEqual(await readdir(join(home, 'run')), ['lending.json']);
 });
 

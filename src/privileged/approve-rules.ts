@@ -19,8 +19,6 @@ import { runDirectory } from './paths.ts';
 type Rules = Partial<LendingRules>;
 
 const fileName = 'lending.json';
-/** The file in which earlier versions recorded only the approved directories. */
-const legacySharesName = 'shares.json';
 const lockName = 'lending.lock';
 const fileBytesMax = 1 << 20;
 /**
@@ -109,8 +107,8 @@ async function changed(home: string, rules: Rules, change: OwnerChange): Promise
 
 /**
  * Creates root's record from the daemon's file, if there is no record yet.
- * @param isTrusted Whether root wrote the whole data directory: an earlier version, or `muster restore`.
- *   Otherwise only the directories that root has approved before stay shared.
+ * @param isTrusted Whether root wrote the whole data directory, as in `muster restore`. Otherwise no
+ *   directory stays shared.
  */
 export async function adoptRules(home: string, isTrusted: boolean): Promise<void> {
   using data = Directory.open(home);
@@ -121,11 +119,7 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
   const rules = data.stat(fileName)
     ? rulesOrOff(await read(data, fileName), join(home, fileName))
     : {};
-  // Only root can write this file.
-  const shared = JSON.parse((await read(run, legacySharesName)) || '[]') as readonly string[];
-  const directories = (rules.directories ?? []).filter(
-    (path) => isTrusted || shared.includes(path),
-  );
+  const directories = isTrusted ? (rules.directories ?? []) : [];
   const {
     writable_directories: _writable,
     no_locks_directories: _unlocked,
@@ -136,7 +130,6 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
     ...readOnly
   } = rules;
   await approvedRulesFile(home).write({ ...(isTrusted ? rules : readOnly), directories });
-  if (run.stat(legacySharesName)) await run.remove(legacySharesName);
 }
 
 /**

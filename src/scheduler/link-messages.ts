@@ -211,7 +211,6 @@ export const taskMessages = defineMessages({
     data: {
       ...AttemptRef,
       stream_id: Id,
-      /** The indexes require `logTimesFeature`. */
       stream: Type.Enum([...logNames]),
       offset_bytes: SafeCount,
       /** Starts this many bytes before the current end, if that is later than `offset_bytes`. */

@@ -2,19 +2,12 @@
 
 import { isGateway } from '../domain/nodes/node-record.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
-import {
-  type ServiceRoutes,
-  tunnelRoutes,
-  withoutPortOptions,
-  withoutProtectedRoutes,
-  workerRoutes,
-} from '../gateway/model/routes.ts';
+import { type ServiceRoutes, tunnelRoutes, workerRoutes } from '../gateway/model/routes.ts';
 import { replicaAccessOn } from '../gateway/model/tunnel-access.ts';
 import { isWebPort } from '../gateway/model/web-ports.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
-import { gatewayAuthFeature, keptContainersFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import { isBelowOwnerQuota } from '../platform/store/controller/collection.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
@@ -87,29 +80,18 @@ export function servicesModule(
       .records()
       .flatMap((node) => (isGateway(node) ? node.id : [])));
 
-  /** The part of the table that a node may have, and that its version understands. */
-  function visibleRoutes(
-    routes: ServiceRoutes,
-    nodeId: string,
-    features: readonly string[],
-  ): ServiceRoutes {
+  /** The part of the table that a node may have. */
+  function visibleRoutes(routes: ServiceRoutes, nodeId: string): ServiceRoutes {
     const node = nodeDirectory.live(nodeId);
     if (node === undefined || node.isUntrusted || node.isEphemeral)
       return tunnelRoutes(routes, nodeId);
-    const allowed = gateways().includes(nodeId) ? routes : workerRoutes(routes);
-    const guarded = features.includes(gatewayAuthFeature)
-      ? allowed
-      : withoutProtectedRoutes(allowed);
-    return features.includes('port_options') ? guarded : withoutPortOptions(guarded);
+    return gateways().includes(nodeId) ? routes : workerRoutes(routes);
   }
 
-  function routesFor(
-    nodeId: string,
-    registration = nodeDirectory.live(nodeId)?.registration,
-  ): OutgoingMessage[] {
+  function routesFor(nodeId: string): OutgoingMessage[] {
     const { routes, placedLinks } = services;
     if (routes === null) return [];
-    const visible = visibleRoutes(routes, nodeId, registration?.features ?? []);
+    const visible = visibleRoutes(routes, nodeId);
     const data = {
       ...visible,
       ...(visible.services.some(isWebPort) && { reserved_hosts: later().hosts.reservedNames() }),
@@ -121,12 +103,8 @@ export function servicesModule(
     return [{ message_type: 'service_routes', data }];
   }
 
-  function containersFor(
-    nodeId: string,
-    registration = nodeDirectory.live(nodeId)?.registration,
-  ): OutgoingMessage[] {
-    const ids =
-      registration?.features?.includes(keptContainersFeature) && services.keptContainersOn(nodeId);
+  function containersFor(nodeId: string): OutgoingMessage[] {
+    const ids = services.keptContainersOn(nodeId);
     return ids ? [{ message_type: 'kept_containers', data: { ids } }] : [];
   }
 
@@ -168,7 +146,7 @@ export function servicesModule(
       endpoints.add(serviceEndpoints, operations().endpoints);
     },
     linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
-    onRegister: (...node) => [...routesFor(...node), ...containersFor(...node)],
+    onRegister: (nodeId) => [...routesFor(nodeId), ...containersFor(nodeId)],
     onNodeChanged(node) {
       const hasRole = node.state === 'active' && isGateway(node);
       if (cachedGateways === null || cachedGateways.includes(node.id) === hasRole)

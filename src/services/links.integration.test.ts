@@ -21,7 +21,7 @@ const linkedTo = (name: string) => ({ ...plain, links: { [name]: 5432 } });
 const requests = (name: string, service: string): [path: string, json: object][] => [
   ['tasks', linkedTo(name)],
   ['tasks/batch', { tasks: [linkedTo(name)] }],
-  ['groups', { spec: linkedTo(name), array: { first: 1, last: 2 } }],
+  ['arrays', { spec: linkedTo(name), array: { first: 1, last: 2 } }],
   ['schedules', { spec: linkedTo(name), cron: '0 0 1 1 *' }],
   ['services', { name: service, spec: linkedTo(name) }],
 ];

@@ -16,7 +16,7 @@ import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { BlobSources, type BlobSourcesDeps } from '../tasks/controller/blob-sources.ts';
 import { BlobPeers } from './blob-peers.ts';
 import { FileBlobs } from './blob-store.ts';
-import { blobPeersFeature, blobProtocol } from './model/link-messages.ts';
+import { blobProtocol } from './model/link-messages.ts';
 
 const authority = await createThrowawayAuthority();
 const controller = await authority.certify('controller');
@@ -32,7 +32,7 @@ async function startNodes(t: TestContext) {
   const sources = new BlobSources({
     nodeDirectory: {
       record: (id: string) => ({ isUntrusted: id === state.untrustedId }),
-      live: () => ({ features: new Set([blobPeersFeature]), policy: {} }),
+      live: () => ({ policy: {} }),
       addressOf: () => host,
     },
     links: {

@@ -15,11 +15,9 @@ import { uncaughtErrorLogEntry } from '../lib/errors.ts';
 import type { ProcessMonitor } from '../lib/ports/process.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import { type Restriction, recordRestrictions } from '../platform/controller/restrictions.ts';
 import { CallerQuota } from '../platform/http/controller/caller-quota.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import type { OwnerOf } from '../scheduler/active-task.ts';
-import { allowUnisolatedCommand } from '../scheduler/placement/isolation-gap.ts';
 import type { Blobs, FileHandover } from '../storage/ports/blobs.ts';
 import type { Admission } from './admission/admission.ts';
 import { files as fileEndpoints } from './api/files.ts';
@@ -72,24 +70,6 @@ interface QueueDeps {
   later(): { readonly reuse: Reuse; readonly untrustedUploads: UntrustedUploads };
 }
 
-/** Nodes report their isolation only after the controller has started, so this names no node. */
-const isolationRestrictions: readonly Restriction[] = [
-  {
-    summary:
-      'a node that cannot give work a sandbox or its own network runs it only for the person who started the node',
-    suggestion: `upgrade each such node, and run there: ${allowUnisolatedCommand}`,
-  },
-  {
-    summary: 'sandboxes see only known toolchains in /opt',
-    suggestion:
-      'list other directories in worker.opt_directories on the node, and run: muster restart',
-  },
-  {
-    summary: 'submitters cannot use the docker login or the local images of other people’s nodes',
-    suggestion: 'set worker.private_images = "everyone" on the node, and run: muster restart',
-  },
-];
-
 /** Runs the scheduler and the commit loop. */
 export function queueModule(context: Context, deps: QueueDeps) {
   const { store, clock, random, log, ownProcess } = context;
@@ -112,10 +92,6 @@ export function queueModule(context: Context, deps: QueueDeps) {
     async start() {
       queue.setAccountLimits(users.limits());
       await queue.start(context.followsOutage);
-      const isInUse =
-        (await store.documents('nodes')).length > 1 ||
-        [...queue.dispatcher.activeTasks()].length > 0;
-      await recordRestrictions(context, 'isolation', () => (isInUse ? isolationRestrictions : []));
     },
     stop: () => queue.stop(),
   };

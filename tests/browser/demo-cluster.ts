@@ -196,6 +196,10 @@ async function lendMemory(worker: TestWorker): Promise<never> {
     label: 'model weights',
     size_bytes: gibibyte,
     lease: 'time',
+    is_persistent: false,
+    replicas: 1,
+    replicas_in_sync: 1,
+    is_backup: false,
     seconds: 3000,
   };
   const list = { lent_bytes: 2 * gibibyte, used_bytes: gibibyte, regions: [region] };

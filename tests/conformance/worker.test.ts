@@ -117,7 +117,7 @@ class Rig {
         whenClosed: 'finish',
         drivers: new Set(['exec']),
         isolationLevels: new Set(isolationLevels),
-        policy: defaultPolicy,
+        policy: { ...defaultPolicy, allow_unisolated: true },
       }),
       register: () => undefined,
       onDiskUnwritable: () => {

@@ -17,6 +17,7 @@ import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import type { Launch } from '../../src/drivers/ports.ts';
+import { driverDirectoryName } from '../../src/drivers/process/host.ts';
 import { readControl } from '../../src/lib/linux/cgroups.ts';
 import { readProcessLimits } from '../../src/lib/linux/process-limits.ts';
 import { RpcChannel } from '../../src/lib/rpc/channel.ts';
@@ -463,10 +464,12 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     const key = { taskId: 'forged', attempt: 1 };
     const directory = join(node.home, 'attempts/active/forged.1');
     await mkdir(join(directory, 'work'), { recursive: true });
-    // Under an earlier release, an unsandboxed command could name a root process in its runner's claim.
-    const script = `cd ${directory}; mkdir runner; echo '# muster {"isolationLevel":0,"outputBytes":100}' >start
-      echo "${pid} $(cut -d' ' -f22 /proc/${pid}/stat) $(cat /proc/sys/kernel/random/boot_id)" >runner/claim
-      times >>runner/claim`;
+    // The launch record and the claim in the journal both name a root process as the runner.
+    const script = `ticks=$(cut -d' ' -f22 /proc/${pid}/stat) boot=$(cat /proc/sys/kernel/random/boot_id)
+      runner=${node.home}/attempts/${driverDirectoryName}/runners/${pid}.$ticks.$boot
+      mkdir -p $runner; { echo claim active/forged.1; times; } >$runner/journal
+      printf '{"runner":{"pid":${pid},"startTicks":%s,"bootId":"%s"},"journalOffsetBytes":0,"launchedAt":0,
+        "isolationLevel":"none","outputBytes":100}' $ticks $boot >${directory}/launch.json`;
     await node.machine.expect('sh', '-c', script);
     assert.equal(await channel.call('driver.adopt', { key, directory }), 'running');
     const command = ['touch', join(canaries, 'entered')];

@@ -32,7 +32,6 @@ export const matrix = {
     ...debian,
     title: 'Bare Debian',
     description: 'No optional package before `muster setup`',
-    hasOldUnit: true,
     packages: [],
     outcomes: {},
   },

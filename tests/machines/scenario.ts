@@ -267,11 +267,6 @@ async function checkServices(owner: Owner): Promise<void> {
 }
 
 async function reboot(owner: Owner): Promise<void> {
-  if (owner.kind.hasOldUnit) {
-    await owner.run(`sed -i '/^ExecStop=/d; s/^Type=.*/Type=exec/' /etc/systemd/system/muster.service
-      systemctl daemon-reload; systemctl restart muster`);
-    await owner.untilUp();
-  }
   const hasDatabase = owner.completed.has('compose');
   if (hasDatabase) assert.equal(await query(owner, 'SET+unsaved+pears'), 'OK');
   await owner.machine.reboot();

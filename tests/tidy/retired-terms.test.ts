@@ -25,7 +25,6 @@ test('retired names of job arrays and nodes are reported, but Unix groups and GP
   assert.deepEqual(messages('killGroup(gpuDevice, MemberView)'), []);
 });
 
-test('longer words and marked legacy names are accepted', () => {
+test('longer words are accepted', () => {
   assert.deepEqual(messages('We recommend an outdoor constructor.'), []);
-  assert.deepEqual(messages('const { folders } = stored; // legacy name'), []);
 });

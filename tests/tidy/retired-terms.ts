@@ -37,22 +37,19 @@ const fixedNames =
   /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\bsecretsFolder\b|\/fleet\b(?![-.])|\bFleet line\b/g;
 
 /** Files that must quote retired words. */
-const exemptFiles =
-  /^(docs\/(migrating\/pre-release|reference\/compatibility)\.md|CHANGELOG\.md|package-lock\.json)$|retired-terms|\.txt$|\/fixtures\//;
+const exemptFiles = /^package-lock\.json$|retired-terms|\.txt$|\/fixtures\//;
 
-/**
- * Finds retired words. A line that needs one, to read old data for example, says "legacy name" or follows
- * a `@deprecated` comment.
- */
+/** Finds retired words. */
 export function retiredTerms(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => !exemptFiles.test(path))
     .flatMap(({ path, text }) => [
       ...messagesFor(path).map((message) => ({ path, line: 1, message: `file name: ${message}` })),
-      ...text.split('\n').flatMap((line, index, lines) => {
-        if (line.includes('legacy name') || lines[index - 1]?.includes('@deprecated')) return [];
-        return messagesFor(line).map((message) => ({ path, line: index + 1, message }));
-      }),
+      ...text
+        .split('\n')
+        .flatMap((line, index) =>
+          messagesFor(line).map((message) => ({ path, line: index + 1, message })),
+        ),
     ]);
 }
 

@@ -70,7 +70,7 @@ class TaskOptions(TypedDict, total=False):
     after: Union[Iterable[Any], Mapping[Any, Literal["ok", "any", "failed"]]]
     #: Further fields of the API's task specification. See ``TaskSpec`` at ``https://NODE:7443/docs/api/``.
     spec: Mapping[str, Any]
-    # The names in Ether's API and in earlier releases.
+    # The names in Ether's API.
     gpu_count: int
     memory_mb: int
     gpu_memory_mb: int

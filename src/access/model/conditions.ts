@@ -13,7 +13,7 @@ export const auditScope: Condition = ({ scopes }) =>
 
 /** The principal has created the resource, or has taken it over from a mapped node. */
 export const owner: Condition<Owned> = ({ id }, resource, owners) =>
-  owners.ownerIdOf(resource) === id || owners.mappedUserIdOf(resource) === id;
+  resource.ownerId === id || owners.mappedUserIdOf(resource) === id;
 
 /** The principal owns a region, whose memory server knows its owner by `Owners.memoryNameOf`. */
 export const regionOwner: Condition<{ readonly owner: string | null }> = (

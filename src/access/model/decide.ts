@@ -14,7 +14,6 @@ export interface Subject {
 
 /** What rules can look up about the owners of resources. */
 export interface Owners {
-  ownerIdOf(resource: Owned): string;
   /** The id of the user who has taken over the resource because its owner's node was mapped. */
   mappedUserIdOf(resource: Owned): string | undefined;
   /** The name under which memory servers know the current holder of a name. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ApiRole } from '../../domain/roles.ts';
-import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
+import { type Owned, principalId } from '../../lib/principals.ts';
 import { type Grantable, type Use } from './conditions.ts';
 import { allows, type Owners, type Rule, type Subject } from './decide.ts';
 import { type Action, type FactsOf, rules } from './rules.ts';
@@ -22,8 +22,6 @@ const annaId = principalId('user:anna', since);
 /** The node `rig` is mapped to Anna. She has created the key `of-anna`, which is its own principal. */
 const personOf = (owner: string) => (owner === 'node:rig' ? 'user:anna' : owner);
 const owners: Owners = {
-  ownerIdOf: (resource) =>
-    resource.ownerId ?? ownerIdAtCreation(resource, roles[resource.owner] && since),
   mappedUserIdOf: ({ owner }) => (owner === 'node:rig' ? annaId : undefined),
   memoryNameOf: (owner) => owner,
   areMachinesOfOnePerson: (owner, other) => owner === 'node:desk' && other === 'local',
@@ -41,12 +39,14 @@ const ben = principal('user:ben');
 const operator = principal('user:olga');
 const admin = principal('user:ada');
 
-const of = ({ actor }: Pick<Subject, 'actor'>): Owned => ({ owner: actor, createdAt: since });
-const ofFormerAnna: Owned = { owner: anna.actor, createdAt: since - 1 };
+const of = ({ actor }: Pick<Subject, 'actor'>, createdAt = since): Owned => ({
+  owner: actor,
+  ownerId: principalId(actor, createdAt),
+  createdAt,
+});
+const ofFormerAnna = of(anna, since - 1);
 const ofMappedNode = of({ actor: 'node:rig' });
 const mappedNode = principal('node:rig');
-/** Work of a sign-in link in an earlier release has the link's name, and resolves to its creator. */
-const ofAnnasLink = { ...of({ actor: 'session:user:anna' }), ownerId: annaId };
 const ofRemovedUser = of({ actor: 'user:removed' });
 
 type Case<Facts> = readonly [Subject, 'may' | 'may not', Facts];
@@ -134,7 +134,6 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'data.entrust': [
     [anna, 'may', of(anna)],
     [annasKey, 'may not', of(anna)],
-    [anna, 'may', ofAnnasLink],
     [mappedNode, 'may', of(anna)],
     [anna, 'may', of(operator)],
     [anna, 'may', ofRemovedUser],

@@ -3,7 +3,7 @@ import type { Owned } from '../../lib/principals.ts';
 import * as is from './conditions.ts';
 import { allows, anyOf, type Condition, not, type Rule } from './decide.ts';
 
-const entrust = anyOf<Owned>(is.owner, is.samePerson, is.ownerIsOperator, is.ownerIsGone);
+const entrust = anyOf<Owned>(is.samePerson, is.ownerIsOperator, is.ownerIsGone);
 
 const trustsOwner: Condition<Owned> = (principal, resource, owners) =>
   allows(entrust, principal, resource, owners);

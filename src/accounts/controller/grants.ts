@@ -13,7 +13,6 @@ import {
   isSameResource,
   type Resource,
 } from '../model/grants.ts';
-import type { Identities } from './identities.ts';
 import type { Keys } from './keys.ts';
 import type { Users } from './users.ts';
 
@@ -22,7 +21,6 @@ interface GrantsDeps {
   readonly clock: Clock;
   readonly keys: Pick<Keys, 'findByName'>;
   readonly users: Pick<Users, 'find'>;
-  readonly identities: Pick<Identities, 'ownerIdOf'>;
 }
 
 const idOf = ({ kind, name }: Resource, grantee: string) => `${kind}/${name}/${grantee}`;
@@ -56,7 +54,7 @@ export class Grants {
   }
 
   isOwnedByGrantee({ grantee, granteeCreatedAt }: GrantRecord, resource: Owned): boolean {
-    return this.#deps.identities.ownerIdOf(resource) === principalId(grantee, granteeCreatedAt);
+    return resource.ownerId === principalId(grantee, granteeCreatedAt);
   }
 
   /** Whether the work's owner has accepted a grant. Work of an earlier holder of that name has none. */

@@ -15,7 +15,7 @@ import {
   type UserRecord,
   userOfActor,
 } from '../../domain/roles.ts';
-import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
+import { type Owned, principalId } from '../../lib/principals.ts';
 import type {
   Identity,
   IdentitySource,
@@ -134,13 +134,6 @@ export class Identities implements IdentitySource {
     return principalId(name, this.heldSince(name) ?? 0);
   }
 
-  /** Returns the id of the principal that owns a resource. */
-  ownerIdOf(resource: Owned): string {
-    const id = resource.ownerId ?? ownerIdAtCreation(resource, this.heldSince(resource.owner));
-    // In earlier releases, an admin's sign-in link owned its work separately from its creator.
-    return parseLinkActor(resource.owner)?.role === 'admin' ? id.replace(/^(session:)+/, '') : id;
-  }
-
   /**
    * Returns when the current holder of a principal's name got it, in wall-clock ms, or undefined if the
    * name has no holder. The result is 0 for `local`, `group` and host accounts.
@@ -163,7 +156,7 @@ export class Identities implements IdentitySource {
   hasSuccessor(resource: Owned): boolean {
     const owner = baseActorOf(resource.owner);
     const since = this.heldSince(owner);
-    const isHeldSince = (time?: number) => this.ownerIdOf(resource).endsWith(`/${time}`);
+    const isHeldSince = (time?: number) => resource.ownerId.endsWith(`/${time}`);
     const node = owner.startsWith('node:') && this.#nodeKnownAs(owner.slice('node:'.length));
     if (!node) return since !== undefined && !isHeldSince(since);
     if (isHeldSince(node.joinedAt) || isHeldSince(node.namedAt)) return false;
@@ -182,8 +175,7 @@ export class Identities implements IdentitySource {
   /** Returns the id of the user who has taken over a resource because its owner's node was mapped. */
   mappedUserIdOf(resource: Owned): string | undefined {
     const user = this.#mappedUserOf(resource.owner);
-    if (user === null || this.ownerIdOf(resource) !== this.principalIdOf(resource.owner))
-      return undefined;
+    if (user === null || resource.ownerId !== this.principalIdOf(resource.owner)) return undefined;
     return this.principalIdOf(`user:${user}`);
   }
 

@@ -29,8 +29,9 @@ export function keyOperations({
       if (user !== undefined && personal) throw twoPrincipalsError(user);
       if (user !== undefined) identities.requireUser(user);
       const { name } = request;
-      const legacy = keys.findByName(name) ? undefined : workLeftBy(work, `key:${name}`);
-      if (legacy) throw new MusterError('CONFLICT', `the name ${name} is still in use`, legacy);
+      const leftovers = keys.findByName(name) ? undefined : workLeftBy(work, `key:${name}`);
+      if (leftovers)
+        throw new MusterError('CONFLICT', `the name ${name} is still in use`, leftovers);
       const newKey = {
         ...request,
         expiresInMs,

@@ -21,7 +21,7 @@ export interface OwnedWork {
 export interface UserDeps {
   readonly work: OwnedWork;
   /** Returns what a new user of this name would inherit, or undefined if the name is free. */
-  readonly legacyOf: (name: string) => Legacy | undefined;
+  readonly leftoversOf: (name: string) => Leftovers | undefined;
   readonly users: Users;
   readonly sessions: Sessions;
   readonly identities: Identities;
@@ -30,7 +30,7 @@ export interface UserDeps {
 }
 
 /** Something that refers to a removed user, key or node by name. */
-export interface Legacy {
+export interface Leftovers {
   readonly details: string;
   readonly suggestion: string;
 }
@@ -44,7 +44,7 @@ export function abbreviatedList(items: readonly string[]): string {
 }
 
 /** Active work has the role and the caches of its owner's name, so it reserves that name. */
-export function workLeftBy(work: OwnedWork, owner: string): Legacy | undefined {
+export function workLeftBy(work: OwnedWork, owner: string): Leftovers | undefined {
   const active = work.activeOf(owner);
   if (active.length === 0) return undefined;
   return {
@@ -57,7 +57,7 @@ export function workLeftBy(work: OwnedWork, owner: string): Legacy | undefined {
 /** Returns the handlers of the user endpoints. */
 export function userOperations({
   work,
-  legacyOf,
+  leftoversOf,
   users,
   sessions,
   identities,
@@ -68,8 +68,9 @@ export function userOperations({
     list: () => users.list().map(viewOf),
     async create(fields, { commit }) {
       const { name } = fields;
-      const legacy = users.find(name) === undefined ? legacyOf(name) : undefined;
-      if (legacy) throw new MusterError('CONFLICT', `the name ${name} is still in use`, legacy);
+      const leftovers = users.find(name) === undefined ? leftoversOf(name) : undefined;
+      if (leftovers)
+        throw new MusterError('CONFLICT', `the name ${name} is still in use`, leftovers);
       return viewOf(await users.create(fields, commit));
     },
     /** The new role applies to the user's sessions and API keys from their next request. */

@@ -148,6 +148,7 @@ test('a controller maps only to an admin, and is never locked out', async () => 
   const volume = {
     name: 'nb',
     owner: 'node:gpu',
+    ownerId: cluster.modules.accounts.identities.principalIdOf('node:gpu'),
     nodeId: cluster.joined.nodeId,
     createdAt: Date.now(),
   };
@@ -200,7 +201,12 @@ test("a submitter's key reaches no node that is reserved for the role of its use
   const [low, full] = [await newKey('hana-low', 'hana'), await newKey('hana', 'hana', 'admin')];
   void new TestWorker(cluster, await cluster.join('vault'), {
     heartbeat_ms: 600_000,
-    policy: { min_role: 'admin', host_network: 'operators', network_features: [] },
+    policy: {
+      min_role: 'admin',
+      host_network: 'operators',
+      allow_unisolated: false,
+      network_features: [],
+    },
   });
   const isOnline = () => cluster.nodeDirectory.list().find(({ name }) => name === 'vault')?.state;
   await until('the node is online', () => isOnline() === 'online');
@@ -268,9 +274,6 @@ test("the cluster's creator is one principal locally, in the console and with a 
   };
   assert.equal(await identityOf(laptop), 'local submitter');
   assert.deepEqual([await ownsTask('admin'), await ownsTask('operator')], [true, false]);
-  const { identities } = cluster.modules.accounts;
-  const earlier = { owner: 'session:local', ownerId: 'session:local/0', createdAt: 1 };
-  assert.equal(identities.ownerIdOf(earlier), identities.principalIdOf('local'));
 });
 
 test('removing a user requires a decision about their work, which their successor does not get', async () => {

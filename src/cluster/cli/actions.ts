@@ -335,9 +335,9 @@ export async function showStatus(cli: Cli): Promise<void> {
     if (toMusterError(error).code === 'UNAVAILABLE') await warnOfLocalReplicas(cli);
     throw error;
   });
-  // An earlier controller lacks the endpoint, and a key's scopes may exclude it.
+  // A key's scopes may exclude this endpoint.
   const applications = await cli.request('GET /survival').catch((error: unknown) => {
-    if (!['NOT_FOUND', 'PERMISSION_DENIED'].includes(toMusterError(error).code)) throw error;
+    if (toMusterError(error).code !== 'PERMISSION_DENIED') throw error;
     return undefined;
   });
   const row = { ...status, applications };

@@ -105,6 +105,4 @@ export interface RunningNodeView {
   readonly offlineControllerIds: readonly string[];
   /** Null unless the node is a worker and belongs to the caller. */
   readonly selfTest?: SelfTest | null;
-  /** What recent upgrades have restricted. Only admins receive this list. */
-  readonly restrictions?: readonly { readonly summary: string; readonly suggestion: string }[];
 }

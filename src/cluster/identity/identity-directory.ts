@@ -15,6 +15,7 @@ import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
 import { nodeIdOfKey } from '../../domain/nodes/node-id.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
+import { assertDataFormat, formatFileName } from '../../lib/system/data-format.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 import { matches } from '../../lib/validate.ts';
 import { isSameMachine, type MachineIds } from './model/machine-ids.ts';
@@ -31,8 +32,6 @@ interface OpenedIdentity {
 
 const directoryName = 'identity';
 const identityKeyName = 'identity.key';
-/** Exists only on a node that an earlier version created. */
-const sharedKeyName = 'tls.key';
 
 /** The directory that holds this node's keys and membership file. */
 export function identityDirectory(home: string): string {
@@ -42,9 +41,10 @@ export function identityDirectory(home: string): string {
 /**
  * Opens the identity, and creates it if none exists. If it has moved, the caller chooses between
  * `replaceIdentity` and `keepMovedIdentity`.
- * @throws INVALID_CONFIG if a key is corrupt or missing.
+ * @throws INVALID_CONFIG if a key is corrupt or missing, or the data directory has another format.
  */
 export async function openIdentity(home: string, machineIds: MachineIds): Promise<OpenedIdentity> {
+  await assertDataFormat(home);
   const directory = identityDirectory(home);
   const created = !(await succeeds(access(directory))) && (await createIdentity(home, machineIds));
   const identity = await readIdentity(directory);
@@ -87,6 +87,7 @@ async function createIdentity(home: string, machineIds: MachineIds): Promise<boo
     const pem = { type: 'pkcs8', format: 'pem' } as const;
     const identityKey = generateKeyPairSync('ed25519').privateKey;
     await writePrivateFile(join(temporary, identityKeyName), String(identityKey.export(pem)));
+    await writePrivateFile(join(temporary, formatFileName), '');
     await writeMachineFile(temporary, machineIds);
     await rename(temporary, identityDirectory(home));
   } catch (error) {
@@ -101,8 +102,7 @@ async function createIdentity(home: string, machineIds: MachineIds): Promise<boo
 async function readIdentity(directory: string): Promise<NodeIdentity> {
   try {
     const identityKeyPem = await readPrivateFile(join(directory, identityKeyName));
-    const sharedKeyPem = await readPrivateFile(join(directory, sharedKeyName));
-    if (identityKeyPem) return loadIdentity(identityKeyPem, sharedKeyPem);
+    if (identityKeyPem) return loadIdentity(identityKeyPem);
   } catch (cause) {
     throw damaged(directory, 'a key cannot be read', cause);
   }
@@ -117,19 +117,11 @@ function damaged(directory: string, details: string, cause?: unknown): MusterErr
   });
 }
 
-/**
- * Loads an identity from PKCS#8 PEM keys. Throws unless they are an Ed25519 and a P-256 key.
- */
-export function loadIdentity(identityKeyPem: string, sharedKeyPem?: string): NodeIdentity {
+/** Loads an identity from a PKCS#8 PEM key. Throws unless it is an Ed25519 key. */
+export function loadIdentity(identityKeyPem: string): NodeIdentity {
   const key = createPrivateKey(identityKeyPem);
   const { crv, x } = createPublicKey(key).export({ format: 'jwk' });
   if (crv !== 'Ed25519' || x === undefined) throw new Error('the identity key is not Ed25519');
-  if (
-    sharedKeyPem !== undefined &&
-    createPrivateKey(sharedKeyPem).asymmetricKeyDetails?.namedCurve !== 'prime256v1'
-  ) {
-    throw new Error('the TLS key is not P-256');
-  }
   const publicKey = Buffer.from(x, 'base64url');
   const sha256 = (data: Uint8Array) => createHash('sha256').update(data).digest();
   return {
@@ -137,7 +129,6 @@ export function loadIdentity(identityKeyPem: string, sharedKeyPem?: string): Nod
     publicKey,
     sign: (message) => sign(null, message, key),
     tlsKeys: processKeysOf(identityKeyPem),
-    sharedKeyPem,
   };
 }
 

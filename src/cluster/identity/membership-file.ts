@@ -138,12 +138,8 @@ function validate(membership: JoinAnswer, identity: NodeIdentity): string | null
     if (!named.ok) return named.problem;
     if (named.value.nodeId !== identity.nodeId) return 'the certificate names another node';
     if (membership.node.id !== identity.nodeId) return 'the membership record is for another node';
-    const keyPem = named.value.isSharedKey ? identity.sharedKeyPem : identity.tlsKeys.daemon;
-    if (keyPem === undefined || !certificate.checkPrivateKey(createPrivateKey(keyPem))) {
-      return named.value.isSharedKey
-        ? 'the certificate is for another key, or the controller must be upgraded first'
-        : 'the certificate is for another key';
-    }
+    if (!certificate.checkPrivateKey(createPrivateKey(identity.tlsKeys.daemon)))
+      return 'the certificate is for another key';
     const isSigned = trustedCas(membership).some((pem) =>
       certificate.verify(new X509Certificate(pem).publicKey),
     );

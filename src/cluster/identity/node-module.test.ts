@@ -58,12 +58,3 @@ test('settings that arrive with the lists do not overwrite later settings', asyn
   assert.equal(membership().gossip_key, newer);
   assert.deepEqual(membership().removed_nodes, ['a']);
 });
-
-test('the servers of a node are updated whenever the list of shared keys changes', async () => {
-  const { linkHandlers, membership, calls } = setUp(async () => {});
-  for (const ids of [['a'], ['a'], []]) {
-    linkHandlers.cluster_info?.({ controllers: [], gossip_key: '', shared_key_nodes: ids });
-    await nextTick();
-  }
-  assert.deepEqual([membership().shared_key_nodes, calls.peersChanged], [[], 2]);
-});

@@ -17,7 +17,7 @@ interface IdentityDeps {
   readonly certificate: NodeCertificate;
   /** Null if the controller runs on another machine. */
   controller(): LocalControllerHandle | null;
-  /** Called when the list of removed nodes, untrusted nodes or nodes with a shared key has changed. */
+  /** Called when the list of removed or untrusted nodes has changed. */
   onPeersChanged(): void;
   /** Called when the controller set may have changed. */
   onControllersChanged(): void;
@@ -46,8 +46,6 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     controllers_version: version,
     removed_nodes: removed,
     untrusted_nodes: untrusted,
-    rekeyed_controllers: rekeyed,
-    shared_key_nodes: sharedKeyNodes,
     ...info
   }: DataOf<'cluster_info'>): Promise<void> {
     // Apply the lists before the first `await`, so that they cannot overwrite a later change. Do not
@@ -56,14 +54,8 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
       const lists = { removed_nodes: removed, untrusted_nodes: untrusted ?? [] };
       applyRestrictedNodes(() => lists).catch(logError);
     }
-    const areKeysChanged = sharedKeyNodes?.join() !== membership().shared_key_nodes?.join();
     const set = controllerSetOf({ controllers, ...(version && { controllers_version: version }) });
-    await changeMembership((current) => ({
-      ...withControllerSet(current, set),
-      ...(rekeyed && { rekeyed_controllers: rekeyed }),
-      ...(sharedKeyNodes && { shared_key_nodes: sharedKeyNodes }),
-    }));
-    if (areKeysChanged) deps.onPeersChanged();
+    await changeMembership((current) => withControllerSet(current, set));
     deps.onControllersChanged();
     if (name !== undefined) await applyName(name);
     if (controller()) return;

@@ -14,20 +14,14 @@ const raise = (problem: string): never => {
 };
 
 /** Returns the certificate of the node `nas`, which still has its former name. */
-async function setup(
-  role: 'leader' | 'follower',
-  domain: string | null = null,
-  isUpgraded = false,
-) {
+async function setup(role: 'leader' | 'follower', domain: string | null = null) {
   const { files, authority } = await testAuthority();
   const identity = testIdentity();
   const { nodeId } = identity;
-  const { pem: csr } = await createCertificateRequest(
-    isUpgraded ? (identity.sharedKeyPem ?? '') : identity.tlsKeys,
-  );
+  const { pem: csr } = await createCertificateRequest(identity.tlsKeys);
   const first = await authority.issue(csr, {
     nodeId,
-    name: isUpgraded ? 'nas' : 'old',
+    name: 'old',
     names: [],
     addresses: [],
   });
@@ -80,14 +74,6 @@ test('no second renewal is requested for names that a pending renewal covers', a
   const renewed = certificate.renamed();
   certificate.start();
   await renewed;
-  await certificate.renamed();
-  certificate.stop();
-  assert.equal(renewals(), 1);
-});
-
-test('an upgraded node replaces the certificate of its shared key once', async () => {
-  const { certificate, renewals } = await setup('follower', null, true);
-  await certificate.renamed();
   await certificate.renamed();
   certificate.stop();
   assert.equal(renewals(), 1);

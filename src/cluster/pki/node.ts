@@ -26,7 +26,6 @@ import {
   certificatesOf,
   httpsAddressesOf,
   isClientOnly,
-  isForSharedKey,
   isSignedBy,
   validityOf,
 } from '../identity/node/membership.ts';
@@ -227,11 +226,6 @@ export class NodeCertificate {
     const { pem, digest } = await this.#context.makeRequest(identity.tlsKeys);
     const signature = Buffer.from(identity.sign(renewalStatement(digest))).toString('base64');
     const certificatePem = await this.#certify({ csr_pem: pem, signature });
-    if (isForSharedKey(certificatePem)) {
-      throw new MusterError('CONFLICT', 'the leader cannot certify a key for each process', {
-        details: 'it runs an older version; upgrade it with: muster upgrade',
-      });
-    }
     await this.#adopt({ ...this.#clusterCas, certificate_pem: certificatePem });
     log.info('certificate renewed', {
       until: new X509Certificate(certificatePem).validTo,
@@ -245,15 +239,13 @@ export class NodeCertificate {
     const addresses = localAddresses.certifiable();
     if (controller)
       return await controller.certify(request, addresses, namesOf(this.#context, true));
-    // A control link requires a valid certificate, so renew over HTTPS if this one is not valid. The
-    // controller may also have stopped accepting a shared key, if this node was restored from a backup.
+    // A control link requires a valid certificate, so renew over HTTPS if this one is not valid.
     const { certificate_pem: pem } = membership();
     const link = this.#callbacks.link();
-    const mayBeRejected = isForSharedKey(pem) && link?.isConnected !== true;
     const isValid = isValidAt(validityOf(pem), clock.wallNow());
     const provisional = !isValid && (await this.#callbacks.certifyProvisionally(request.csr_pem));
     if (provisional) return provisional;
-    if (mayBeRejected || !isValid) return await this.#certifyAtServer(request);
+    if (!isValid) return await this.#certifyAtServer(request);
     if (!link)
       throw new MusterError('UNAVAILABLE', 'this node is not connected to a controller yet');
     return await link.renew({ ...request, addresses: [...addresses], https_port: ports.https });
@@ -288,10 +280,9 @@ export class NodeCertificate {
     return !isValid || (isDue && isController) || this.#isOutdated();
   }
 
-  /** Returns true if the certificate is for a shared key, or does not match the CA, name or trust. */
+  /** Returns true if the certificate does not match the CA, name or trust. */
   #isOutdated(): boolean {
     const { certificate_pem: pem } = this.#context.membership();
-    if (isForSharedKey(pem) && !this.#isHeld) return true;
     const certificate = new X509Certificate(pem);
     const needsClientOnly = this.#isUntrusted() || isEphemeral(this.#context.config);
     const hasOutdatedTrust = isClientOnly(certificate) !== needsClientOnly;

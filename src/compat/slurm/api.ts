@@ -92,7 +92,7 @@ export const slurm = defineEndpoints('tasks', {
     }),
     creates: true,
     audit: ({ spec, array }) => ({
-      action: array === undefined ? 'task.submit' : 'group.submit',
+      action: array === undefined ? 'task.submit' : 'array.submit',
       subject: spec.name ?? '',
     }),
   }),

@@ -29,6 +29,7 @@ import { membershipPath } from '../../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type Static, Type } from '../../lib/schema.ts';
+import { assertDataFormat } from '../../lib/system/data-format.ts';
 import { lockDataDirectory, lockFileName } from '../../lib/system/directory-lock.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 import { matches } from '../../lib/validate.ts';
@@ -193,6 +194,7 @@ export async function restoreBackup(
   { directory, home, machineIds, wallNow, isForced }: RestoreRequest,
   readStoreSetting: () => Promise<string>,
 ): Promise<RestoredBackup> {
+  await assertDataFormat(home);
   const manifest = await checkedManifest(directory);
   const setting = await readStoreSetting();
   const store = storePath(setting, home);
@@ -297,6 +299,7 @@ export async function restoreExtracted(
   extract: (directory: string) => Promise<void>,
   restore: (directory: string) => Promise<RestoredBackup>,
 ): Promise<RestoredBackup> {
+  await assertDataFormat(home);
   await mkdir(home, { recursive: true, mode: 0o700 });
   const names = await namesIn(home);
   if (!names.includes(partialName)) assertEmpty(home, names);

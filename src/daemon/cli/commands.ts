@@ -10,32 +10,25 @@ import { poolLimits } from '../../pools/limits.ts';
  * daemon validates them.
  */
 export function addDaemonOptions(command: MusterCommand): MusterCommand {
-  return (
-    command
-      .option('--bind <address>', 'address to listen on (default: all)')
-      .option(
-        '--advertise <hosts>',
-        'public names or forwarded ports of a controller: HOST[:PORT],…',
-      )
-      .option('--reach <mode>', 'outbound for a worker behind NAT, or direct (default: detected)')
-      .option('--name <name>', 'node name (default: the hostname)')
-      .option('--http-port <port>', 'HTTPS port for the console and API (default: 7443)')
-      .option('--link-port <port>', 'port for control links from workers (default: 7947)')
-      .option('--gateway-port <port>', 'HTTPS port of the service gateway (default: 443, or 8443)')
-      .option('--gossip-port <port>', 'port for gossip membership (default: 7946)')
-      .option('--no-gossip-encryption', 'disable gossip encryption; must match on all nodes')
-      .option(
-        '--gossip-key <base64>',
-        'encryption key of an existing Serf cluster; prefer MUSTER_GOSSIP_KEY, which ps does not show',
-      )
-      .option('--memory-port <port>', 'port for remote memory (default: 9999)')
-      .option('--beacon-port <port>', 'port for LAN discovery beacons (default: 47100)')
-      // Has no effect. A systemd unit of the previous release may still pass it.
-      .addOption(new Option('--agent-rpc <port>').hideHelp())
-      .option('--config <file>', 'configuration file (default: MUSTER_HOME/muster.toml)')
-      .option('--moved', 'keep the node’s identity after moving its data directory to this machine')
-      .option('-d, --detach', 'run in the background and return once the node is ready')
-  );
+  return command
+    .option('--bind <address>', 'address to listen on (default: all)')
+    .option('--advertise <hosts>', 'public names or forwarded ports of a controller: HOST[:PORT],…')
+    .option('--reach <mode>', 'outbound for a worker behind NAT, or direct (default: detected)')
+    .option('--name <name>', 'node name (default: the hostname)')
+    .option('--http-port <port>', 'HTTPS port for the console and API (default: 7443)')
+    .option('--link-port <port>', 'port for control links from workers (default: 7947)')
+    .option('--gateway-port <port>', 'HTTPS port of the service gateway (default: 443, or 8443)')
+    .option('--gossip-port <port>', 'port for gossip membership (default: 7946)')
+    .option('--no-gossip-encryption', 'disable gossip encryption; must match on all nodes')
+    .option(
+      '--gossip-key <base64>',
+      'encryption key of an existing Serf cluster; prefer MUSTER_GOSSIP_KEY, which ps does not show',
+    )
+    .option('--memory-port <port>', 'port for remote memory (default: 9999)')
+    .option('--beacon-port <port>', 'port for LAN discovery beacons (default: 47100)')
+    .option('--config <file>', 'configuration file (default: MUSTER_HOME/muster.toml)')
+    .option('--moved', 'keep the node’s identity after moving its data directory to this machine')
+    .option('-d, --detach', 'run in the background and return once the node is ready');
 }
 
 const unisolatedHelp =

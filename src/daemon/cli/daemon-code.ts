@@ -96,6 +96,8 @@ interface CommandsModule {
 interface ConfigModule {
   /** @param given `configPath` overrides the configuration file in the data directory. */
   readConfig(home: string, given: { readonly configPath: string | null }): Promise<Config>;
+  /** Rejects with INVALID_CONFIG if the data directory is from an incompatible version. */
+  assertDataFormat(home: string): Promise<void>;
 }
 
 /**

@@ -36,6 +36,7 @@ const lockName = 'muster.pid';
 
 export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise<number> {
   rejectSecondNode(cli);
+  await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   if (options['allowUnisolated'] === true) await allowUnisolated(cli, options['config']);
   const plan = { args: daemonArguments(options), timeoutMs: upTimeoutMs };
   const started = startNode(cli, options, plan);
@@ -206,6 +207,8 @@ export async function restart(
   _: Arguments,
   options: { timeout?: number; allowUnisolated?: boolean },
 ): Promise<void> {
+  // A node that could not start again must keep running.
+  await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   const client = await cli.localClient();
   if (options.allowUnisolated) await allowUnisolated(cli);
   const lockPath = joinPath(cli.home, lockName);

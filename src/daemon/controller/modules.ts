@@ -1,7 +1,6 @@
 /** The ordered list of controller modules, and the dependencies between them. See ../README.md. */
 
 import { Authoriser } from '../../access/controller.ts';
-import { migrateOwnerIds } from '../../accounts/controller/migrate-owner-ids.ts';
 import type { OwnedWork } from '../../accounts/controller/user-operations.ts';
 import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
 import {
@@ -289,7 +288,6 @@ export function createControllerModules(
     accountOf,
     tasks: tasks.operations.tasks,
     links,
-    nodeDirectory,
     fileSize: (sha256) => tasks.uploads.stat(sha256),
     receivedSha256: (spec) => tasks.pipelines.digest(spec),
     onLookup: (taskId, earlier) => queue.finishLookup(taskId, earlier),
@@ -439,8 +437,6 @@ export function createControllerModules(
       caState: () => ca.state,
     }),
     accounts,
-    // `ownerIds` comes before the modules that load the records that it migrates.
-    ownerIds: { start: () => migrateOwnerIds(context, identities) },
     // `watchers` comes before `nodes`, which closes the link of a removed node.
     watchers: watchersModule(context, { links, trustedWorkers, alerts: alerts.alerts }),
     // The order of the next modules matters: a node that registers receives its initial messages
@@ -449,7 +445,6 @@ export function createControllerModules(
     gateway,
     volumes,
     services,
-    gatewayRestrictions: { start: gateway.recordRestrictions },
     arrays,
     schedules,
     secrets,
@@ -499,7 +494,7 @@ export function createControllerModules(
       services: services.services,
       controllerStates,
     }),
-    grants: grantsModule(context, {
+    grants: grantsModule({
       ...{ ...taskCreators, ...scheduling(), nodeDirectory, identities },
       grants: accounts.grants,
     }),

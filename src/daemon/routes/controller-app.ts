@@ -35,7 +35,7 @@ import type { ApiServerOptions, ServedApp } from '../../platform/http/server.ts'
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import { addVolumeRoutes } from '../../services/volumes/routes.ts';
-import { addArrayRoutes, resolveArraysAlias } from '../../tasks/arrays/routes.ts';
+import { addArrayRoutes } from '../../tasks/arrays/routes.ts';
 import { addTaskRoutes } from '../../tasks/routes/add-routes.ts';
 import { addTerminalRoutes } from '../../tasks/terminals/routes.ts';
 import { addWebRoutes } from '../../web/routes/add-routes.ts';
@@ -57,8 +57,7 @@ export interface ControllerAppDeps extends AppDeps {
 export function createControllerApp(deps: ControllerAppDeps): App {
   const { controller, stopping } = deps;
   const { modules, endpoints } = controller;
-  // Forwarding nodes leave aliases unchanged, because their controller may run an earlier release.
-  const app = createApp({ ...deps, resolveAlias: resolveArraysAlias });
+  const app = createApp(deps);
   // `RequestMetrics` and `describeApi` come first, because their hooks apply only to routes that
   // are added afterwards.
   const requests = new RequestMetrics(app);

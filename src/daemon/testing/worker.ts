@@ -38,6 +38,7 @@ export const registration: DataOf<'register'> = {
   policy: {
     min_role: 'submitter',
     host_network: 'operators',
+    allow_unisolated: false,
     network_features: ['outbound', 'ports'],
   },
   attempts: [],
@@ -52,6 +53,7 @@ export const forServices: Partial<DataOf<'register'>> = {
   policy: {
     min_role: 'submitter',
     host_network: 'operators',
+    allow_unisolated: false,
     network_features: ['outbound', 'ports', 'projects'],
   },
 };
@@ -88,6 +90,7 @@ export class TestWorker {
   connect(attempts: DataOf<'register'>['attempts'] = []): void {
     this.#session = ++sessions;
     const send = (outgoing: OutgoingMessage) => {
+      queueMicrotask(() => this.#respondToProbe(outgoing));
       this.#sent.push(outgoing);
       if (outgoing.message_type.startsWith('image_tag_')) {
         const data = {
@@ -192,6 +195,19 @@ export class TestWorker {
     const { message_id: id = '' } = await this.next(kind);
     const data = { original_message_id: id, code, message: 'rejected' };
     this.#send({ message_type: 'error', data });
+  }
+
+  /** Responds to the requests that the controller sends to every node. This worker cannot sign its state. */
+  #respondToProbe({ message_type: kind, message_id: id = '' }: OutgoingMessage): void {
+    const data = { original_message_id: id };
+    if (kind === 'ping_request') this.#send({ message_type: 'ack', data: { ...data, result: {} } });
+    if (kind === 'software_request')
+      this.#send({ message_type: 'ack', data: { ...data, result: { changed_at_ms: 0 } } });
+    if (kind === 'state_request')
+      this.#send({
+        message_type: 'error',
+        data: { ...data, code: 'UNAVAILABLE', message: 'no key' },
+      });
   }
 
   #send(outgoing: OutgoingMessage): void {

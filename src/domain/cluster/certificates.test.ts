@@ -12,7 +12,7 @@ import {
 const id = 'ab'.repeat(16);
 const other = 'cd'.repeat(16);
 const good = {
-  subject: { CN: id },
+  subject: { CN: id, OU: 'daemon' },
   subjectaltname: `URI:muster:node:${id}, DNS:nas.muster.internal, DNS:localhost, IP Address:127.0.0.1`,
   serialNumber: '00AB12',
 };
@@ -20,8 +20,13 @@ const good = {
 test('extracts the node id and serial number from a node certificate', () => {
   assert.deepEqual(readPeerCertificate(good), {
     ok: true,
-    value: { nodeId: id, serial: 'ab12', isSharedKey: true },
+    value: { nodeId: id, serial: 'ab12' },
   });
+});
+
+test('a certificate is accepted only for the purpose that it names', () => {
+  for (const subject of [{ CN: id }, { CN: id, OU: 'gateway' }])
+    assert.equal(readPeerCertificate({ ...good, subject }, ['daemon', 'memory']).ok, false);
 });
 
 test('a certificate must identify exactly one node', () => {
@@ -30,7 +35,7 @@ test('a certificate must identify exactly one node', () => {
     undefined,
     {},
     { ...good, subject: {} },
-    { ...good, subject: { CN: other } },
+    { ...good, subject: { CN: other, OU: 'daemon' } },
     { ...good, subject: { CN: [id, id] } },
     { ...good, subjectaltname: undefined },
     { ...good, subjectaltname: `DNS:muster:node:${id}` },

@@ -22,16 +22,6 @@ export interface PeerIdentity {
   readonly nodeId: string;
   /** Serial number of the certificate, normalised by `normalSerial`. */
   readonly serial: string;
-  /** True if the certificate has no purpose, because it is for a key that all processes shared. */
-  readonly isSharedKey?: true;
-}
-
-/** Whether the peer used a shared key that its node has replaced with one key for each process. */
-export function isReplacedKey(
-  { nodeId, isSharedKey }: PeerIdentity,
-  sharedKeyNodes: readonly string[] | undefined,
-): boolean {
-  return isSharedKey === true && sharedKeyNodes?.includes(nodeId) === false;
 }
 
 /** Normalises a serial number to lower-case hex without leading zeros, for comparison. */
@@ -42,8 +32,7 @@ export function normalSerial(serial: string): string {
 /**
  * Extracts the node identity from a certificate. Never throws. It does not check the signature: the
  * caller must verify the chain (`TLSSocket.authorized`) and consult the revocation list.
- * @param purposes The processes that the caller accepts. A certificate without a purpose also passes,
- *   because nodes of the previous release have no other.
+ * @param purposes The processes that the caller accepts.
  */
 export function readPeerCertificate(
   certificate: PeerCertificate | null | undefined,
@@ -65,7 +54,6 @@ export function readPeerCertificate(
     return parseFailure('the certificate has no serial number');
   const peer = { nodeId, serial: normalSerial(serialNumber) };
   const { OU: purpose } = certificate.subject;
-  if (purpose === undefined) return { ok: true, value: { ...peer, isSharedKey: true } };
   if (purposes.some((accepted) => accepted === purpose)) return { ok: true, value: peer };
   return parseFailure(`the certificate is not for the ${purposes.join(' or ')} of a node`);
 }

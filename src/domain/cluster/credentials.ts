@@ -15,11 +15,6 @@ export interface NodeIdentity {
   /** Ed25519 signature (64 bytes) by the identity key. */
   sign(message: Uint8Array): Uint8Array;
   readonly tlsKeys: ProcessKeys;
-  /**
-   * The TLS key that all processes shared in earlier versions. An upgraded node uses it until the
-   * controller has certified `tlsKeys`. Secret.
-   */
-  readonly sharedKeyPem?: string | undefined;
 }
 
 export interface CertificateRequest {
@@ -51,8 +46,4 @@ export interface TlsCredentials {
   readonly removedNodes?: readonly string[];
   /** Ids of untrusted nodes. A node that has lost trust may still have a certificate for servers. */
   readonly untrustedNodes?: readonly string[];
-  /** Ids of the controllers whose shared key must no longer be accepted. */
-  readonly rekeyedControllers?: readonly string[];
-  /** Ids of the only nodes whose shared key is still accepted. Absent if the controller has sent no list. */
-  readonly sharedKeyNodes?: readonly string[] | undefined;
 }

@@ -192,10 +192,6 @@ export const ClusterFacts = Type.Object({
   ),
   /** Ids of untrusted nodes, which get no tunnels to replicas and no copies of memory regions. */
   untrusted_nodes: Type.Optional(Type.Array(text(64), { maxItems: clusterLimits.nodesMax })),
-  /** Ids of the controllers that have a key for each process. The others then reject their shared key. */
-  rekeyed_controllers: Type.Optional(Type.Array(text(64), { maxItems: 64 })),
-  /** Ids of the nodes that have not yet replaced the key that all their processes share. */
-  shared_key_nodes: Type.Optional(Type.Array(text(64), { maxItems: clusterLimits.nodesMax })),
 });
 export type ClusterFacts = Static<typeof ClusterFacts>;
 

@@ -38,8 +38,6 @@ export interface NodeRecord {
   readonly certificateCa?: string;
   /** Whether the node has presented that certificate since it was issued. Absent means false. */
   readonly isCertificateUsed?: boolean;
-  /** True once the daemon has connected with its own key. Its shared key is rejected from then on. */
-  readonly hasProcessKeys?: boolean;
   /** The IP addresses requested for the certificate, without ports. */
   readonly addresses: readonly string[];
   readonly joinedAt: number;

@@ -13,8 +13,8 @@ export const NodePolicy = Type.Object({
   /** The lowest role whose tasks the node runs. */
   min_role: Type.Enum([...apiRoles]),
   host_network: Type.Enum([...hostNetworkRules]),
-  /** The setting `worker.allow_unisolated`. Nodes of the previous release omit it. */
-  allow_unisolated: Type.Optional(Type.Boolean()),
+  /** The setting `worker.allow_unisolated`. */
+  allow_unisolated: Type.Boolean(),
   /** Set if `worker.private_images` is `everyone`. */
   shares_private_images: Type.Optional(Type.Boolean()),
   /** Set if attempts run as the user who started the node. */

@@ -29,7 +29,7 @@ export interface ProjectPaths {
   readonly digest: string;
   /** Maps the real path of a file or directory to the access that the project has. */
   readonly paths: Readonly<Record<string, 'read' | 'write'>>;
-  /** The writable paths that needed bindfs at their confirmation. Earlier versions did not record this. */
+  /** The writable paths that needed bindfs at their confirmation. */
   readonly bindfs_paths?: readonly string[];
   /** The paths to which several containers may write, although locks are unreliable there. */
   readonly no_locks_paths?: readonly string[];
@@ -81,7 +81,7 @@ export function writableShareOf(shares: Shares, path: string): string | undefine
 /** How many workloads at a time may write to a path on which file locks are unreliable. */
 export type Writers = 'single' | 'concurrent';
 
-/** Undefined if the owner has made no choice: the share is older, or its file system has changed. */
+/** Undefined if the owner has made no choice, because the share's file system has changed since. */
 export function writersOf(shares: Shares, path: string): Writers | undefined {
   if (shares.single_writer_directories?.some((it) => overlaps(path, it))) return 'single';
   const served = Object.entries(shares.served_directories ?? {});
@@ -93,9 +93,7 @@ export function writersOf(shares: Shares, path: string): Writers | undefined {
 }
 
 /** Like `writersOf`, for a confirmed path. The owner's choice applies to every project that uses it. */
-export function projectWritersOf(shares: Shares, project: string, path: string): Writers {
-  // No deployment has checked an earlier confirmation, and an upgrade must not stop its services.
-  if (projectPathsOf(shares, project)?.bindfs_paths === undefined) return 'concurrent';
+export function projectWritersOf(shares: Shares, path: string): Writers {
   return unlockedProjectPaths(shares).some((it) => isInside(path, it)) ? 'concurrent' : 'single';
 }
 

@@ -1,8 +1,8 @@
 /**
  * The parts of a tree of task files other than their content: times, directories and symbolic links.
  *
- * Results and checkpoints store these next to their list of regular files. Receipts, storage and older
- * releases therefore see only files, and no hash depends on a time.
+ * Results and checkpoints store these next to their list of regular files. Receipts and storage
+ * therefore see only files, and no hash depends on a time.
  */
 import { optional, type Static, Type, type Wire } from '../../lib/schema.ts';
 import { taskLimits } from './limits.ts';

@@ -185,7 +185,7 @@ export const Readiness = Type.Object({
   is_unhealthy: Type.Optional(Type.Boolean()),
   /** The spec selects the health check of the image, but the image has none. */
   lacks_check: Type.Optional(Type.Boolean()),
-  /** Whether the attempt was started in its own network namespace. Older nodes omit this field. */
+  /** Whether the attempt was started in its own network namespace. Absent means false. */
   has_own_network: Type.Optional(Type.Boolean()),
   /** The attempt's ports on the node's loopback addresses, by their names in the spec. */
   ports: Type.Record(Type.String(), Type.Integer({ minimum: 1, maximum: 65_535 })),

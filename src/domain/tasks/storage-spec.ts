@@ -97,11 +97,6 @@ export function accessConflicts(a: VolumeAccess, b: VolumeAccess): boolean {
   return a === b || a === 'exclusive' || b === 'exclusive';
 }
 
-/** Whether the spec uses storage fields in a form that earlier versions reject. */
-export function usesMountLists({ volumes, mounts, files }: TaskSpec): boolean {
-  return Array.isArray(volumes) || Array.isArray(mounts) || files !== undefined;
-}
-
 /**
  * Whether the task can keep build results between attempts. Its inputs and synced files then get a new
  * modification time. With their own, make could take the results of another version as up to date.

@@ -5,7 +5,6 @@ import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverEvents, Launch } from '../ports.ts';
-import { earlierRunnerDirectory } from '../process/earlier-attempts.ts';
 import { launchRecordFile } from '../process/launch-record.ts';
 import type { ContainerDriver } from './container-driver.ts';
 
@@ -28,10 +27,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
       const driver = driverForLevel(isolationLevel);
       // Look only for the files of the other driver if this is the exec driver, which detects its own
       // earlier launches.
-      const marks =
-        driver === exec
-          ? ['environment']
-          : ['container.json', launchRecordFile, earlierRunnerDirectory];
+      const marks = driver === exec ? ['environment'] : ['container.json', launchRecordFile];
       if (marks.some((name) => hasFile(directory, name))) throw alreadyStarted(directory);
       await driver.launch(launch);
     } finally {

@@ -8,12 +8,7 @@ import { type AttemptImage, type AttemptRequest, prepareAttemptImage } from './a
 import { type Download, type DownloadContext, downloadOf } from './download.ts';
 import { isNearlyFull, unusedRetentionMs } from './image-bounds.ts';
 import { throwImageNotFound, unusableImageError } from './model/image-errors.ts';
-import {
-  type ContainerDocuments,
-  type ImageFormat,
-  packedFile,
-  rootDirectory,
-} from './protocol.ts';
+import { type ContainerDocuments, type ImageFormat, rootDirectory } from './protocol.ts';
 import { unpackImage } from './unpack-image.ts';
 
 const configFile = 'config.json';
@@ -167,7 +162,6 @@ export class ImageStore {
       const { mtimeMs = 0 } =
         (id.endsWith('.new') ? undefined : store.stat(join(id, configFile))) ?? {};
       if (mtimeMs < before && !(await isUsed(store, id))) await removeImage(store, id);
-      else await removePacked(store, id);
     }
   }
 }
@@ -185,12 +179,6 @@ async function removeImage(store: Directory, id: string): Promise<void> {
   // Delete the config first, so that a partly deleted image does not count as present.
   await store.remove(join(id, configFile)).catch(() => undefined);
   await store.removeTreeSafely(id).catch(() => undefined);
-}
-
-/** Deletes the downloads that earlier releases kept beside an image. */
-async function removePacked(store: Directory, id: string): Promise<void> {
-  for (const name of await store.list(id).catch(() => []))
-    if (name.startsWith(packedFile)) await store.remove(join(id, name));
 }
 
 async function isUsed(store: Directory, id: string): Promise<boolean> {

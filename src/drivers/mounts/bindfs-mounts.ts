@@ -70,7 +70,7 @@ export class BindfsMounts {
     );
   }
 
-  /** Without the owner's choice, a service may still write alone, so that an upgrade does not stop it. */
+  /** Without the owner's choice, a service may still write alone, so that a new mount does not stop it. */
   #assertMayWrite(source: HostSource): void {
     const { writers, share } = source.options;
     if (writers === 'concurrent') return;

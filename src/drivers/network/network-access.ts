@@ -63,8 +63,7 @@ class RootlessNetworks implements NetworkAccess {
       .find(({ holder }) => namespaceOf(holder.pid) === namespace);
     const client = member && this.#clientOf(member.project);
     if (client === undefined) throw notListeningError(target.port);
-    const router = member && this.projects.router(routerId(member.project));
-    return await client.connect(number, protocol, router?.acceptsClients ? from : undefined);
+    return await client.connect(number, protocol, from);
   }
 
   async openProjectSocket(kind: string, id: string): Promise<number> {

@@ -34,8 +34,6 @@ const linksFilePattern = /^links-(\d+)$/;
 
 /** The `address` of a mapped port in a namespace that belongs to no project. It includes ::1. */
 export const loopbackTarget = '127.0.0.1';
-/** Stands for `loopbackTarget` in the mappings of attempts that an earlier version started. */
-const formerLoopbackTarget = '169.254.77.1';
 
 /** The target of a node port: a port in the network namespace of a process. */
 interface PortTarget {
@@ -230,7 +228,7 @@ function connectTo(
 ): number | undefined {
   if (address === undefined)
     return socketTo(ipv4(port, loopbackTarget), protocol) ?? socketTo(ipv6(port), protocol);
-  if (address !== loopbackTarget && address !== formerLoopbackTarget) {
+  if (address !== loopbackTarget) {
     const own =
       client === undefined ? undefined : transparentSocket(client, address, port, protocol);
     return own ?? socketFrom(clientAddress.ipv4, address, port, protocol);

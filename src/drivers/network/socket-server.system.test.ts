@@ -74,7 +74,6 @@ while (($s) = $all->can_read) {
 
 for (const [kind, address, setUp] of [
   ['a container', loopbackTarget, 'true'],
-  ['a container of an earlier version', '169.254.77.1', 'ip address add 169.254.77.1/32 dev lo'],
   [
     'a container with ip_nonlocal_bind',
     loopbackTarget,

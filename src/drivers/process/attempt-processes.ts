@@ -11,7 +11,7 @@ import {
   processUid,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
-import { idsPerContainer, rootIdOfRange } from '../oci/model/id-ranges.ts';
+import { idsPerContainer } from '../oci/model/id-ranges.ts';
 import type { AttemptKey } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
@@ -122,8 +122,8 @@ export async function ownerOf(
 
 /** Whether a host id is in the range of the attempt's container. */
 function isContainerUser({ facts: { record, uid } }: Attempt, hostId: number): boolean {
-  if (!record.container || uid === undefined) return false;
-  const { rootId = rootIdOfRange(uid) } = record.container;
+  const rootId = record.container?.rootId;
+  if (rootId === undefined || uid === undefined) return false;
   return hostId >= rootId && hostId < rootId + idsPerContainer;
 }
 

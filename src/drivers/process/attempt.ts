@@ -15,7 +15,6 @@ import {
   sendSignal,
 } from '../../lib/system/process-table.ts';
 import type { AttemptKey, DriverEvents } from '../ports.ts';
-import { readEarlierJournal, readEarlierRecord } from './earlier-attempts.ts';
 import type { ExecHost } from './host-types.ts';
 import { entryBytesMax, type JournalEntry, parseEntry, type RunnerReport } from './journal.ts';
 import { type LaunchRecord, readLaunchRecord } from './launch-record.ts';
@@ -108,8 +107,7 @@ export function supervisorPid(attempt: Attempt, bootId: string): number | undefi
   // If the driver runs as root, an attempt has no uid only after it has been finalised. The pid in
   // its record can then no longer be verified, so it is not used.
   if (uid === undefined && process.getuid?.() === 0) return undefined;
-  // Verify the process's uid, because under earlier releases an unsandboxed command could write any
-  // pid to its claim.
+  // Verify the process's uid, so that root never enters or signals a process of another user.
   if (uid !== undefined && processUid(adoptedFrom.pid) !== uid) return undefined;
   return adoptedFrom.pid;
 }
@@ -143,8 +141,7 @@ export async function findAttempt(
   clock: Clock,
 ): Promise<FoundAttempt | undefined> {
   using attempt = Directory.find(directory);
-  const record =
-    attempt && ((await readLaunchRecord(attempt)) ?? (await readEarlierRecord(attempt)));
+  const record = attempt && (await readLaunchRecord(attempt));
   if (!record) return undefined;
   const hasAllStdin = !record.stdin || attempt.stat(stdinCompleteFile) !== undefined;
   for (let polls = 0; ; polls++) {
@@ -163,16 +160,14 @@ async function readEntry(
   { directory, record }: Pick<AttemptFacts, 'directory' | 'record'>,
 ): Promise<(JournalEntry & { readonly changedAt: number }) | undefined> {
   const name = directoryName(host, directory);
-  const { runner, journalOffsetBytes: offsetBytes } = record;
-  using parent = Directory.open(offsetBytes === undefined ? directory : host.attemptsDirectory);
-  const read = async (offset: number) => {
-    const part = await parent.read(journalOf(runner), entryBytesMax, offset);
-    return { text: String(part?.bytes), changedAt: part?.stats.mtimeMs ?? 0 };
-  };
-  const { text, changedAt } =
-    offsetBytes === undefined ? await readEarlierJournal(parent, name) : await read(offsetBytes);
-  const entry = parseEntry(text, name);
-  return entry && { ...entry, changedAt: Math.floor(changedAt) };
+  using parent = Directory.open(host.attemptsDirectory);
+  const part = await parent.read(
+    journalOf(record.runner),
+    entryBytesMax,
+    record.journalOffsetBytes,
+  );
+  const entry = parseEntry(String(part?.bytes), name);
+  return entry && { ...entry, changedAt: Math.floor(part?.stats.mtimeMs ?? 0) };
 }
 
 /** How an attempt ended, according to the journal. */

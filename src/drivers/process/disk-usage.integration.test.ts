@@ -22,7 +22,12 @@ function attemptIn(directory: string): Attempt {
     key: { taskId: 'a', attempt: 1 },
     directory,
     events: { started() {}, exited() {} },
-    record: { ...record, runner: { pid: 1, startTicks: 0, bootId: '-' }, launchedAt: 0 },
+    record: {
+      ...record,
+      runner: { pid: 1, startTicks: 0, bootId: '-' },
+      launchedAt: 0,
+      journalOffsetBytes: 0,
+    },
     slot: undefined,
     uid: undefined,
     runner: undefined,

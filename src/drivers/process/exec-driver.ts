@@ -41,7 +41,6 @@ import { ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
-import { earlierRunnerDirectory } from './earlier-attempts.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
 import { addNewPrograms, type HostSettings, prepareHost } from './host.ts';
 import type { ExecHost } from './host-types.ts';
@@ -728,8 +727,7 @@ export class ExecDriver implements Driver {
       await closeDirectory(directory);
     }
     using attempt = Directory.find(directory);
-    for (const name of [launchRecordFile, earlierRunnerDirectory])
-      await attempt?.removeTreeSafely(name);
+    await attempt?.removeTreeSafely(launchRecordFile);
   }
 
   #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Attempt {

@@ -1,12 +1,7 @@
-/** Tests for reading the journal of a runner, and the files of earlier releases. */
+/** Tests for reading the journal of a runner. */
 import assert from 'node:assert/strict';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import test from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { Directory } from '../../lib/linux/directory.ts';
-import { readEarlierJournal, readEarlierRecord } from './earlier-attempts.ts';
 import { parseEntry } from './journal.ts';
 
 const before = '0m0.010000s 0m0.020000s\n0m1.000000s 0m0.00s\n';
@@ -60,30 +55,4 @@ test('arbitrary text is rejected without throwing', () => {
       assert.equal(parseEntry(claim + text, 'a')?.report, undefined);
     }),
   );
-});
-
-test('an attempt of a release without journals keeps its runner and its result', async (t) => {
-  const path = await mkdtemp(join(tmpdir(), 'muster-earlier-'));
-  t.after(() => rm(path, { recursive: true }));
-  using attempt = Directory.open(path);
-  const write = (name: string, text: string) => writeFile(join(path, name), text);
-  const entry = async () => parseEntry((await readEarlierJournal(attempt, 'a')).text, 'a');
-  await mkdir(join(path, 'runner'));
-  await write('start', '# muster {"isolationLevel":2,"leased":true}\nexec true\n');
-  assert.equal(await readEarlierRecord(attempt), undefined);
-  await write('runner/claim', `12 34567 abc-def\n${before}`);
-  await write('runner/status', `${' '.repeat(160)}\n`);
-  const { runner, isolationLevel, leased } = (await readEarlierRecord(attempt)) ?? {};
-  assert.deepEqual(runner, { pid: 12, startTicks: 34_567, bootId: 'abc-def' });
-  assert.deepEqual([isolationLevel, leased], ['sandbox', true]);
-  assert.deepEqual(await entry(), {
-    report: undefined,
-    hasLeaseEnded: false,
-    notes: '',
-    hasSuccessor: false,
-  });
-  await write('runner/expired', 'lease\n');
-  await write('runner/status', `${after}exit 137 lease terminated\n    \n`);
-  const report = { status: 137, failed: false, leaseEnded: true, terminated: true };
-  assert.deepEqual((await entry())?.report, { ...report, childrenCpuMs: 60_750 });
 });

@@ -21,7 +21,6 @@ import { missingFeature } from '../oci/prepare-container.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, directoryName } from './attempt.ts';
 import { diskBytesDefault } from './disk-usage.ts';
-import { earlierRunnerDirectory } from './earlier-attempts.ts';
 import type { ExecHost } from './host-types.ts';
 import { type LaunchRecord, launchRecordFile, writeLaunchRecord } from './launch-record.ts';
 import type { Rlimits } from './launch-script.ts';
@@ -229,7 +228,7 @@ export async function prepareItem(
 
 function assertNotLaunched(directory: string): void {
   using attempt = Directory.find(directory);
-  if (![launchRecordFile, earlierRunnerDirectory].some((name) => attempt?.stat(name))) return;
+  if (!attempt?.stat(launchRecordFile)) return;
   throw new MusterError('CONFLICT', 'this attempt has already been started', {
     details: directory,
     suggestion: 'adopt the existing attempt, or use a new directory',

@@ -9,8 +9,8 @@ import type { StopSignal } from '../images/model/documents.ts';
 
 export interface LaunchRecord {
   readonly runner: ProcessIdentity;
-  /** Where the attempt's lines begin in the runner's journal. Absent: see `earlier-attempts.ts`. */
-  readonly journalOffsetBytes?: number;
+  /** Where the attempt's lines begin in the runner's journal. */
+  readonly journalOffsetBytes: number;
   /** Unix time in ms. */
   readonly launchedAt: number;
   readonly isolationLevel: IsolationLevel;
@@ -31,7 +31,7 @@ export interface LaunchRecord {
   readonly terminal?: boolean;
   /**
    * Set if the attempt is an OCI container. `launcher` runs it if it is privileged. Otherwise `rootId` is
-   * the host id of its root, which earlier releases derived from the attempt's uid.
+   * the host id of its root.
    */
   readonly container?: {
     readonly launcher?: ProcessIdentity;

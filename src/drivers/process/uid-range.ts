@@ -61,7 +61,7 @@ export interface UidRangeSettings {
 }
 
 export class UidRanges {
-  /** The range of attempts without an account: the self-test, and all attempts of earlier releases. */
+  /** The range of attempts without an account, such as the self-test. */
   readonly #ownBase: number;
   readonly #generationOffset: number;
   readonly #settings: UidRangeSettings;
@@ -144,8 +144,7 @@ export class UidRanges {
           containers.length < containerRangeCount ? containers.length : await idle(containers);
         await this.#save({ containers: containers.toSpliced(index, 1, uid) });
       }
-      // Earlier releases took the range from the attempt's uid. Start between those of its generations.
-      return rootIdOfRange(this.#ownBase + taskLimits.attemptsPerNodeMax / 2 + index);
+      return rootIdOfRange(this.#ownBase + index);
     });
   }
 

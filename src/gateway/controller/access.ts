@@ -128,10 +128,8 @@ export class ServiceAccess {
     const admitted = (all: readonly Credential[]) =>
       fairShare(all.filter((one) => rules.some((rule) => admits(rule, one))));
     const ofSessions = sessions.list().flatMap((session) => this.#sessionCredential(session));
-    const all = [...admitted(this.#keyCredentials()), ...admitted(ofSessions)];
-    const credentials = all.filter(({ role }) => role !== 'guest');
-    const guests = all.filter(({ role }) => role === 'guest');
-    return { signin_origin: consoleOrigin(), credentials, ...(guests.length > 0 && { guests }) };
+    const credentials = [...admitted(this.#keyCredentials()), ...admitted(ofSessions)];
+    return { signin_origin: consoleOrigin(), credentials };
   }
 
   #keyCredentials(): readonly Credential[] {

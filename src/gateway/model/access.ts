@@ -85,8 +85,6 @@ export const AccessTable = Type.Object({
   /** The origin of the console, where browsers sign in. */
   signin_origin: Type.String({ maxLength: 300 }),
   credentials: Type.Array(Credential, { maxItems: gatewayLimits.gatewayCredentialsMax }),
-  /** Guests have their own list, because nodes of the previous release reject their role. */
-  guests: Type.Optional(Type.Array(Credential, { maxItems: gatewayLimits.gatewayCredentialsMax })),
 });
 export type AccessTable = Static<typeof AccessTable>;
 

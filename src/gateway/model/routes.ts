@@ -54,7 +54,6 @@ export const ServiceRoute = Type.Object({
     Type.Object({
       service_id: Type.String({ maxLength: 64 }),
       rule: AccessRule,
-      // Not a part of the rule, in which nodes of the previous release reject unknown fields.
       exempt_paths: Type.Optional(ExemptPaths),
     }),
   ),
@@ -107,8 +106,7 @@ export const ServiceRoutes = Type.Object({
   }),
   /**
    * The routes for `--link` connections. A connection that matches none of them uses the service's
-   * public route. They are a separate list so that an older gateway ignores private ports instead
-   * of serving them.
+   * public route.
    */
   links: Type.Optional(
     Type.Array(LinkRoute, { maxItems: gatewayLimits.servicesMax * taskLimits.portsPerTaskMax }),
@@ -134,7 +132,7 @@ export const ServiceRoutes = Type.Object({
   ),
   /** If a service publishes a web port: the public names that gateways keep. See `isGatewayHost`. */
   reserved_hosts: Type.Optional(Type.Array(Type.String())),
-  /** Absent in the table of an older controller, which has no gateway role. */
+  /** Added for each node that receives the table. Without it, the gateway accepts no tunnel. */
   tunnel_access: Type.Optional(TunnelAccess),
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;
@@ -169,8 +167,8 @@ export function workerRoutes(routes: ServiceRoutes): ServiceRoutes {
   };
 }
 
-/** Omits the routes that have `auth`, which an older gateway would ignore. Links still reach them. */
-export function withoutProtectedRoutes(routes: ServiceRoutes): ServiceRoutes {
+/** Omits the routes that have `auth`. Links still reach them. */
+function withoutProtectedRoutes(routes: ServiceRoutes): ServiceRoutes {
   const links = routes.links ?? [];
   const hidden = routes.services
     .filter(({ auth }) => auth !== undefined)
@@ -233,12 +231,6 @@ export function publishedPortKey({ port, protocol, address }: PublishedPort): st
 /** Names a published port in messages, such as `8080` or `53/udp`. */
 export function portText({ port, protocol }: PublishedPort): string {
   return protocol ? `${port}/${protocol}` : String(port);
-}
-
-/** Removes the routes that an older gateway would publish over TCP and on all of its addresses. */
-export function withoutPortOptions(routes: ServiceRoutes): ServiceRoutes {
-  const services = routes.services.filter(({ protocol, address }) => !protocol && !address);
-  return { ...routes, services };
 }
 
 /** Returns the id of a replica's port in the routing table. */

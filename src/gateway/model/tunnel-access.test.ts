@@ -31,6 +31,10 @@ test('a node reaches open ports, and the private ports that its own workloads us
   assert.deepEqual(reachedBy('edge'), ['open', 'wiki', 'sql', 'admin', 'shop']);
 });
 
+test('a table without access rules admits no tunnel', () => {
+  assert.deepEqual(reachedBy('member', cluster), []);
+});
+
 test('a restarted controller interrupts no link while it waits for reports', () => {
   const next = { services: [], pending: ['db'], tunnel_access: { gateways: [], replicas: [] } };
   assert.deepEqual(reachedBy('linked', mergeRoutes(routes, next)), ['sql']);

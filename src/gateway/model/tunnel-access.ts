@@ -52,7 +52,8 @@ export function mayReach(
   peerId: string,
   target: string,
 ): boolean | undefined {
-  if (access === undefined || access.gateways.includes(peerId)) return true;
+  if (access === undefined) return false;
+  if (access.gateways.includes(peerId)) return true;
   const replica = access.replicas.find(({ id }) => id === target);
   if (replica !== undefined) return replica.node_ids?.includes(peerId) ?? true;
   const services = projects.filter(({ project }) => project === target);

@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { formatApiKey } from '../../accounts/model/api-key.ts';
 import { issueTicket, serviceCookie, stateOfNonce } from '../controller/signin-tokens.ts';
 import type { AccessRule, Credential } from '../model/access.ts';
-import { mergeRoutes, withoutProtectedRoutes } from '../model/routes.ts';
+import { mergeRoutes, workerRoutes } from '../model/routes.ts';
 import {
   connectToGateway,
   readUntilClose,
@@ -159,13 +159,13 @@ test('a ticket works only in the browser that requested it, for its service, and
   assert.ok(accepted.includes(serviceCookie(session, 'id-1')));
 });
 
-test('protection applies while replicas are pending, and an older gateway gets no protected route', () => {
+test('protection applies while replicas are pending, and a worker gets no protected route', () => {
   const replicas = [replica('node', 1)];
   const auth = { service_id: 'id-1', rule: {} };
   const next = { services: [{ name: 'web', replicas: [], auth }], pending: ['web'] };
   const merged = mergeRoutes({ services: [{ name: 'web', replicas }] }, next);
   assert.deepEqual(merged.services, [{ name: 'web', replicas, auth }]);
-  const { services, links } = withoutProtectedRoutes(merged);
+  const { services, links } = workerRoutes(merged);
   assert.deepEqual({ services, links }, { services: [], links: [{ name: 'web', replicas }] });
 });
 

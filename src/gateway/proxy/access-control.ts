@@ -52,8 +52,7 @@ export class AccessControl {
     this.#deps = deps;
   }
 
-  setTable({ signin_origin: signinOrigin, credentials: members, guests = [] }: AccessTable): void {
-    const credentials = [...members, ...guests];
+  setTable({ signin_origin: signinOrigin, credentials }: AccessTable): void {
     const byId = (all: readonly Credential[]) => new Map(all.map((one) => [one.id, one]));
     this.#signinOrigin = signinOrigin;
     this.#keys = byId(credentials.filter(({ key }) => key !== undefined));

@@ -11,7 +11,13 @@ import { createServer as createHttpsServer, type RequestOptions, request } from 
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
-import { replica, testCertificates, testGateways, testServer } from '../testing/gateways.ts';
+import {
+  openTo,
+  replica,
+  testCertificates,
+  testGateways,
+  testServer,
+} from '../testing/gateways.ts';
 
 type Options = Pick<RequestOptions, 'method' | 'path'> & {
   readonly headers?: Record<string, string>;
@@ -23,7 +29,7 @@ async function serve(context: TestContext, ports: readonly number[], more = {}) 
   const [near, far] = [await start(), await start()];
   const replicas = ports.map((port) => replica(near.nodeId, port, { gateway: near.address }));
   for (const { gateway } of [near, far])
-    gateway.setRoutes({ services: [{ name: 'web', replicas, ...more }] });
+    gateway.setRoutes({ ...openTo(far), services: [{ name: 'web', replicas, ...more }] });
   const tls = { ca, servername: 'web.local' };
   const begin = (options: Options = {}, { gateway } = near) =>
     request({

@@ -29,6 +29,7 @@ import { gatewayLimits } from '../limits.ts';
 import { GatewayReport } from '../model/access-log.ts';
 import {
   connectToGateway,
+  openTo,
   readUntilClose,
   replica,
   testCertificates,
@@ -119,7 +120,7 @@ test('large uploads and downloads arrive intact', async (context) => {
   const server = await testServer(context, (req, res) => void req.pipe(res));
   const there = replica(remote.nodeId, server.port, { gateway: remote.address });
   for (const { gateway } of [local, remote]) {
-    gateway.setRoutes({ services: [{ name: 'echo', replicas: [there] }] });
+    gateway.setRoutes({ ...openTo(local), services: [{ name: 'echo', replicas: [there] }] });
   }
   const body = randomBytes(5 << 20);
   for (const { gateway } of [local, remote]) {
@@ -143,7 +144,7 @@ test('a remote replica is reachable through its gateway, but only for cluster no
   const options = { port: local.gateway.port, ca: caPem, servername: 'web.local' };
   // The remote gateway has no route for this replica yet.
   assert.equal((await sendRequest(options)).statusCode, 502);
-  remote.gateway.setRoutes({ services: [{ name: 'web', replicas: [there] }] });
+  remote.gateway.setRoutes({ ...openTo(local), services: [{ name: 'web', replicas: [there] }] });
   assert.equal(await text(await sendRequest(options)), 'from afar');
   const outsider = await connectToGateway(remote.gateway, {
     ca: caPem,
@@ -155,28 +156,13 @@ test('a remote replica is reachable through its gateway, but only for cluster no
   assert.equal(await readUntilClose(outsider), '');
 });
 
-test('a shared key opens tunnels only until its node has replaced it', async (context) => {
-  const { gateway: create } = await testGateways(context);
-  const [local, remote] = [await create(), await create()];
-  const server = await testServer(context, (_req, res) => void res.end());
-  const there = replica(remote.nodeId, server.port, { gateway: remote.address });
-  for (const { gateway } of [local, remote])
-    gateway.setRoutes({ services: [{ name: 'db', replicas: [there] }] });
-  const openWith = (sharedKeyNodes: readonly string[]) => {
-    remote.gateway.useCredentials({ ...remote.credentials, sharedKeyNodes });
-    return local.gateway.replicas.connections.open(there);
-  };
-  (await openWith([local.nodeId])).destroy();
-  await assert.rejects(openWith([]));
-});
-
 test('a removed node cannot open tunnels, and its open tunnels are closed', async (context) => {
   const { gateway: create } = await testGateways(context);
   const local = await create();
   const remote = await create();
   const server = await testServer(context, (_req, res) => void res.end('secret'));
   const there = replica(remote.nodeId, server.port);
-  remote.gateway.setRoutes({ services: [{ name: 'db', replicas: [there] }] });
+  remote.gateway.setRoutes({ ...openTo(local), services: [{ name: 'db', replicas: [there] }] });
   const tunnel = async () => {
     const { keyPem: key, certificatePem: cert, caPem: ca } = local.credentials;
     const socket = connectTls({
@@ -200,7 +186,7 @@ test('a removed node cannot open tunnels, and its open tunnels are closed', asyn
   assert.equal(await readUntilClose(await tunnel()), '');
   // Tunnels to the removed node are also rejected.
   const back = replica(local.nodeId, server.port, { gateway: local.address });
-  local.gateway.setRoutes({ services: [{ name: 'db', replicas: [back] }] });
+  local.gateway.setRoutes({ ...openTo(remote), services: [{ name: 'db', replicas: [back] }] });
   await assert.rejects(remote.gateway.replicas.connections.open(back));
 });
 
@@ -243,11 +229,14 @@ test('WebSockets are proxied to local and remote replicas', async (context) => {
   });
   const there = replica(remote.nodeId, server.port, { gateway: remote.address });
   for (const { gateway } of [local, remote]) {
-    gateway.setRoutes({ services: [{ name: 'chat', replicas: [there] }] });
+    gateway.setRoutes({ ...openTo(local), services: [{ name: 'chat', replicas: [there] }] });
     const options = { ca: caPem, servername: 'chat.local', headers: { host: 'chat.local' } };
     const client = new WebSocket(`wss://127.0.0.1:${gateway.port}/`, options);
     if (gateway === local.gateway) {
-      remote.gateway.setRoutes({ services: [{ name: 'chat', replicas: [there] }] });
+      remote.gateway.setRoutes({
+        ...openTo(local),
+        services: [{ name: 'chat', replicas: [there] }],
+      });
     }
     await once(client, 'open');
     client.send('hello');
@@ -462,7 +451,7 @@ test('gRPC calls are proxied with their trailers', async (context) => {
   const { port } = server.address() as AddressInfo;
   const there = replica(remote.nodeId, port, { gateway: remote.address });
   for (const { gateway } of [local, remote]) {
-    gateway.setRoutes({ services: [{ name: 'rpc', replicas: [there] }] });
+    gateway.setRoutes({ ...openTo(local), services: [{ name: 'rpc', replicas: [there] }] });
   }
   const session = connectHttp2(`https://rpc.local:${local.gateway.port}`, {
     createConnection: () =>
@@ -665,7 +654,10 @@ test('a published port forwards raw TCP to a remote replica', async (t) => {
   const dead = { ...replica(there.nodeId, free), gateway: there.address };
   const live = { ...replica(there.nodeId, inner), gateway: there.address };
   const route = { name: 'db', port, replicas: [dead, live] };
-  there.gateway.setRoutes({ services: [{ name: 'db', replicas: route.replicas }] });
+  there.gateway.setRoutes({
+    ...openTo(here),
+    services: [{ name: 'db', replicas: route.replicas }],
+  });
   here.gateway.setRoutes({ services: [route] });
   const send = async (message = 'hello __Host-muster_session=abc') => {
     const socket = connectTcp(port, '127.0.0.1');

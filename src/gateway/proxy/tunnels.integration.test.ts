@@ -7,7 +7,7 @@ import { connect } from 'node:tls';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { tunnelRoutes } from '../model/routes.ts';
 import { type PlacedLink, replicaAccessOn } from '../model/tunnel-access.ts';
-import { readUntilClose, replica, testGateways, testServer } from '../testing/gateways.ts';
+import { openTo, readUntilClose, replica, testGateways, testServer } from '../testing/gateways.ts';
 import { routeWaitMs } from './load-balancer.ts';
 import { Tunnels } from './tunnels.ts';
 
@@ -19,7 +19,11 @@ test('a gateway refuses tunnels from an untrusted node, and closes those of a no
   const [home, borrowed, demoted] = await Promise.all([gateway(), gateway(true), gateway()]);
   const { port } = await testServer(t, (_request, response) => response.end());
   const database = replica(home.nodeId, port, { gateway: home.address });
-  home.gateway.setRoutes({ services: [], links: [{ name: 'db', replicas: [database] }] });
+  home.gateway.setRoutes({
+    ...openTo(borrowed, demoted),
+    services: [],
+    links: [{ name: 'db', replicas: [database] }],
+  });
   const openAs = ({ credentials }: typeof home) =>
     new Tunnels(credentials, clock).open(database, timeoutMs);
 
@@ -58,9 +62,10 @@ test('the gateway of an untrusted node serves tunnels from trusted nodes and not
   const [home, borrowed] = await Promise.all([gateway(), gateway(true)]);
   const { port } = await testServer(t, (_request, response) => response.end());
   const web = replica(borrowed.nodeId, port, { gateway: borrowed.address });
-  borrowed.gateway.setRoutes(
-    tunnelRoutes({ services: [{ name: 'web', replicas: [web] }] }, borrowed.nodeId),
-  );
+  borrowed.gateway.setRoutes({
+    ...openTo(home),
+    ...tunnelRoutes({ services: [{ name: 'web', replicas: [web] }] }, borrowed.nodeId),
+  });
   const request = 'GET / HTTP/1.1\r\nhost: web.local\r\nconnection: close\r\n\r\n';
 
   const tunnel = await new Tunnels(home.credentials, clock).open(web, timeoutMs);
@@ -112,7 +117,7 @@ test('a tunnel to a new replica succeeds if it arrives before the route to that 
 
   const opening = tunnels.open(web, timeoutMs);
   await Promise.race([waiting.promise, opening]);
-  late.gateway.setRoutes({ services: [{ name: 'web', replicas: [web] }] });
+  late.gateway.setRoutes({ ...openTo(early), services: [{ name: 'web', replicas: [web] }] });
   (await opening).destroy();
   await assert.rejects(tunnels.open({ ...web, id: 'unknown' }, timeoutMs), /cannot reach/);
 });

@@ -10,7 +10,6 @@ import {
 } from '../../cluster/identity/node/membership.ts';
 import {
   checkNodeIdentity,
-  isReplacedKey,
   isValidAt,
   readPeerCertificate,
 } from '../../domain/cluster/certificates.ts';
@@ -157,10 +156,7 @@ export class Tunnels {
 
   /** Tracks the tunnel if its verified peer is allowed. Otherwise closes it and returns false. */
   #admit(socket: TLSSocket): boolean {
-    // Open tunnels outlast the replacement of a key, so that an upgrade breaks no connection.
-    const peer = readPeerCertificate(socket.getPeerCertificate(), ['gateway']);
-    const isReplaced = peer.ok && isReplacedKey(peer.value, this.#credentials.sharedKeyNodes);
-    if (isReplaced || !this.#isAllowed(socket)) {
+    if (!this.#isAllowed(socket)) {
       socket.destroy();
       return false;
     }

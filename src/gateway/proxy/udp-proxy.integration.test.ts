@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { freePort } from '../../drivers/network/free-port.ts';
-import { testGateways } from '../testing/gateways.ts';
+import { openTo, testGateways } from '../testing/gateways.ts';
 
 const host = '127.0.0.1';
 
@@ -30,7 +30,10 @@ test('a UDP client receives only the replies of its own replica', async (t) => {
   ];
   for (const { gateway } of [far, near]) {
     const port = await freePort(host);
-    gateway.setRoutes({ services: [{ name: 'echo', port, protocol: 'udp', replicas }] });
+    gateway.setRoutes({
+      ...openTo(near),
+      services: [{ name: 'echo', port, protocol: 'udp', replicas }],
+    });
     await until('the port is published', () => gateway.publishedPorts.includes(port));
     const texts = ['one', 'x'.repeat(60_000)];
     const exchanges = texts.map(async (text) => {

@@ -5,8 +5,10 @@ import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import { p256KeyPem, testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
+import { certificatesOf } from '../../cluster/identity/node/membership.ts';
+import { p256KeyPem, testAuthority } from '../../cluster/pki/testing/certificates.ts';
 import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
+import type { KeyPurpose } from '../../domain/cluster/credentials.ts';
 import { MachineLoopback } from '../../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../../drivers/network/free-port.ts';
 import { AttemptNetworks } from '../../drivers/network/network-namespaces.ts';
@@ -37,13 +39,17 @@ export async function testCertificates(nodeAddress = '127.0.0.1') {
       certificates.set(service, known);
       return known;
     },
-    async node(isClientOnly = false) {
-      const { nodeId, keyPem, certificate: full } = await testNode(authority, [nodeAddress]);
-      const subject = { nodeId, name: 'borrowed', addresses: [], isClientOnly };
-      const certificate = isClientOnly
-        ? await authority.issue((await createCertificateRequest(keyPem)).pem, subject)
-        : full;
-      return { nodeId, credentials: { keyPem, certificatePem: certificate.pem, caPem } };
+    async node(purpose: KeyPurpose = 'gateway', isClientOnly = false) {
+      const [nodeId, keyPem] = [crypto.randomUUID().replaceAll('-', ''), p256KeyPem()];
+      const request = await createCertificateRequest({
+        daemon: keyPem,
+        gateway: keyPem,
+        memory: keyPem,
+      });
+      const subject = { nodeId, name: 'nas', addresses: [nodeAddress], isClientOnly };
+      const { pem } = await authority.issue(request.pem, subject);
+      const certificatePem = certificatesOf(pem, purpose).own.join('\n');
+      return { nodeId, credentials: { keyPem, certificatePem, caPem } };
     },
   };
 }
@@ -55,7 +61,7 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
   return {
     caPem,
     async gateway(isUntrusted = false) {
-      const { nodeId, credentials } = await node(isUntrusted);
+      const { nodeId, credentials } = await node('gateway', isUntrusted);
       const refused: string[] = [];
       const rejectedTunnels: string[] = [];
       const gateway = new Gateway({
@@ -90,6 +96,11 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
       };
     },
   };
+}
+
+/** The part of a routing table that lets these nodes open tunnels to every replica. */
+export function openTo(...nodes: readonly { readonly nodeId: string }[]) {
+  return { tunnel_access: { gateways: nodes.map(({ nodeId }) => nodeId), replicas: [] } };
 }
 
 /** Starts an HTTP server on loopback that acts as a replica. */

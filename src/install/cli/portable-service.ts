@@ -132,6 +132,7 @@ async function isUp(cli: Cli): Promise<boolean> {
 export async function installService(cli: Cli, _: Arguments, options: Options): Promise<void> {
   const manager = managerOf(cli, options);
   if (options.print) return cli.out.write(manager.definition);
+  await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   if (!existsSync(membershipPath(cli.home))) {
     throw new MusterError('CONFLICT', 'this machine has not joined a cluster', {
       suggestion: `first run: ${commandName()} join CODE --detach`,

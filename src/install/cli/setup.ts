@@ -42,7 +42,7 @@ export async function setup(
   _: readonly string[],
   { yes = false, dryRun = false, start: wantsStart = true }: SetupOptions,
 ): Promise<number> {
-  const { readConfig } = await cli.daemonCode.config();
+  const { assertDataFormat, readConfig } = await cli.daemonCode.config();
   if (portableSystem !== null) throw needsLinux('muster setup');
   if (process.getuid?.() !== 0)
     throw new MusterError('PERMISSION_DENIED', 'setting up this machine requires root', {
@@ -53,6 +53,7 @@ export async function setup(
   const interrupted = isMember ? undefined : await interruptedAdoption(cli.home);
   const candidate = interrupted ? preparedPath(cli.home) : user?.nodeHome;
   const adopted = isMember ? undefined : candidate;
+  for (const home of [cli.home, adopted]) if (home) await assertDataFormat(home);
   const config = await readConfig(adopted ?? cli.home, { configPath: null });
   // During a package installation, apt is locked and the user cannot confirm that workloads restart.
   const isInPackage = cli.env['DPKG_MAINTSCRIPT_PACKAGE'] !== undefined;

@@ -41,6 +41,7 @@ export async function installService(
   const scope = scopeOf(options);
   const text = unitText(cli, scope);
   if (options.print) return cli.out.write(text);
+  await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   requirePrivilege(scope);
   await requireNoOtherNode(cli, scope);
   const place = unitLocation(cli, scope);

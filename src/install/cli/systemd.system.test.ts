@@ -227,7 +227,6 @@ test('a line break in a path cannot add a line to the unit', () => {
 
 test('only a unit that starts with the marker counts as written by Muster', () => {
   assert.ok(isOurUnit(renderUnit(system)));
-  assert.ok(isOurUnit('# Written by `muster service install`, which also replaces it.\n[Unit]'));
   assert.ok(!isOurUnit(`[Unit]\n${renderUnit(system)}`));
 });
 

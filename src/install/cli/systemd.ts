@@ -290,8 +290,6 @@ export const unitName = 'muster.service';
 
 /** First line that marks a unit as written by Muster, which may then replace or remove it. */
 const mark = '# Written by `muster daemon install`, which also replaces it.';
-/** The first line of units that were written before the command was renamed. */
-const legacyMark = mark.replace('daemon', 'service');
 
 /** Root capabilities that neither the node nor GPU drivers need. */
 const droppedCapabilities =
@@ -366,7 +364,7 @@ export function renderUnit({ scope, home, command }: UnitOptions): string {
 
 /** Whether `muster daemon install` wrote this unit. */
 export function isOurUnit(text: string): boolean {
-  return [mark, legacyMark].some((line) => text.startsWith(`${line}\n`));
+  return text.startsWith(`${mark}\n`);
 }
 
 /**

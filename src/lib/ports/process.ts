@@ -101,8 +101,6 @@ export interface ConsoleFiles {
 
 /** A connection to a Muster subprocess that outlives the daemon. */
 export interface DetachedProcess<To, From> {
-  /** Whether an earlier version started the process as root, although it should have its own user. */
-  readonly isLegacyRoot: boolean;
   send(message: To): void;
   /** Sends the final message. It is delivered even if the process was suspended with SIGSTOP. */
   end(message: To): void;

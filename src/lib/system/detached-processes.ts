@@ -129,7 +129,6 @@ async function attach<To, From>(
     const waking = setInterval(wakeIfStopped, wakeMs).unref();
     socket.on('close', () => clearInterval(waking));
     return {
-      isLegacyRoot: found.uid === serviceUids.daemon && found.gid === 0,
       send: (message) => writeJsonLine(socket, message),
       end(message) {
         writeJsonLine(socket, message);

@@ -15,9 +15,8 @@ import { MusterError, succeeds } from '../errors.ts';
 import { type Cgroups, readControl } from '../linux/cgroups.ts';
 import { readProcessLimits } from '../linux/process-limits.ts';
 import type { Clock } from '../ports/clock.ts';
-import { pause } from './clock.ts';
 import { listenUnixSocket } from './descriptor-passing.ts';
-import { listPids, processUid, sendSignal } from './process-table.ts';
+import { processUid, sendSignal } from './process-table.ts';
 import {
   controlSocketPath,
   controlSocketPid,
@@ -41,13 +40,6 @@ const uids = {
   gpu: subprocessUid('__memory'),
 } as const;
 const kinds = ['gw', 'mem', 'gpu'] as const;
-
-/**
- * Earlier versions of Muster ran the memory server as root. This is how long to wait for such a
- * server to exit after the daemon has requested that.
- */
-const exitMsMax = 5000;
-const exitPollMs = 50;
 
 /** The delay between restarts of a crashing server doubles from the first value up to the second. */
 const restartMsMin = 1000;
@@ -93,13 +85,12 @@ export class UnprivilegedServers implements ServerLauncher {
       await lchown(restartDirectory(home, kind), uids[kind], uids[kind]);
     }
     await this.#deps.cgroups?.clean().catch(() => {});
-    await this.#migrateRegions();
+    await this.#prepareRegions();
     for (const name of await readdir(home)) {
       const kind = kinds.find((each) => controlSocketPid(each, name) !== undefined);
       if (kind === undefined) continue;
       const pid = controlSocketPid(kind, name) ?? 0;
-      if (this.#kindOf(pid) === kind && processUid(pid) !== 0) this.#raiseLimit(kind, pid);
-      await shareRootSocket(join(home, name));
+      if (this.#kindOf(pid) === kind) this.#raiseLimit(kind, pid);
     }
   }
 
@@ -150,7 +141,7 @@ export class UnprivilegedServers implements ServerLauncher {
 
   async #start(kind: ServerKind, crashedPid?: number): Promise<number> {
     const { home, libraries, isMemoryPortLow } = this.#deps;
-    if (kind === 'mem') await this.#awaitMigration();
+    if (kind === 'mem') await this.#prepareRegions();
     const user = {
       uid: uids[kind],
       groups: kind === 'gpu' ? gpuGroups() : [],
@@ -183,15 +174,6 @@ export class UnprivilegedServers implements ServerLauncher {
     // Unlink the entries without descending into them, because the `memory` user controls them.
     for (const name of await readdir(directory))
       await unlink(join(directory, name)).catch(() => {});
-  }
-
-  async #awaitMigration(): Promise<void> {
-    const { clock } = this.#deps;
-    const deadline = clock.now() + exitMsMax;
-    while (!(await this.#migrateRegions())) {
-      if (clock.now() > deadline) throw notStartedError('mem');
-      await pause(clock, exitPollMs);
-    }
   }
 
   /** Publishes the control socket of a new server and limits its memory, until it exits. */
@@ -235,23 +217,19 @@ export class UnprivilegedServers implements ServerLauncher {
     return serverMemoryBytesMax(kind === 'gw' ? 0 : this.#deps.lentBytes[kind]);
   }
 
-  /** Identifies a server by its arguments and its user. An earlier version ran its servers as root. */
+  /** Identifies a server by its arguments and its user. */
   #kindOf(pid: number): ServerKind | undefined {
     const commandLine = readCommandLine(pid);
     return kinds.find(
       (kind) =>
         commandLine.endsWith(
           ['', serverKinds[kind].subprocess, this.#deps.home, kind, ''].join('\0'),
-        ) && [0, uids[kind]].includes(processUid(pid) ?? -1),
+        ) && processUid(pid) === uids[kind],
     );
   }
 
-  /**
-   * Gives the directory of persistent regions to the `memory` user. Does nothing and returns false
-   * while a memory server of an earlier version is running as root, because root must not write to
-   * a directory that another user controls.
-   */
-  async #migrateRegions(): Promise<boolean> {
+  /** Gives the directory of persistent regions to the `memory` user. An adopted node brings its files. */
+  async #prepareRegions(): Promise<void> {
     const { memory } = serviceUids;
     const path = join(this.#deps.home, 'memory');
     // An existing entry is checked below.
@@ -264,26 +242,12 @@ export class UnprivilegedServers implements ServerLauncher {
     }
     // The machine's owner may have moved the directory and left a symbolic link.
     const directory = await realpath(path);
-    if ((await stat(directory)).uid === memory) return true;
-    const isRootServer = (pid: number) => this.#kindOf(pid) === 'mem' && processUid(pid) === 0;
-    if ((await listPids()).some(isRootServer)) return false;
-    // The directory is changed last, so that an interrupted migration is resumed.
+    if ((await stat(directory)).uid === memory) return;
+    // The directory is changed last, so that an interrupted run is resumed.
     for (const name of await readdir(directory))
       await lchown(join(directory, name), memory, memory);
     await lchown(directory, memory, memory);
-    return true;
   }
-}
-
-/**
- * Lets the daemon connect to a server that an earlier version of Muster started as root. The socket
- * keeps group 0, by which the daemon recognises such a server.
- */
-async function shareRootSocket(path: string): Promise<void> {
-  const found = await lstat(path).catch(() => undefined);
-  // Require a single link, because a hard link could be a second name for any of root's sockets.
-  if (found?.isSocket() && found.uid === 0 && found.nlink === 1)
-    await lchown(path, serviceUids.daemon, 0);
 }
 
 /** Returns '' if the process has exited. */

@@ -223,8 +223,10 @@ export class Memory {
     const { epoch, owner } = record ?? { epoch: 0, owner: named };
     const others = this.#nodes().filter(({ id }) => id !== nodeId);
     const principal = `${replicaPrefix}${nodeId}\n${handle}\n${epoch}\n${owner}`;
-    const found = await this.#byFreeCapacity(mostFree(others, freeBytes), { principal, handle });
-    const candidates = found.filter(({ access }) => access.holding !== undefined);
+    const candidates = await this.#byFreeCapacity(mostFree(others, freeBytes), {
+      principal,
+      handle,
+    });
     const [best] = this.#replicaHolders(candidates, size);
     if (best !== undefined) return this.#accessTo(best);
     throw noCapacity(size, candidates[0], false);
@@ -472,7 +474,6 @@ export class Memory {
     { id, name, gpus }: NodeStatus,
     caller: AuthenticatedCaller,
   ): Promise<NodeMemoryView[]> {
-    const defaults = { is_persistent: false, replicas: 1, replicas_in_sync: 1, is_backup: false };
     const responses = (gpus.some(isNvidia) ? [false, true] : [false]).map(async (isGpu) => {
       try {
         const filter = isGpu ? { is_gpu: true } : {};
@@ -482,7 +483,6 @@ export class Memory {
           filter,
         );
         const visible = regions.map((region) => ({
-          ...defaults,
           ...region,
           handle: this.#deps.access.may(caller, 'region.readHandle', region) ? region.handle : null,
         }));

@@ -49,9 +49,7 @@ export const memoryMessages = defineMessages({
       certificate_sha256: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
       lent_bytes: Count,
       used_bytes: Count,
-      /**
-       * The node's role for the requested region. Absent if its version does not support replication.
-       */
+      /** The node's role for the requested region. Absent if the request names none. */
       holding: Type.Optional(Type.Enum(['primary', 'backup', 'none'])),
     }),
   },
@@ -154,11 +152,10 @@ export const memoryMessages = defineMessages({
           size_bytes: Count,
           lease: Type.Enum(['connection', 'time', 'until_freed']),
           seconds: Count,
-          /** Absent if the node's version does not support persistent regions. */
-          is_persistent: Type.Optional(Type.Boolean()),
-          replicas: Type.Optional(Count),
-          replicas_in_sync: Type.Optional(Count),
-          is_backup: Type.Optional(Type.Boolean()),
+          is_persistent: Type.Boolean(),
+          replicas: Count,
+          replicas_in_sync: Count,
+          is_backup: Type.Boolean(),
         }),
         { maxItems: memoryLimits.memoryRegionsListedMax },
       ),

@@ -10,7 +10,7 @@ import { connectBackup } from './backup-connection.ts';
 
 test("an endless response from a backup cannot exhaust the primary's memory", async (context) => {
   const { caPem, node } = await testCertificates();
-  const { nodeId, credentials } = await node();
+  const { nodeId, credentials } = await node('memory');
   const server = createServer({ key: credentials.keyPem, cert: credentials.certificatePem });
   const { promise: sent, resolve } = Promise.withResolvers<number>();
   server.on('secureConnection', async (socket: TLSSocket) => {
@@ -58,7 +58,7 @@ test("an endless response from a backup cannot exhaust the primary's memory", as
 
 test('the messages of one turn reach the backup in one write', async (context) => {
   const { caPem, node } = await testCertificates();
-  const { nodeId, credentials } = await node();
+  const { nodeId, credentials } = await node('memory');
   const server = createServer({ key: credentials.keyPem, cert: credentials.certificatePem });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   context.after(() => server.close());

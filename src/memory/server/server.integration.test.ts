@@ -46,7 +46,7 @@ async function testServer(context: TestContext, socketsMax: number, name?: strin
     forward: () => assert.fail('unexpected cluster request'),
   });
   const { caPem, node } = await testCertificates();
-  const { nodeId, credentials } = await node();
+  const { nodeId, credentials } = await node('memory');
   server.listen('127.0.0.1', 0, credentials);
   context.after(() => server.close());
   const address = { node: 'nas', node_id: nodeId, host: '127.0.0.1', port: server.port };
@@ -170,26 +170,4 @@ test('TLS 1.2 is accepted only with AEAD cipher suites', async (context) => {
   };
   await handshake('ECDHE-ECDSA-AES128-GCM-SHA256');
   await assert.rejects(handshake('ECDHE-ECDSA-AES128-SHA'));
-});
-
-test('a shared key authenticates a node only until the node has replaced it', async (context) => {
-  const { server, credentials, access } = await testServer(context, 1000, 'node:nas');
-  const isAccepted = async (sharedKeyNodes: readonly string[]) => {
-    server.useCredentials({ ...credentials, sharedKeyNodes });
-    const { keyPem: key, certificatePem: cert } = credentials;
-    const socket = connectByTls({
-      host: access.host,
-      port: access.port,
-      key,
-      cert,
-      rejectUnauthorized: false,
-    });
-    context.after(() => socket.destroy());
-    socket.on('error', () => {});
-    socket.write(
-      encodeFrame({ command: commands.AUTH, handle: noHandle, requestId: 1 }, Buffer.alloc(0)),
-    );
-    return String(await once(socket, 'data')).includes('node:nas');
-  };
-  assert.deepEqual([await isAccepted([access.node_id]), await isAccepted([])], [true, false]);
 });

@@ -1,6 +1,6 @@
 /** The TCP server for remote memory: connections, TLS, authentication, limits and timeouts. */
 import type { SecureContext } from 'node:tls';
-import { isReplacedKey, readPeerCertificate } from '../../domain/cluster/certificates.ts';
+import { readPeerCertificate } from '../../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { memoryLimits } from '../../domain/memory/limits.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
@@ -77,7 +77,6 @@ export class MemoryServer {
   /** Cancels the credential check of a connection, if it is still waiting for the throttle. */
   readonly #cancelAuth = new Map<Socket, () => void>();
   #removedNodes: readonly string[] = [];
-  #sharedKeyNodes: readonly string[] | undefined;
   #revalidatedAt = 0;
   #revalidations = 0;
   #listeners: readonly Bun.Listener[] = [];
@@ -128,7 +127,6 @@ export class MemoryServer {
   /** Replaces the TLS credentials. Existing connections are not affected. */
   useCredentials(credentials: TlsCredentials): void {
     this.#removedNodes = credentials.removedNodes ?? [];
-    this.#sharedKeyNodes = credentials.sharedKeyNodes;
     this.#context = tlsServerContext(credentials);
   }
 
@@ -297,10 +295,7 @@ export class MemoryServer {
         return;
       }
       const peer = readPeerCertificate(tls?.verifiedCertificate);
-      const isEnrolled =
-        peer.ok &&
-        !this.#removedNodes.includes(peer.value.nodeId) &&
-        !isReplacedKey(peer.value, this.#sharedKeyNodes);
+      const isEnrolled = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
       if (isEnrolled) requestCluster({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
       else done(memoryErrors.DENIED);
     };

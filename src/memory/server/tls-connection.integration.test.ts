@@ -99,7 +99,7 @@ async function roundTrip(socket: TLSSocket, sent: Buffer): Promise<Buffer> {
 
 test('data is echoed intact despite short socket writes', async (context) => {
   const { node } = await testCertificates();
-  const { credentials } = await node();
+  const { credentials } = await node('memory');
   for (const roomBytes of [100_000, 1000]) {
     const { dial } = startEcho(context, credentials, roomBytes);
     const socket = await dial();
@@ -116,7 +116,7 @@ test('data is echoed intact despite short socket writes', async (context) => {
 test('only certificates from the cluster CA are verified, also in resumed sessions', async (context) => {
   const ours = await testCertificates();
   const others = await testCertificates();
-  const { credentials } = await ours.node();
+  const { credentials } = await ours.node('memory');
   const { dial, peers } = startEcho(context, credentials);
   const connectAs = async (identity: TlsCredentials | null, session?: Buffer) => {
     const socket = await dial({
@@ -129,19 +129,19 @@ test('only certificates from the cluster CA are verified, also in resumed sessio
     socket.destroy();
     return { name: peers.at(-1), session: latest };
   };
-  const member = (await ours.node()).credentials;
+  const member = (await ours.node('memory')).credentials;
   const first = await connectAs(member);
   assert.equal(typeof first.name, 'string');
   assert.equal((await connectAs(member, first.session)).name, first.name);
   assert.equal((await connectAs(null)).name, null);
-  const outsider = await connectAs((await others.node()).credentials);
+  const outsider = await connectAs((await others.node('memory')).credentials);
   assert.equal(outsider.name, null);
   assert.equal((await connectAs(null, outsider.session)).name, null);
 });
 
 test('an exception in the receiver closes only its connection', async (context) => {
   const { node } = await testCertificates();
-  const { dial } = startEcho(context, (await node()).credentials);
+  const { dial } = startEcho(context, (await node('memory')).credentials);
   const one = await dial();
   const other = await dial();
   const closed = once(one, 'close');
@@ -152,7 +152,7 @@ test('an exception in the receiver closes only its connection', async (context) 
 
 test('nothing is encrypted or buffered for a closed socket', async (context) => {
   const { node } = await testCertificates();
-  const { dial, cut } = startEcho(context, (await node()).credentials);
+  const { dial, cut } = startEcho(context, (await node('memory')).credentials);
   const socket = (await dial()).on('error', () => {}).resume();
   const closed = new Promise((resolve) => void socket.once('close', resolve));
   socket.write('cut');
@@ -162,7 +162,7 @@ test('nothing is encrypted or buffered for a closed socket', async (context) => 
 
 test('the client receives a close, and an alert for an invalid handshake', async (context) => {
   const { node } = await testCertificates();
-  const { dial, ended, port } = startEcho(context, (await node()).credentials);
+  const { dial, ended, port } = startEcho(context, (await node('memory')).credentials);
   const socket = await dial();
   const closed = once(socket, 'close');
   assert.equal((await roundTrip(socket, Buffer.from('bye'))).toString(), 'bye');

@@ -2,7 +2,6 @@
 
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import { pingFeature } from '../../platform/link/model/core-messages.ts';
 import type { NodeDirectory } from './directory.ts';
 
 const intervalMs = 30_000;
@@ -77,7 +76,7 @@ export class Pings {
   async #measure(nodeId: string): Promise<number | null> {
     const links = this.#links;
     const session = links.get(nodeId);
-    if (!session || !this.#nodeDirectory.live(nodeId)?.features.has(pingFeature)) return null;
+    if (!session) return null;
     const sentMs = this.#clock.now();
     const roundTripMs = await links.request(nodeId, 'ping_request', {}).then(
       () => this.#clock.now() - sentMs,

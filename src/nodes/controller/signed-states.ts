@@ -7,7 +7,6 @@ import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import { preAuthEncoding } from '../../lib/dsse.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import { signedStateFeature } from '../../platform/link/model/core-messages.ts';
 import { type StateStatement, statePayloadType } from '../../scheduler/signed-state.ts';
 import type { NodeDirectory } from './directory.ts';
 
@@ -31,7 +30,7 @@ export class SignedStates {
   async refresh(nodeId: string, ageMsMax: number): Promise<void> {
     const { nodeDirectory, clock } = this.#deps;
     const node = nodeDirectory.live(nodeId);
-    if (!node?.online || !node.features.has(signedStateFeature)) return;
+    if (!node?.online) return;
     const { verifiedAt = Number.NEGATIVE_INFINITY } = node.observations.signedState ?? {};
     if (Math.abs(clock.wallNow() - verifiedAt) < ageMsMax) return;
     const pending =

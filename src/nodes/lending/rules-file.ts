@@ -34,7 +34,7 @@ export class JsonLendingFile implements LendingFile {
 /** Parses the content of a rules file. Throws INVALID_CONFIG. */
 export function parseRules(text: string, path: string): Partial<LendingRules> {
   try {
-    const rules = migrate(JSON.parse(text));
+    const rules: unknown = JSON.parse(text);
     const violation = findViolation(PartialRules, rules);
     if (violation)
       throw new Error(`${violation.path.slice(1)} ${describeViolation(violation)}`.trimStart());
@@ -49,12 +49,4 @@ export function parseRules(text: string, path: string): Partial<LendingRules> {
       cause: error,
     });
   }
-}
-
-/** Earlier versions stored `directories` under the legacy name `folders`. */
-function migrate(stored: unknown): unknown {
-  if (typeof stored !== 'object' || stored === null) return stored;
-  if (!('folders' in stored)) return stored; // legacy name: in old files
-  const { folders: directories, ...rest } = stored; // legacy name: in old files
-  return { directories, ...rest };
 }

@@ -70,7 +70,6 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
   const replicasRequest = client.request('GET /node/replicas').catch(() => null);
   const selfTestRequest = client.request('GET /node/self-test').catch(() => null);
   const controllersRequest = client.request('GET /controllers').catch(() => null);
-  const restrictionsRequest = client.request('GET /cluster/restrictions').catch(() => null);
   try {
     const requests = Promise.all([client.request('GET /members'), client.request('GET /network')]);
     const responses = await Promise.race([requests, timeout]);
@@ -89,7 +88,6 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
         outage: null,
         controllerWarnings: warnings,
         offlineControllerIds: controllers.filter(({ online }) => !online).map(({ id }) => id),
-        restrictions: (await Promise.race([restrictionsRequest, timeout])) ?? [],
       };
     }
     const refusal = status?.code === 'UNAUTHENTICATED' ? status : null;

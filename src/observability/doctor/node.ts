@@ -46,7 +46,7 @@ const unknown: ProbeResult = {
 
 /** This node's identity and cluster membership, as read from the data directory. */
 interface JoinedNode {
-  readonly identity: Pick<NodeIdentity, 'nodeId' | 'tlsKeys' | 'sharedKeyPem'>;
+  readonly identity: Pick<NodeIdentity, 'nodeId' | 'tlsKeys'>;
   readonly membership: JoinAnswer;
 }
 
@@ -144,7 +144,6 @@ export async function runDoctorChecks(
     network,
     outage: live?.outage ?? null,
     controllers,
-    restrictions: live?.restrictions ?? [],
     outbound: outboundOf(machine, joined),
   });
 }

@@ -158,7 +158,7 @@ async function readLines(
   if (nodeId === node().id) return await Array.fromAsync(nodeLog.read(query, signal));
   const lines: LogLineView[] = [];
   const emit = async (line: LogLineView) => {
-    // An older or hostile node may ignore the filter and the limit.
+    // A hostile node may ignore the filter and the limit.
     if (line.fields['requestId'] === requestId && lines.length < query.lines) lines.push(line);
   };
   await readNodeLog(logs, nodeId, query, { onAccepted: () => {}, emit, signal });

@@ -96,15 +96,4 @@ export const cluster = defineEndpoints('cluster', {
     role: 'viewer',
     output: refTo(Cluster),
   }),
-  restrictions: endpoint({
-    route: 'GET /cluster/restrictions',
-    summary: 'List what the upgrades of the last 30 days have restricted',
-    role: 'admin',
-    output: Type.Array(
-      Type.Object({
-        summary: Type.String(),
-        suggestion: Type.String({ description: 'how to grant the permission' }),
-      }),
-    ),
-  }),
 });

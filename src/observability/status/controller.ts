@@ -11,7 +11,6 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ThisNode } from '../../platform/controller/module.ts';
-import { recentRestrictions } from '../../platform/controller/restrictions.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
@@ -94,7 +93,6 @@ export function clusterOperations(
       };
     },
     show: () => clusterView({ ...cluster, caFingerprint: ca.fingerprint }, controllers()),
-    restrictions: () => recentRestrictions(deps),
   };
 }
 

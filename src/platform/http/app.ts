@@ -45,19 +45,16 @@ export interface AppDeps {
   readonly logsReads?: boolean | undefined;
   /** Returns the `host:port` of each controller's API server. Default: none. */
   readonly controllerAddresses?: (() => readonly string[]) | undefined;
-  /** Maps the URL of a deprecated alias to the current one, before routing. */
-  readonly resolveAlias?: (url: string) => string;
 }
 
 /** Returns an app without routes. It does not listen: `ApiServer` passes requests to `app.routing`. */
 export function createApp(deps: AppDeps): App {
-  const { authenticator, bodies, clock, log, controllerAddresses = () => [], resolveAlias } = deps;
+  const { authenticator, bodies, clock, log, controllerAddresses = () => [] } = deps;
   const handleError = errorHandler();
   const app: App = Fastify({
     genReqId: requestIds(),
     bodyLimit: taskLimits.requestBytesMax,
     routerOptions: { maxParamLength },
-    rewriteUrl: ({ url = '/' }) => resolveAlias?.(url) ?? url,
     // Disable the plugin timeout. Our plugins only add routes, so it could only expire on an
     // overloaded machine.
     pluginTimeout: 0,

@@ -232,7 +232,6 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/text/metrics', 'viewer'],
   ['GET', '/metrics', 'viewer'],
   ['GET', '/api/v1/audit', 'admin'],
-  ['GET', '/api/v1/cluster/restrictions', 'admin'],
   ['GET', '/api/v1/events', 'viewer'],
   ['GET', '/api/v1/requests/unknown/logs', 'operator'],
   ['GET', '/api/v1/devices', 'viewer'],

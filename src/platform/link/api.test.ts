@@ -118,6 +118,10 @@ test('invalid list entries in a response are dropped and reported, and the other
     label: '',
     size_bytes: 1,
     lease: 'time',
+    is_persistent: false,
+    replicas: 1,
+    replicas_in_sync: 1,
+    is_backup: false,
     seconds: 1,
   };
   const reports: unknown[] = [];

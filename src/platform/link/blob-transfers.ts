@@ -186,7 +186,7 @@ export class BlobTransfers {
 
   /**
    * Uploads a file in one pass, and resolves with its hash. Resolves with undefined if an upload by hash may
-   * still succeed, as with an older controller or one that was slow to store the file.
+   * still succeed, as with a controller that was slow to store the file.
    */
   async #storeWhileHashing(
     content: Readable,

@@ -563,7 +563,7 @@ export class LinkClient {
 function registeredVersion(message: Extract<LinkMessage, { message_type: 'ack' }>): number | null {
   const { result } = message.data;
   if (typeof result !== 'object' || result === null || !('registered' in result)) return null;
-  return 'link_version' in result ? Number(result.link_version) : 1;
+  return 'link_version' in result ? Number(result.link_version) : 0;
 }
 
 /** The period over which the controller requests reconnections to be spread, or 0. */

@@ -38,6 +38,6 @@ test('unapplied migrations are pending, and unknown or modified ones are rejecte
   });
   assert.throws(() => pendingMigrations(available, [{ ...step(1), sha256: 'other' }]), {
     code: 'INVALID_CONFIG',
-    message: /changed/,
+    message: /incompatible version/,
   });
 });

@@ -15,7 +15,7 @@ import type { Write } from './ports.ts';
 /**
  * A row is a flat list of cells in a fixed order. It shares nothing with the record, is cheap to
  * send to a thread, and has the same meaning in every store implementation. A new column goes at the end,
- * because the journal may still contain the shorter rows of the previous release.
+ * because the journal contains shorter rows during a rolling upgrade.
  */
 
 export type Cell = string | number | null;
@@ -53,6 +53,7 @@ export const taskColumns = [
   'rank',
   'spec',
   'origin',
+  'owner_id',
 ] as const;
 export type TaskColumn = (typeof taskColumns)[number];
 
@@ -123,26 +124,9 @@ function encodeTask(task: TaskRecord): Cell[] {
     optionalInteger(task.group?.index ?? null),
     ...encodeProgress(task),
     json(task.spec),
-    optionalJson(storedOriginOf(task)),
+    optionalJson(task.origin ?? null),
+    text(task.ownerId),
   ];
-}
-
-/**
- * The `origin` cell also holds the owner's id. A replica of the previous release would drop a new column, but
- * it stores this cell unchanged.
- */
-type StoredOrigin = TaskRecord['origin'] & Pick<TaskRecord, 'ownerId'>;
-
-function storedOriginOf({ origin, ownerId }: TaskRecord): StoredOrigin | null {
-  return ownerId === undefined ? (origin ?? null) : { ...origin, ownerId };
-}
-
-function decodeOrigin(cell: string): Pick<TaskRecord, 'origin' | 'ownerId'> {
-  const { ownerId, ...origin } = JSON.parse(cell) as StoredOrigin; // Written by `encodeTask`.
-  return {
-    ...(ownerId !== undefined && { ownerId }),
-    ...(Object.keys(origin).length > 0 && { origin }),
-  };
 }
 
 /** Encodes the columns that an update replaces. */
@@ -220,16 +204,18 @@ type TaskRow = readonly [
   rank: number | null,
   spec: string,
   origin: string | null,
+  ownerId: string,
 ];
 
 export function decodeTask(row: Row): TaskRecord {
   const [id, owner, , priority, createdAt, ...more] = row as TaskRow; // Written by `encodeTask`.
   const [groupId, generation, element, ...progress] = more;
   const [state, reason, cancelReason, attempt, nodeId, retries, losses, ...ends] = progress;
-  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, spec, origin] = ends;
+  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, spec, origin, ownerId] = ends;
   return {
     id,
     owner,
+    ownerId,
     spec: JSON.parse(spec) as TaskSpec, // Written by `encodeTask`.
     priority,
     createdAt,
@@ -247,7 +233,7 @@ export function decodeTask(row: Row): TaskRecord {
     endedAt,
     outcome: decodeOutcome(outcome),
     rank,
-    ...(origin !== null && decodeOrigin(origin)),
+    ...(origin !== null && { origin: JSON.parse(origin) as NonNullable<TaskRecord['origin']> }), // Written by `encodeTask`.
   };
 }
 

@@ -26,6 +26,7 @@ before(async () => {
   const policy: NodePolicy = {
     min_role: 'submitter',
     host_network: 'operators',
+    allow_unisolated: false,
     network_features: ['outbound', 'ports', 'projects'],
   };
   const overrides = {

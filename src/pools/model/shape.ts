@@ -52,6 +52,7 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
       ? {
           min_role: 'submitter',
           host_network: 'operators',
+          allow_unisolated: false,
           network_features: [...networkFeatures],
           oci_features: [...ociFeatures],
         }

@@ -88,7 +88,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
           isEngine,
         );
         mounts[target] = path;
-        const writers = project ? projectWritersOf(rules, project, path) : writersOf(rules, path);
+        const writers = project ? projectWritersOf(rules, path) : writersOf(rules, path);
         const digest = project && projectPathsOf(rules, project)?.digest;
         const confirmed = digest && {
           confirmed: { digest, unlocked: unlockedProjectPaths(rules) },

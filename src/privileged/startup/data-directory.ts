@@ -3,8 +3,7 @@
  *
  * The directory belongs to root, and the daemon's group can write to it. The sticky bit keeps the
  * daemon from renaming or deleting root's entries, so the privileged process can rely on their
- * paths. This module also migrates a directory that was written entirely by root: by an earlier
- * version, or by `muster restore`.
+ * paths. This module also divides a directory that root wrote entirely, as in `muster restore`.
  *
  * The content of the directory is trusted only before it is first divided. Afterwards, even a new
  * entry that root owns may come from the daemon, which can create root-owned files by running a
@@ -73,7 +72,7 @@ export async function divideDataDirectory(home: string, store: string): Promise<
     ...(await storeEntries(home, store)),
   ];
   for (const path of entries) await giveToDaemon(path, isTrusted);
-  // Change the data directory itself last. That marks it as divided, so an interrupted migration is
+  // Change the data directory itself last. That marks it as divided, so an interrupted run is
   // resumed at the next start.
   await chown(home, 0, daemon);
   await chmod(home, 0o1771);

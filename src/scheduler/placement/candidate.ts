@@ -55,7 +55,7 @@ export interface Candidate {
   readonly architecture: string;
   readonly tags: ReadonlySet<string>;
   readonly drivers: ReadonlySet<string>;
-  /** The spec fields that the node's version supports. See `features`. */
+  /** The spec fields that the node supports. See `features`. */
   readonly features: ReadonlySet<string>;
   readonly isolationLevels: ReadonlySet<IsolationLevel>;
   readonly policy: NodePolicy;

@@ -11,14 +11,12 @@ import type { MountRequest } from '../../domain/nodes/shares.ts';
 import { type ApiRole, lesserRole } from '../../domain/roles.ts';
 import { gpuRuntimeOf } from '../../domain/runtimes/gpu-runtimes.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
-import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { hasSetupNetwork } from '../../domain/tasks/setup.ts';
 import { priorities, type TaskSpec } from '../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
   mountedVolumesOf,
-  usesMountLists,
   type VolumeAccess,
   volumeAccessOf,
   volumesOf,
@@ -83,6 +81,8 @@ export interface Demand extends PolicyDemand {
   readonly container: ContainerDemand | null;
   /** Null if the task may run on an untrusted node. */
   readonly trustNeed: TrustNeed | null;
+  /** Whether the task has `verify`. */
+  readonly isVerified: boolean;
   /** Ids of the nodes that have already reported a result for a task with `verify`. */
   readonly voters: readonly string[];
   /** Null unless tasks like this one are known to be long. */
@@ -95,17 +95,12 @@ export interface Demand extends PolicyDemand {
 
 const systemPorts = 1024;
 
-/**
- * Spec fields that older versions of Muster ignore. Each node reports which of them it supports.
- */
+/** Spec fields that some nodes do not support. Workers on Windows and macOS support none of them. */
 export const features = [
   'ports',
-  'secrets',
   'volumes',
   'image',
   'build',
-  // `restart` also covers the features that were added with restart policies, such as Docker's health
-  // check schedule.
   'restart',
   'container',
   'allow_privileged',
@@ -115,47 +110,19 @@ export const features = [
   'files',
   'workdir',
   'caches',
-  'sync',
   'setup',
-  'input_directories',
-  'task_inputs',
   'memory_inputs',
   'memory_outputs',
   'host_network',
   'project_network',
-  'receipt',
-  'reuse',
-  'verify',
-  'preemptible',
   'nodes',
   'checkpoint',
-  // Not a field: the `protocol` and `publish_address` of a port.
-  'port_options',
-  // Not a field: `project_network.addresses`.
-  'fixed_addresses',
   // Not a field: `project_network.engine`, which does not need the feature `project_network`.
   'engine_networks',
-  // Not a field: `health.from_image`.
-  'image_health',
-  // Not a field: directories and links among `inputs` or in a seed.
-  'input_trees',
 ] as const;
 export type Feature = (typeof features)[number];
 
-/** The features of a worker on Windows or macOS. */
-export const portableFeatures: readonly Feature[] = [
-  'input_trees',
-  'input_directories',
-  'task_inputs',
-  'secrets',
-  'sync',
-  'receipt',
-  'reuse',
-  'verify',
-  'preemptible',
-];
-
-const isFeature: ReadonlySet<string> = new Set([...features, 'inputs']);
+const isFeature: ReadonlySet<string> = new Set(features);
 
 function featuresOf(spec: TaskSpec): readonly Feature[] {
   // Most specs use none of these features. Looking up every feature would be the slowest part of
@@ -166,21 +133,10 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
   return none;
 }
 
-/** Support for `files` came together with the list form of `volumes` and `mounts`. */
 function usesFeature(spec: TaskSpec, feature: Feature): boolean {
-  if (feature === 'files') return usesMountLists(spec);
-  if (feature === 'input_trees') {
-    const trees = [spec.inputs, ...volumesOf(spec).map(({ seed }) => seed)];
-    return trees.some((tree) => tree?.every(isRegularFile) === false);
-  }
-  if (feature === 'image_health') return spec.health?.from_image !== undefined;
   if (feature === 'engine_networks') return spec.project_network?.engine === true;
   if (feature === 'project_network' && spec.project_network?.engine) return false;
-  if (feature === 'fixed_addresses') return spec.project_network?.addresses !== undefined;
-  if (feature !== 'port_options') return spec[feature] !== undefined;
-  return Object.values(spec.ports ?? {}).some(
-    (port) => port.protocol === 'udp' || port.publish_address !== undefined,
-  );
+  return spec[feature] !== undefined;
 }
 
 /** A shared empty list, which avoids allocations in the common case. */
@@ -224,6 +180,7 @@ export function demandOf(
     timeoutMs: spec.timeout_ms ?? 0,
     driver: spec.driver ?? 'exec',
     features: featuresOf(spec),
+    isVerified: spec.verify !== undefined,
     volumes: mountedVolumesOf(spec),
     mounts: hostMountsOf(spec),
     localMounts: spec.mounts === undefined ? none : localMountsOf(spec),
@@ -384,6 +341,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.network && Object.values(demand.network).join(),
     demand.container && JSON.stringify(demand.container),
     demand.trustNeed,
+    demand.isVerified,
     demand.voters.join(),
     demand.speed?.id,
     demand.policy?.key,

@@ -45,9 +45,7 @@ export function isolationGap(
 export function gapWithoutConsent(node: Node, needs: Needs): IsolationGap | null {
   const { allow_unisolated: isAllowed, host_network: rule } = node.policy;
   const gap = isAllowed ? null : isolationGap(node, needs);
-  // A pool of the previous release expresses its consent only through `worker.host_network`.
-  const isCoveredByRule = gap === 'network' || isAllowed === undefined;
-  return rule === 'everyone' && isCoveredByRule ? null : gap;
+  return rule === 'everyone' && gap === 'network' ? null : gap;
 }
 
 /** Returns why the node may not run the task with less isolation, or null if it may or need not. */
@@ -57,6 +55,5 @@ export function consentRefusal(
 ): string | null {
   const gap = gapWithoutConsent(node, demand);
   if (gap === null || demand.starter?.hasStarted(node.id)) return null;
-  const upgrade = node.policy.allow_unisolated === undefined ? 'muster upgrade && ' : '';
-  return `the task would run ${gapText[gap]}, and the node's owner has not allowed that: on the node, run muster doctor to see what is missing, or ${upgrade}${allowUnisolatedCommand}`;
+  return `the task would run ${gapText[gap]}, and the node's owner has not allowed that: on the node, run muster doctor to see what is missing, or ${allowUnisolatedCommand}`;
 }

@@ -44,7 +44,7 @@ function responseTo(policy: Partial<NodePolicy>, role: ApiRole, spec: Partial<Ta
     whenClosed: 'finish',
     drivers: new Set(['exec']),
     isolationLevels: new Set(['none', 'limits', 'sandbox']),
-    policy: { ...defaultPolicy, ...policy },
+    policy: { ...defaultPolicy, allow_unisolated: true, ...policy },
   });
   const draft = assignDraft(
     { ...newRecord('a', spec), attempt: 1 },

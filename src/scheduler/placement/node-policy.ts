@@ -21,6 +21,7 @@ import { runtimeFor } from '../../drivers/model/runtimes.ts';
 export const defaultPolicy: NodePolicy = {
   min_role: 'submitter',
   host_network: 'operators',
+  allow_unisolated: false,
   network_features: [],
 };
 
@@ -157,8 +158,7 @@ export function networkRefusal(
     const remedy = isolationRemedy(network, level, policy.network_features);
     return `clients of the published port would appear to come from 127.0.0.1, which many servers trust: ${remedy}; or accept that with --host-network`;
   }
-  // A node of the previous release, which reports no consent, rejects this fallback.
-  const isOwnFallback = isOwn && !network?.isHost && policy.allow_unisolated !== undefined;
+  const isOwnFallback = isOwn && !network?.isHost;
   const refusal = hostNetworkRefusal(
     policy.host_network,
     isOwnFallback || hasRole(role, 'operator'),

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { TestCluster } from '../testing/cluster.ts';
-import { features, portableFeatures } from './demand.ts';
+import { features } from './demand.ts';
 import { defaultPolicy } from './node-policy.ts';
 
 const policy = { ...defaultPolicy, allow_unisolated: true };
@@ -12,7 +12,7 @@ const policy = { ...defaultPolicy, allow_unisolated: true };
 function nodeFor(spec: Partial<TaskSpec>, platforms = ['windows', 'darwin']): string | undefined {
   const cluster = new TestCluster();
   for (const platform of platforms) {
-    const supported = platform === 'linux' ? features : portableFeatures;
+    const supported = platform === 'linux' ? features : [];
     cluster.join(platform, { platform, features: supported, isolationLevels: ['none'], policy });
   }
   cluster.submit(spec);

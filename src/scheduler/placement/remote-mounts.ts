@@ -47,7 +47,7 @@ function nodeObstacle({ isUntrusted, isEphemeral, features }: Candidate): string
   if (isEphemeral) return 'that needs a permanent node';
   if (isUntrusted) return 'the node is untrusted: see muster nodes trust';
   if (features.has(remoteMountsFeature)) return null;
-  return 'that needs a current node that runs as root, with a sandbox, sshfs and /dev/fuse: run sudo muster setup and muster restart on it';
+  return 'that needs a node that runs as root, with a sandbox, sshfs and /dev/fuse: run sudo muster setup and muster restart on it';
 }
 
 /** Returns a node whose share the task would mount, and that is not connected. */

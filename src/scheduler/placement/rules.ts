@@ -164,7 +164,7 @@ export const rules: readonly Rule[] = [
       if (missing.includes('project_network') && node.features.has('engine_networks'))
         return 'with only Docker, a project cannot have replicas, placement constraints, ipam, named networks or services without an image: remove those, or install slirp4netns and nftables with sudo muster setup';
       if (missing.includes('project_network'))
-        return 'project networks require a current node with a sandbox or a container engine, slirp4netns and nftables: run sudo muster setup on it';
+        return 'project networks require a node with a sandbox or a container engine, slirp4netns and nftables: run sudo muster setup on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },
@@ -486,10 +486,7 @@ function directReachNeed({ features, nodeCount }: Demand): string | null {
   return usesMemory ? 'remote memory' : null;
 }
 
-/**
- * Features that keep data on a node, or that other nodes depend on. A vote for `verify` counts only while
- * its node is a member, and the workers of one pool are not independent voters.
- */
+/** Features that keep data on a node, or that other nodes depend on. */
 const lastingFeatures: readonly Feature[] = [
   'volumes',
   'ports',
@@ -497,15 +494,16 @@ const lastingFeatures: readonly Feature[] = [
   'project_network',
   'engine_networks',
   'nodes',
-  'verify',
 ];
 
 /** Returns why an ephemeral worker cannot run the task, or null if it can. */
 function lifetimeRefusal(
   { isEphemeral, remainingMs = Number.POSITIVE_INFINITY }: Candidate,
-  { features, timeoutMs }: Demand,
+  { features, timeoutMs, isVerified }: Demand,
 ): string | null {
   if (isEphemeral !== true) return null;
+  // A vote counts only while its node is a member, and the workers of one pool are not independent voters.
+  if (isVerified) return 'an ephemeral worker runs no work with verify';
   const feature = features.find((name) => lastingFeatures.includes(name));
   if (feature !== undefined) return `an ephemeral worker runs no work with ${feature}`;
   if (timeoutMs <= remainingMs) return null;

@@ -97,7 +97,14 @@ export function message(draft: OutgoingMessage): LinkMessage {
 export function newRecord(id: string, spec: Partial<TaskSpec> = {}): TaskRecord {
   const fullSpec: TaskSpec = { command: ['true'], ...spec };
   const priority = priorityOf(fullSpec);
-  return newTask({ id, owner: 'local', spec: fullSpec, priority, createdAt: 0 });
+  return newTask({
+    id,
+    owner: 'local',
+    ownerId: 'local/0',
+    spec: fullSpec,
+    priority,
+    createdAt: 0,
+  });
 }
 
 export const success: AttemptOutcome = { exit_code: 0, execution_ms: 10 };

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { networkFeatures } from '../../domain/runtimes/network-mode.ts';
 import { newTask } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { admitted } from '../../domain/testing/admitted.ts';
@@ -40,6 +39,7 @@ class ServiceCluster {
       id: groupId,
       name: 'web',
       owner: 'local',
+      ownerId: 'local/0',
       createdAt: 0,
       spec: admitted({ command: ['web'], lifetime: 'service', ...spec }),
       generation: 1,
@@ -150,7 +150,13 @@ class ServiceCluster {
     for (const replica of start) {
       const id = `r${this.started.length + 1}`;
       this.started.push(id);
-      const task = newTask({ ...replica, id, priority: 2, createdAt: at.wallMs });
+      const task = newTask({
+        ...replica,
+        id,
+        ownerId: 'local/0',
+        priority: 2,
+        createdAt: at.wallMs,
+      });
       cluster.handle({ type: 'submit', tasks: [task] });
     }
     cluster.commit();
@@ -253,11 +259,10 @@ test('a node that keeps failing must stay online for longer before replicas move
   assert.deepEqual(readyAfterReturn, ['ab', 'ab', 'aa']);
 });
 
-for (const [when, canIsolate, hasOwnNetwork, stopped] of [
-  ['keeps a replica that has its own network', true, true, []],
-  ['keeps a replica on an older node that can isolate it', true, undefined, []],
-  ['stops a replica on an older node that cannot isolate it', false, undefined, ['r1']],
-  ['stops a replica that started before its node could isolate it', true, false, ['r1']],
+for (const [when, hasOwnNetwork, stopped] of [
+  ['keeps a replica that has its own network', true, []],
+  ['stops a replica whose network is not reported', undefined, ['r1']],
+  ['stops a replica that started before its node could isolate it', false, ['r1']],
 ] as const) {
   test(`a service that requires a sign-in ${when}`, async () => {
     const service = await ServiceCluster.start(['a'], 1, { ports: { http: {} } });
@@ -269,7 +274,7 @@ for (const [when, canIsolate, hasOwnNetwork, stopped] of [
     const policy = {
       ...defaultPolicy,
       host_network: 'everyone' as const,
-      network_features: canIsolate ? ['ports' as const] : [],
+      network_features: ['ports' as const],
     };
     service.cluster.register('a', { features, policy });
     service.run(1000);
@@ -277,26 +282,6 @@ for (const [when, canIsolate, hasOwnNetwork, stopped] of [
     service.cluster.register('a', { features, policy, attempts });
     service.run(10_000);
     assert.equal(service.ready, 'a');
-    await service.requireSignIn();
-    service.run(1000);
-    assert.deepEqual(service.stopped, stopped);
-  });
-}
-
-for (const [when, http, stopped] of [
-  ['stops a replica that listens on its host port', { number: 20_000 }, ['r1']],
-  ['stops a replica that may predate outbound networks', {}, ['r1']],
-  ['keeps a replica whose port is mapped', { number: 8080 }, []],
-] as const) {
-  test(`on an older node, a service that requires a sign-in ${when}`, async () => {
-    const service = await ServiceCluster.start(['a'], 1, { ports: { http }, network: true });
-    const policy = { ...defaultPolicy, network_features: [...networkFeatures] };
-    service.cluster.register('a', { features, policy });
-    service.run(1000);
-    const readiness = { is_ready: true, ports: { http: 20_000 } };
-    const attempts = [{ task_id: 'r1', attempt: 1, state: 'running' as const, readiness }];
-    service.cluster.register('a', { features, policy, attempts });
-    service.run(10_000);
     await service.requireSignIn();
     service.run(1000);
     assert.deepEqual(service.stopped, stopped);

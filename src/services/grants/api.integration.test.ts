@@ -65,6 +65,7 @@ const createVolume = (name: string, owner: string) =>
   cluster.modules.volumes.volumes.place({
     name,
     owner,
+    ownerId: cluster.modules.accounts.identities.principalIdOf(owner),
     nodeId: cluster.joined.nodeId,
     createdAt: Date.now(),
   });
@@ -291,7 +292,7 @@ test('a grant does not survive the re-creation of its grantee or resource', asyn
     withSecret('D'),
   );
   await asAdmin(200, 'DELETE users/carl?work=keep');
-  // The API rejects the name while the earlier user's task is active, but an earlier release did not.
+  // The API rejects the name while the earlier user's task is active, so bypass it.
   const carl = { name: 'carl', role: 'submitter', password: 'a long password' } as const;
   await cluster.modules.accounts.users.create(carl, commitWith());
   const successor = callerOf(await newKey('carl-2', 'carl'));

@@ -10,21 +10,15 @@ import {
   isSameResource,
   type Resource,
 } from '../../accounts/model/grants.ts';
-import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
-import type {
-  Call,
-  ControllerContext,
-  ControllerModule,
-} from '../../platform/controller/module.ts';
-import { type Restriction, recordRestrictions } from '../../platform/controller/restrictions.ts';
+import type { Call, ControllerModule } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
 import { grants as endpoints, type GrantView } from './api.ts';
-import { shareNamed, specFields, stopRevokedWork, type Workloads } from './controller.ts';
+import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
 
 interface GrantsDeps extends Workloads {
   readonly access: Authoriser;
@@ -33,36 +27,14 @@ interface GrantsDeps extends Workloads {
   readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
 }
 
-export function grantsModule(context: ControllerContext, deps: GrantsDeps): ControllerModule {
+export function grantsModule(deps: GrantsDeps): ControllerModule {
   return {
     // The previous controller may have failed after it stored a revocation, but before it stopped the work.
     async start() {
       await stopRevokedWork(deps, new Set(deps.grants.all.map(({ grantee }) => grantee)));
-      await recordRestrictions(context, 'share-grants', () => shareRestrictions(deps));
     },
     addEndpoints: (handlers) => handlers.add(endpoints, grantOperations(deps)),
   };
-}
-
-/** Before this release, every submitter could mount every shared directory. */
-function shareRestrictions(deps: GrantsDeps): readonly Restriction[] {
-  const { services, schedules, access, identities } = deps;
-  const work = [
-    ...services.all.map((one) => ({ ...one, title: `the service ${one.name}` })),
-    ...schedules.all.map((one) => ({ ...one, title: `the schedule ${one.id}` })),
-  ];
-  return work.flatMap((one) => {
-    const owner = access.ownerOf(one, identities.roleOfAnyOwner(one.owner));
-    return hostMountsOf(one.spec)
-      .filter(
-        ({ source }) =>
-          !access.may(owner, 'share.mount', { ...shareNamed(source), isGranted: false }),
-      )
-      .map(({ source, writable }) => ({
-        summary: `${one.title} keeps its mount of ${source}, but ${one.owner} needs a grant to use that directory again`,
-        suggestion: `muster shares grant SHARE ${one.owner}${writable ? ' --write' : ''}`,
-      }));
-  });
 }
 
 function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {

@@ -154,24 +154,16 @@ function isUsable(
   );
 }
 
-/**
- * A node of the previous release does not report a replica's network, and may have gained outbound
- * networks since the replica started. Only a fixed port number then shows that the replica is isolated.
- */
+/** Until the node reports a replica's network, this predicts the one that the node will choose. */
 function hasOwnNetwork(
   tasks: DispatcherView,
   { record, readiness, demand }: Readonly<ActiveTask>,
 ): boolean {
-  if (readiness?.has_own_network !== undefined) return readiness.has_own_network;
-  for (const [name, port] of Object.entries(readiness?.ports ?? {})) {
-    const number = record.spec.ports?.[name]?.number;
-    if (number !== undefined) return number !== port;
-  }
+  if (readiness) return readiness.has_own_network === true;
   const node = tasks.node(record.nodeId ?? '');
   if (node === undefined) return false;
   const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
-  const features = node.policy.network_features.filter((one) => !readiness || one !== 'outbound');
-  return chooseNetwork(demand.network, level, features) !== 'host';
+  return chooseNetwork(demand.network, level, node.policy.network_features) !== 'host';
 }
 
 /** Whether clients could bypass the service's sign-in or reach a restricted port through this replica. */

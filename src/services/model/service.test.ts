@@ -31,6 +31,7 @@ const service: ServiceRecord = {
   id: 'x',
   name: 'db',
   owner: 'me',
+  ownerId: 'me/0',
   createdAt: 0,
   replicas: 2,
   lastGeneration: 2,

@@ -17,6 +17,7 @@ const serviceOf = (fields: Partial<TaskSpec>, replicas = 1): ServiceRecord => ({
   id: '0',
   name: 'db',
   owner: 'local',
+  ownerId: 'local/0',
   createdAt: 0,
   spec: admitted(specOf(fields)),
   generation: 1,

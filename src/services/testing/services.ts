@@ -10,7 +10,7 @@ export function serviceRecord(
 ): ServiceRecord {
   const { name = 'web', spec = { command: ['web'], lifetime: 'service' } } = overrides;
   return {
-    ...{ id: name, name, owner: 'local', createdAt: 0, replicas: 1 },
+    ...{ id: name, name, owner: 'local', ownerId: 'local/0', createdAt: 0, replicas: 1 },
     ...{ generation: 1, lastGeneration: 1, earlier: [], failure: null },
     isStopped: false,
     isProven: true,

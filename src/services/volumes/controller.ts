@@ -64,7 +64,7 @@ export interface StaleCopy extends Pick<VolumeRecord, 'name' | 'nodeId'> {
    * consistent copy that is no longer needed. All other files are set aside.
    */
   readonly disposal?: 'moved' | 'copy';
-  /** The volume that the files become. Absent in a record of an earlier release. */
+  /** The volume that the files become. Absent if they have a `disposal`. */
   readonly keepAs?: string;
 }
 

@@ -7,8 +7,6 @@ import { defineMessages, Id } from '../../platform/link/model/define-messages.ts
 
 /** The ALPN name of a download from another node. See `../blob-peers.ts`. */
 export const blobProtocol = 'muster-blob/1';
-/** An entry of `features` in `register`: the node responds to `blob_ticket_request`. */
-export const blobPeersFeature = 'blob_peers';
 
 const { ticket, port } = BlobSource.properties;
 

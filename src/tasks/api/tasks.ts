@@ -132,7 +132,6 @@ export const Task = namedObject('Task', {
   ),
   usage: nullable(Usage),
   array: nullable(Type.String({ description: 'id of the job array that contains the task' })),
-  group: Type.Optional(nullable(Type.String({ description: 'deprecated name of `array`' }))),
   index: nullable(Type.Integer({ description: 'index in the job array, as in `MUSTER_INDEX`' })),
   is_replica: Type.Optional(Type.Boolean({ description: 'true for a replica of a service' })),
   stdout_bytes: Count,
@@ -196,7 +195,6 @@ export const taskFilter = {
       maxLength: 64,
       description: 'id of a job array, or `none` for tasks outside any job array',
     }),
-    group: Type.String({ maxLength: 64, description: 'deprecated name of `array`' }),
   }),
 };
 

@@ -4,11 +4,9 @@ import { createHash } from 'node:crypto';
 import { rm, truncate } from 'node:fs/promises';
 import { after, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
-import type { OutputOf } from '../../api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import { unzipped } from '../../lib/testing/unzip.ts';
-import type { TaskView } from '../api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from './api.ts';
 
 const { cluster, client } = await startCluster();
@@ -43,27 +41,6 @@ test('the results of a finished job array include the last task, even while it i
   const { json: response } = await pending;
   const { array, results }: { array: JobArrayView; results: JobArrayResultView[] } = response.data;
   assert.deepEqual([array.state, results.length], ['completed', 1]);
-});
-
-test('the deprecated path /groups, and the parameter and fields named group, still work', async () => {
-  const get = async (path: string) => (await client.call('GET', `/api/v1/${path}`, { key })).json;
-  const read = async <Data>(path: string): Promise<Data> => (await get(path)).data;
-  const json = { spec: { command: ['true'] }, array: { first: 1, last: 1 } };
-  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
-  const { id }: JobArrayView = created.data;
-  worker.end(await worker.run(), {});
-  assert.equal((await read<JobArrayView>(`groups/${id}/wait?timeout_ms=30000`)).state, 'completed');
-  assert.equal((await read<JobArrayView[]>('groups?page_size=1'))[0]?.id, id);
-  const { group, results } = await read<OutputOf<'GET /arrays/:id/results'>>(
-    `groups/${id}/results`,
-  );
-  assert.deepEqual([group.id, results[0]?.task.group, results[0]?.task.array], [id, id, id]);
-  for (const name of ['group', 'array']) {
-    const tasks = await read<TaskView[]>(`tasks?${name}=${id}`);
-    assert.deepEqual([tasks.length, tasks[0]?.array], [1, id]);
-  }
-  assert.equal((await get(`tasks?group=${id}&array=none`)).error_code, 'INVALID_ARGUMENT');
-  assert.equal((await get('groupsx')).error_code, 'NOT_FOUND');
 });
 
 test('results include small output files on request, but no blob that a node has misreported', async () => {

@@ -159,7 +159,7 @@ export const arrays = defineEndpoints('tasks', {
     },
     output: refTo(JobArray),
     creates: true,
-    audit: ({ spec }) => ({ action: 'group.submit', subject: spec.name ?? '' }),
+    audit: ({ spec }) => ({ action: 'array.submit', subject: spec.name ?? '' }),
   }),
   wait: endpoint({
     route: 'GET /arrays/:id/wait',
@@ -191,8 +191,6 @@ export const arrays = defineEndpoints('tasks', {
     },
     output: Type.Object({
       array: refTo(JobArray),
-      /** The deprecated name of `array`. */
-      group: refTo(JobArray),
       results: Type.Array(refTo(JobArrayResult)),
     }),
   }),
@@ -202,7 +200,7 @@ export const arrays = defineEndpoints('tasks', {
     role: 'owner',
     input: { id: Id },
     output: refTo(JobArray),
-    audit: ({ id }) => ({ action: 'group.cancel', subject: id }),
+    audit: ({ id }) => ({ action: 'array.cancel', subject: id }),
   }),
   retry: endpoint({
     route: 'POST /arrays/:id/retry',
@@ -210,6 +208,6 @@ export const arrays = defineEndpoints('tasks', {
     role: 'owner',
     input: { id: Id, ...retryFields },
     output: refTo(JobArray),
-    audit: ({ id }) => ({ action: 'group.retry', subject: id }),
+    audit: ({ id }) => ({ action: 'array.retry', subject: id }),
   }),
 });

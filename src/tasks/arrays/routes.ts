@@ -1,4 +1,4 @@
-/** The HTTP route that downloads the results of a job array, and the `/groups` alias. */
+/** The HTTP route that downloads the results of a job array. */
 
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { App } from '../../platform/http/app-types.ts';
@@ -7,11 +7,6 @@ import { contentResponses, IdParams, routeMetadata } from '../../platform/http/r
 import { type ResponseChunkWriter, sendChunks } from '../../platform/http/streams.ts';
 import type { ArrayOperations } from './controller/operations.ts';
 import type { arraysModule } from './controller-module.ts';
-
-/** Rewrites a URL under `/api/v1/groups`, the deprecated name of `/api/v1/arrays`. */
-export function resolveArraysAlias(url: string): string {
-  return url.replace(/^\/api\/v1\/groups(?=[/?]|$)/, '/api/v1/arrays');
-}
 
 /** Adds the hand-written routes of job arrays. */
 export function addArrayRoutes(

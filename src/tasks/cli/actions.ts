@@ -42,8 +42,6 @@ export interface ListOptions {
   readonly mine?: boolean;
   readonly name?: string;
   readonly array?: string;
-  /** The deprecated name of `array`. */
-  readonly group?: string;
   readonly since?: Date;
   readonly limit?: number;
 }
@@ -57,7 +55,7 @@ async function ownerOf(cli: Cli, { owner, mine }: ListOptions): Promise<string |
 }
 
 export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): Promise<void> {
-  const { state, node, name, array = options.group, since } = options;
+  const { state, node, name, array, since } = options;
   const owner = await ownerOf(cli, options);
   const from = since?.toISOString();
   // Machine-readable output has no default limit: a truncated list would be mistaken for a complete

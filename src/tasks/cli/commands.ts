@@ -1,5 +1,4 @@
 /** Command definitions for managing tasks. */
-import { Option } from 'commander';
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
@@ -96,9 +95,6 @@ function withListFlags(command: MusterCommand): MusterCommand {
     .option(
       '--array <id>',
       'show only tasks of this job array (e.g. g12), or "none" for standalone tasks',
-    )
-    .addOption(
-      new Option('--group <id>', 'deprecated name of --array').conflicts('array').hideHelp(),
     )
     .addOption(sinceOption('show only tasks created since a time or within a duration'))
     .number('-n, --limit <n>', 'maximum number of tasks (default: 50 in a table, otherwise all)', {

@@ -147,7 +147,6 @@ export const taskView = viewOf<TaskView>('id', {
   reason_code: [],
   signal: [],
   array: [],
-  group: [],
   index: [],
   node_id: [],
   driver: [],

@@ -7,7 +7,6 @@ import type { BlobSource } from '../../domain/tasks/blob-source.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import { blobPeersFeature } from '../../storage/model/link-messages.ts';
 
 export interface BlobSourcesDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'record' | 'live' | 'addressOf'>;
@@ -74,7 +73,7 @@ export class BlobSources {
     const [record, live] = [nodeDirectory.record(nodeId), nodeDirectory.live(nodeId)];
     if (!record || !live || !links.get(nodeId)) return false;
     if (record.isUntrusted || record.isEphemeral || record.outbound) return false;
-    return live.features.has(blobPeersFeature) && !live.policy.transfer_bytes_per_second;
+    return !live.policy.transfer_bytes_per_second;
   }
 
   #holdersOf(sha256: string): Map<string, number> {

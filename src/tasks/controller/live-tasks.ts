@@ -42,7 +42,6 @@ const columns: readonly (keyof LiveTaskView)[] = [
   'execution_ms',
   'isolation_level',
   'array',
-  'group',
   'index',
   'is_replica',
 ];

@@ -25,6 +25,7 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { isArrayId, makeTaskId } from '../../lib/ids.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
+import { principalId } from '../../lib/principals.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
 import type { NodeDirectory, NodeTracker } from '../../nodes/controller/directory.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
@@ -124,7 +125,7 @@ export class Queue implements NodeTracker {
   readonly #volumes: VolumeTracker | null;
   readonly #results: ResultIndex;
   readonly #checkResult: ResultCheck;
-  readonly #principalIdOf: ((owner: string) => string) | undefined;
+  readonly #principalIdOf: (owner: string) => string;
   readonly #observer: TaskObserver | undefined;
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
   readonly #cancelRequests = new Map<string, string>();
@@ -162,7 +163,7 @@ export class Queue implements NodeTracker {
     checkResult?: ResultCheck;
     /** If absent, each owner is a submitter with a separate account. */
     ownerOf?: OwnerOf;
-    /** Returns the id of the principal that has an owner's name now. If absent, tasks get no `ownerId`. */
+    /** Returns the id of the principal that has an owner's name now. If absent, names are never reused. */
     principalIdOf?: (owner: string) => string;
     /** The id of the node on which the controller runs. */
     ownNodeId?: string;
@@ -187,7 +188,7 @@ export class Queue implements NodeTracker {
     this.#onError = deps.failed ?? raise;
     this.#observer = deps.observer;
     this.#checkResult = deps.checkResult ?? ((result) => result);
-    this.#principalIdOf = deps.principalIdOf;
+    this.#principalIdOf = deps.principalIdOf ?? ((owner) => principalId(owner, 0));
     this.#store = deps.store;
     this.#clock = deps.clock;
     this.#random = deps.random;
@@ -297,7 +298,7 @@ export class Queue implements NodeTracker {
     const origin = originOf(request, isTraced ? (count) => this.#random.bytes(count) : null);
     return newTask({
       ...of,
-      ...(this.#principalIdOf && { ownerId: this.#principalIdOf(of.owner) }),
+      ownerId: this.#principalIdOf(of.owner),
       id: id ?? this.#newId(createdAt),
       priority,
       createdAt,
@@ -473,7 +474,7 @@ export class Queue implements NodeTracker {
       this.#input({ type: 'orphan_checked', nodeId, ref, hasTaskEnded });
     }
     if (orphans().length === 0) return;
-    // An untrusted or older node rejects the request. Its orphans are listed without details.
+    // An untrusted node rejects the request. Its orphans are listed without details.
     const listed = await this.#links.request(nodeId, 'attempt_list_request', {}).catch(() => null);
     if (listed) this.#input({ type: 'orphans_described', nodeId, attempts: listed.attempts });
   }

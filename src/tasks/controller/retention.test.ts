@@ -224,7 +224,7 @@ test('the disk and the settings of a new leader delete no files', async () => {
   assert.equal(await lead('small', {}, { ids: ['small'] }), 6, 'after a promotion');
 });
 
-test('a small leader deletes no files if an earlier version stored no limits', async () => {
+test('a small leader deletes no files if its predecessor stored no limits', async () => {
   const lead = await clusterWithFiles();
   assert.equal(await lead('small'), 6);
 });

@@ -245,7 +245,7 @@ export class Retention {
     const stored = (await store.document(collection, id)) as RetentionLimits | undefined;
     const controllerIds = this.#deps.controllerIds();
     const own = this.#ownLimits();
-    // Earlier versions stored no limits, and another controller may have led with a larger disk. In that
+    // A leader with a larger disk may have failed before it could store its limits. In that
     // case, keep everything that this disk can hold.
     const before = stored ?? (controllerIds.length > 1 ? this.#ownLimits(1) : own);
     const limits = mergeLimits(before, own, controllerIds);

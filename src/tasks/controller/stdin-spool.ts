@@ -11,14 +11,12 @@
  */
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
-import { pipeline } from 'node:stream/promises';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
-import { isTaskId } from '../../lib/ids.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Store } from '../../platform/store/ports.ts';
@@ -27,8 +25,6 @@ import type { Queue } from './queue.ts';
 import type { Sender, Uploads } from './uploads.ts';
 
 const collection = 'stdin';
-/** Earlier versions kept no record in the store, and marked EOF with an empty file. */
-const endSuffix = '.end';
 const readBytesMax = 64 << 10;
 /** Bytes received between checks of free disk space. */
 const uncheckedBytesMax = 1 << 20;
@@ -100,7 +96,6 @@ export class StdinSpool {
     this.#isStopped = false;
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const files = await readdir(directory);
-    await this.#recordOldFiles(files);
     for (const file of files) await rm(join(directory, file), { force: true });
     for (const { id, body } of await store.documents(collection)) {
       // Only this class writes the collection.
@@ -208,21 +203,6 @@ export class StdinSpool {
       await changed;
     } finally {
       cancelTimeout();
-    }
-  }
-
-  /** Adds the records for the files of an earlier version. */
-  async #recordOldFiles(files: readonly string[]): Promise<void> {
-    const recorded = new Set((await this.#deps.store.documents(collection)).map(({ id }) => id));
-    for (const taskId of files.filter((file) => isTaskId(file) && !recorded.has(file))) {
-      const spool = await this.#spool(taskId);
-      if (spool.phase === 'ended') continue;
-      const path = this.#pathOf(spool);
-      if (files.includes(taskId + endSuffix)) {
-        const hash = createHash('sha256');
-        await pipeline(createReadStream(path), hash);
-        await this.#storeBlob(spool, hash.digest('hex'));
-      } else if ((await stat(path)).size > 0) await this.#record(spool, { sha256: null });
     }
   }
 

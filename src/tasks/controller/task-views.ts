@@ -48,7 +48,6 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     ...(outcome?.undeclared_files && { undeclared_files: outcome.undeclared_files }),
     usage: outcome?.usage ?? null,
     array,
-    group: array,
     index: task.group?.index ?? null,
     is_replica: task.group !== null && spec.lifetime === 'service',
     stdout_bytes: outcome?.stdout?.size_bytes ?? 0,
@@ -78,7 +77,6 @@ const summaryFields = [
   'isolation_level',
   'usage',
   'array',
-  'group',
   'index',
   'is_replica',
 ] as const;

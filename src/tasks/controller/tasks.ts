@@ -561,15 +561,8 @@ export function taskFilterOf(query: {
   readonly owner?: string;
   readonly name?: string;
   readonly array?: string;
-  /** The deprecated name of `array`. */
-  readonly group?: string;
 }): TaskFilter {
-  const { state, node, owner, name, group, array = group } = query;
-  if (group !== undefined && group !== array) {
-    throw new MusterError('INVALID_ARGUMENT', 'the parameters array and group differ', {
-      suggestion: 'remove group, which is the deprecated name of array',
-    });
-  }
+  const { state, node, owner, name, array } = query;
   return {
     ...(state !== undefined && { states: statesOf(state) }),
     ...(node !== undefined && { nodeId: node }),

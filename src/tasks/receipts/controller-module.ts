@@ -1,9 +1,7 @@
 /** Controller module for receipts and for reusing results. */
 
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import { softwareFeature } from '../../platform/link/model/core-messages.ts';
 import { receipts as receiptEndpoints } from './api.ts';
 import { type ReceiptDeps, ReceiptOperations } from './controller/operations.ts';
 import { Reuse, type ReuseDeps } from './controller/reuse.ts';
@@ -11,13 +9,12 @@ import { Reuse, type ReuseDeps } from './controller/reuse.ts';
 type Deps = Pick<ReceiptDeps, 'access' | 'tasks' | 'enrolment'> &
   Pick<ReuseDeps, 'accountOf' | 'fileSize' | 'receivedSha256' | 'onLookup'> & {
     readonly links: Links;
-    readonly nodeDirectory: NodeDirectory;
   };
 
 export function receiptsModule({ store, clock, log }: ControllerContext, deps: Deps) {
   async function softwareChangedAt(nodeId: string): Promise<number> {
-    const { links, nodeDirectory } = deps;
-    if (!links.get(nodeId) || !nodeDirectory.live(nodeId)?.features.has(softwareFeature)) return 0;
+    const { links } = deps;
+    if (!links.get(nodeId)) return 0;
     return (await links.request(nodeId, 'software_request', {})).changed_at_ms;
   }
   const reuse = new Reuse({

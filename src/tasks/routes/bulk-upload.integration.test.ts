@@ -9,7 +9,6 @@ import { inspectFile } from '../../client/files.ts';
 import { readHashEntry } from '../../client/hash-cache.ts';
 import { uploadFiles } from '../../client/upload-files.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
-import { MusterError } from '../../lib/errors.ts';
 import { writeBlobBatch } from '../../storage/model/blob-batch.ts';
 
 const { cluster, client: http } = await startCluster();
@@ -100,15 +99,6 @@ test('without a writable cache, a large file is still sent only once', async (t)
   await Promise.all([write('cache', 0), write('large', largeBytes)]);
   assert.deepEqual((await upload(['large'])).requests, ['hasBlob', 'putBlob']);
   assert.deepEqual((await upload(['large'])).requests, ['hasBlob']);
-});
-
-test('an older controller receives every file by its hash', async (t) => {
-  const { client, write, upload } = await setup(t);
-  const unknown = () => Promise.reject(new MusterError('NOT_FOUND', 'no such endpoint'));
-  Object.assign(client, { addBlob: unknown, missingBlobs: unknown });
-  await Promise.all([write('a', 50), write('b', 50), write('large', largeBytes)]);
-  const { hashes } = await upload(['a', 'b', 'large']);
-  for (const sha256 of hashes) assert.equal(hash('sha256', await stored(sha256)), sha256);
 });
 
 test('a batch with a wrong hash, a wrong name, no archive or too much data is rejected', async () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import { PassThrough, Readable } from 'node:stream';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
@@ -328,24 +328,6 @@ test('a complete stdin survives a failover, and a partial one cancels its task',
   assert.ok(task && isTerminal(task.state));
   assert.match(task.reason ?? '', /the controller restarted/);
   await later.stop();
-});
-
-test('a complete stdin that an earlier version spooled is still served', async () => {
-  const directory = `${cluster.home}/earlier-version`;
-  const id = await submit({
-    stdin: 'stream',
-    queue_if_unsatisfiable: true,
-    requirements: { node: 'none' },
-  });
-  await mkdir(directory);
-  await writeFile(`${directory}/${id}`, 'old');
-  await writeFile(`${directory}/${id}.end`, '');
-  const spool = newSpool(directory);
-  await spool.start();
-  const chunks = await Array.fromAsync(spool.read(id, new AbortController().signal));
-  assert.equal(Buffer.concat(chunks).toString(), 'old');
-  assert.ok(spool.neededFiles().includes(hashOf(Buffer.from('old'))));
-  await spool.stop();
 });
 
 test('a stdin interrupted before its first byte can be sent again, even after a restart', async () => {

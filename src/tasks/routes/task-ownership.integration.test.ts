@@ -228,6 +228,7 @@ test("a sign-in link's tasks are placed with the link's role, not its creator's"
   const policy = {
     min_role: 'admin' as const,
     host_network: 'operators' as const,
+    allow_unisolated: false,
     network_features: [],
   };
   const worker = new TestWorker(cluster, await cluster.join('strict'), { policy });

@@ -23,10 +23,9 @@ import {
 import type { AuditLine } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
-import { anyPortFeature, pipesFeature } from '../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
-import { connectedMessage, errorControl, parseControl, type TerminalEnd } from './model/control.ts';
+import { errorControl, parseControl, type TerminalEnd } from './model/control.ts';
 
 export type TerminalRequestData = Omit<DataOf<'terminal_request'>, 'terminal_id'>;
 
@@ -163,7 +162,6 @@ export class TerminalOperations {
           ...(await this.#find(authenticated, options)),
         }),
       );
-      if (params.pipes) this.#requirePipes(nodeId);
       using _ = task && this.#deps.keepAwake(task);
       const quotaPerNode = params.pipes ? this.#commandsPerNode : this.#terminalsPerNode;
       const connect = () => this.#deps.terminals.connect(nodeId, params, client);
@@ -191,15 +189,6 @@ export class TerminalOperations {
   /** Accepts the terminal channel that a node opens in response to a request. */
   deliver(caller: Caller, terminalId: string, channel: Channel): void {
     this.#deps.terminals.deliver(terminalId, requireNode(caller), channel);
-  }
-
-  /** An older node would run the command on a terminal, which corrupts its data. */
-  #requirePipes(nodeId: string): void {
-    const node = this.#deps.nodeDirectory.live(nodeId);
-    if (!node?.online || node.features.has(pipesFeature)) return;
-    throw new MusterError('UNSATISFIABLE', 'the node can run a command only on a terminal', {
-      suggestion: 'upgrade the node with muster upgrade, or pass --tty if the data is text',
-    });
   }
 
   async #find(
@@ -379,17 +368,15 @@ export class ConnectionOperations {
         },
       );
       using _ = this.#deps.keepAwake(found);
-      const nodeConfirms = confirm && this.#reachesAnyPort(nodeId);
       await this.#quota.withSlot(caller, async () => {
         const disconnected = new AbortController();
         void client.closed.then(() => disconnected.abort());
         const buildRequest = (callId: string) =>
           ({
             message_type: 'connection_request',
-            data: { ...data, connection_id: callId, ...(nodeConfirms && { confirm }) },
+            data: { ...data, connection_id: callId, ...(confirm && { confirm }) },
           }) as const;
         const node = await this.#calls.from(nodeId, buildRequest, disconnected.signal);
-        if (confirm && !nodeConfirms) void client.send(connectedMessage);
         client.receive((message) => node.send(message));
         node.receive((message) => client.send(message));
         await Promise.race([client.closed, node.closed]);
@@ -419,17 +406,10 @@ export class ConnectionOperations {
     if (portNumberOf(port) === undefined) throw noSuchPort(names);
     // Programs trust their loopback clients, so this is as powerful as running a command.
     this.#deps.tasks.checkCommandAccess(caller, task);
-    const isMicrovm = task.spec.isolation === 'microvm';
-    if (!isMicrovm && this.#reachesAnyPort(task.nodeId ?? '')) return port;
+    if (task.spec.isolation !== 'microvm') return port;
     throw new MusterError('UNSATISFIABLE', `the task has not declared port ${port}`, {
-      details: isMicrovm
-        ? 'a microVM accepts connections only on ports from --port or --expose'
-        : 'its node is offline, or needs muster upgrade to reach other ports',
+      details: 'a microVM accepts connections only on ports from --port or --expose',
     });
-  }
-
-  #reachesAnyPort(nodeId: string): boolean {
-    return this.#deps.nodeDirectory.live(nodeId)?.features.has(anyPortFeature) ?? false;
   }
 
   /** Accepts the connection channel that a node opens in response to a request. */

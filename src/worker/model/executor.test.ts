@@ -294,7 +294,7 @@ function lending(overrides: Partial<Lending>): Lending {
     whenClosed: 'finish',
     drivers: new Set(['exec']),
     isolationLevels: new Set(['none']),
-    policy: defaultPolicy,
+    policy: { ...defaultPolicy, allow_unisolated: true },
     ...overrides,
   };
 }

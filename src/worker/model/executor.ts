@@ -550,8 +550,7 @@ export class Executor {
     if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
       return 'the node holds no lease';
     }
-    const needsConsent = policy.allow_unisolated === false && assignment.isOwn === false;
-    const gap = needsConsent ? gapWithoutConsent(this.#lending, demand) : null;
+    const gap = assignment.isOwn ? null : gapWithoutConsent(this.#lending, demand);
     if (gap !== null) return `the node's owner has not allowed work to run ${gapText[gap]}`;
     return (
       roleRefusal(policy, demand.role) ??

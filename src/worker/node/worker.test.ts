@@ -109,7 +109,7 @@ async function startWorker(
       whenClosed: 'finish',
       drivers: new Set(['exec']),
       isolationLevels: new Set(isolationLevels),
-      policy: defaultPolicy,
+      policy: { ...defaultPolicy, allow_unisolated: true },
     }),
     onDiskUnwritable: ignore,
     onServingChanged: ignore,

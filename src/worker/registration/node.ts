@@ -13,6 +13,7 @@ import { apiRoles } from '../../domain/roles.ts';
 import { type IsolationLevel, levelNumber } from '../../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../../domain/runtimes/network-mode.ts';
 import type { DriverCapabilities } from '../../drivers/ports.ts';
+import { copiesFeature } from '../../drivers/volumes/model/jobs.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { version } from '../../lib/version.ts';
 import type { Probe } from '../../nodes/inventory/ports.ts';
@@ -24,22 +25,10 @@ import {
   transferRateOf,
 } from '../../platform/config/model/config.ts';
 import { timingOf } from '../../platform/config/model/timing.ts';
-import {
-  anyPortFeature,
-  gatewayAuthFeature,
-  logTimesFeature,
-  keptContainersFeature,
-  pingFeature,
-  pipesFeature,
-  signedStateFeature,
-  softwareFeature,
-} from '../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
-import { copiesFeature } from '../../drivers/volumes/model/jobs.ts';
-import { features, portableFeatures } from '../../scheduler/placement/demand.ts';
+import { features } from '../../scheduler/placement/demand.ts';
 import { allowUnisolatedCommand } from '../../scheduler/placement/isolation-gap.ts';
-import { blobPeersFeature } from '../../storage/model/link-messages.ts';
 import { allowsUnisolated } from '../model/isolation-settings.ts';
 
 export interface RegistrationAdapters {
@@ -47,7 +36,7 @@ export interface RegistrationAdapters {
   /** The resources that the machine can lend. */
   capacity(): { readonly cpus: number; readonly memoryBytes: number };
   readonly isTermux: boolean;
-  /** True on Windows and macOS, where a worker runs only `portableFeatures` and has no gateway. */
+  /** True on Windows and macOS, where a worker supports none of `features` and has no gateway. */
   readonly isPortable?: boolean;
 }
 
@@ -111,7 +100,7 @@ export function registration(
     drivers: [runs.driver],
     ...(runs.fault && { fault: runs.fault.slice(0, 500) }),
     features: [
-      ...(isPortable ? portableFeatures : features).filter(
+      ...(isPortable ? [] : features).filter(
         (name) =>
           (name !== 'engine_networks' || runs.hasEngineNetworks) &&
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
@@ -119,15 +108,6 @@ export function registration(
       ),
       ...(isPortable ? [] : [copiesFeature]),
       ...(runs.hasRemoteMounts ? [remoteMountsFeature] : []),
-      blobPeersFeature,
-      gatewayAuthFeature,
-      keptContainersFeature,
-      pingFeature,
-      pipesFeature,
-      logTimesFeature,
-      anyPortFeature,
-      signedStateFeature,
-      softwareFeature,
     ],
     isolation_levels: runs.isolationLevels.map(levelNumber),
     policy: runs.policy,

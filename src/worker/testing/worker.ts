@@ -22,7 +22,11 @@ export class TestWorker {
   readonly savedEndings: string[] = [];
   #done: string[] = [];
 
-  constructor(cpus = 4, graceMsMax = Number.POSITIVE_INFINITY, policy = defaultPolicy) {
+  constructor(
+    cpus = 4,
+    graceMsMax = Number.POSITIVE_INFINITY,
+    policy = { ...defaultPolicy, allow_unisolated: true },
+  ) {
     this.executor = new Executor({
       capacity: { milliCpus: cpus * 1000, memoryBytes: 2 ** 32 },
       closedReason: null,

@@ -48,8 +48,6 @@ export interface MachineKind {
   readonly engine?: 'docker' | 'podman';
   /** Whether the ordinary user has a cluster, which `muster setup` must adopt. */
   readonly hasQuickStart?: boolean;
-  /** Whether the node has the unit of an earlier version before the reboot. */
-  readonly hasOldUnit?: boolean;
   /** The scripts with which the owner enables a firewall, and lists its rules. */
   readonly firewall?: { readonly enable: string; readonly list: string };
   /** Steps that must work, but have not been run since their last fault was fixed. */

@@ -70,7 +70,7 @@ const zeroCounters = {
   malformed: 0,
   forged: 0,
   unchecked: 0,
-  strangers: 0, // non-members; a legacy name in the API
+  unknown_peers: 0,
   crowded: 0,
   unanswered: 0,
   first: 0,
@@ -287,7 +287,7 @@ export class Beacon {
   }
 
   #countUnknownPeer(isRecorded: boolean): void {
-    this.counters[isRecorded ? 'strangers' : 'crowded'] += 1; // legacy name: in the API
+    this.counters[isRecorded ? 'unknown_peers' : 'crowded'] += 1;
   }
 
   #handleOwnBeacon({ now, wallNow }: ClockReading, beacon: BeaconMessage, source: Address): void {

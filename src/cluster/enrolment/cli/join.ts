@@ -29,6 +29,7 @@ export async function join(
       suggestion: 'add --ephemeral, or omit these flags',
     });
   }
+  if (!isEphemeral) await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   const target = argument ?? (cli.env['MUSTER_JOIN'] || (await chooseCluster(cli, args, options)));
   if (target === undefined) return 1;
   const { allowUpgrades, config } = options;

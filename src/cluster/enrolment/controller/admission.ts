@@ -3,8 +3,8 @@
  * list.
  */
 
-import { createHash, createPublicKey, type KeyObject, verify, X509Certificate } from 'node:crypto';
-import { lanNames, readPeerCertificate } from '../../../domain/cluster/certificates.ts';
+import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
+import { lanNames } from '../../../domain/cluster/certificates.ts';
 import type { PoolWorkerGrant } from '../../../domain/cluster/join-code.ts';
 import {
   type ClusterFacts,
@@ -235,10 +235,8 @@ export class Admission {
     const isLosingTrust = isUntrusted && known !== undefined && !known.isUntrusted;
     const subject = { nodeId, name, addresses, isClientOnly: isUntrusted || isEphemeral };
     const issued = await this.#deps.authority.issue(application.certificateRequest, subject);
-    const certified = readPeerCertificate(new X509Certificate(issued.pem).toLegacyObject());
     const node: NodeRecord = {
       ...known,
-      ...(certified.ok && !certified.value.isSharedKey && { hasProcessKeys: true }),
       id: nodeId,
       name,
       roles,

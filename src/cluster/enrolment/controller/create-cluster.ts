@@ -95,7 +95,6 @@ export async function createCluster(
     certificateNotAfter: issued.notAfter,
     certificateCa: authority.fingerprint,
     isCertificateUsed: false,
-    hasProcessKeys: true,
     addresses,
     joinedAt: now,
     removedAt: null,

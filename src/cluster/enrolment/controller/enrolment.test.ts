@@ -11,7 +11,6 @@ import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
 import { Mutex } from '../../../lib/mutex.ts';
-import { sharedKeyNodes } from '../../../nodes/controller/shared-keys.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { credentialsOf, validityOf } from '../../identity/node/membership.ts';
 import { renewalStatement } from '../model/approval.ts';
@@ -41,7 +40,7 @@ async function join(
   return joinByCode(applicant, decoded.value, testServer(controller, source));
 }
 
-function legacy(joined: JoinAnswer) {
+function peerCertificateOf(joined: JoinAnswer) {
   return new X509Certificate(joined.certificate_pem).toLegacyObject();
 }
 
@@ -71,26 +70,6 @@ test('each process has its own key, and only that of the daemon authenticates th
   }
 });
 
-test('a shared key is rejected once the daemon has connected with its own', async () => {
-  const controller = await testController();
-  const { enrolment } = controller;
-  const applicant = testApplicant('nas');
-  const { sharedKeyPem = '' } = applicant.identity;
-  const makeRequest = () => applicant.makeRequest(sharedKeyPem);
-  const old = await join(controller, { ...applicant, makeRequest });
-  assert.equal(credentialsOf(applicant.identity, old, 'gateway').keyPem, sharedKeyPem);
-  const connects = (membership: JoinAnswer) => {
-    const peer = readPeerCertificate(legacy(membership));
-    return peer.ok && enrolment.authoriseLink(peer.value);
-  };
-  const renewed = await renew(controller, applicant);
-  assert.ok(connects(old), 'the response to the renewal may have been lost');
-  assert.ok(connects(renewed));
-  await enrolment.stop();
-  assert.ok(!connects(old));
-  assert.throws(() => enrolment.authenticateNode(legacy(old)), /has replaced this key/);
-});
-
 test('the first node has every role, and its local user is an admin', async () => {
   const { enrolment, membership } = await testController();
   const [node] = enrolment.listNodes();
@@ -98,7 +77,7 @@ test('the first node has every role, and its local user is an admin', async () =
   assert.equal(node.name, 'first');
   assert.deepEqual(node.roles, ['controller', 'worker', 'gateway', 'memory']);
   assert.equal(node.localRole, 'admin');
-  assert.equal(enrolment.authenticateNode(legacy(membership)).id, node.id);
+  assert.equal(enrolment.authenticateNode(peerCertificateOf(membership)).id, node.id);
   assert.equal(Buffer.from(membership.gossip_key, 'base64').length, 32);
 });
 
@@ -173,7 +152,7 @@ test('a certificate never lists the address of another node or host', async () =
   ] as const) {
     const thief = await join(controller, testApplicant('thief', claimed), source);
     assert.deepEqual(controller.enrolment.node(thief.node.id)?.addresses, expected);
-    assert.ok(!/10\.0\.0\.1(,|$)|192\.168/.test(legacy(thief).subjectaltname ?? ''));
+    assert.ok(!/10\.0\.0\.1(,|$)|192\.168/.test(peerCertificateOf(thief).subjectaltname ?? ''));
     await controller.enrolment.removeNode(thief.node.id, audit);
   }
 });
@@ -204,7 +183,9 @@ test('a removed node cannot authenticate, renew or rejoin', async () => {
   await controller.enrolment.removeNode(id, audit);
   assert.deepEqual(controller.removed, [id]);
   for (const enrolment of [controller.enrolment, await controller.restart()]) {
-    assert.throws(() => enrolment.authenticateNode(legacy(joined)), { code: 'UNAUTHENTICATED' });
+    assert.throws(() => enrolment.authenticateNode(peerCertificateOf(joined)), {
+      code: 'UNAUTHENTICATED',
+    });
     assert.equal(enrolment.node(id)?.state, 'removed');
     assert.ok(enrolment.revocations.hasNode(id));
   }
@@ -225,7 +206,7 @@ test('a node whose removal could not be stored stays a member', async () => {
   full = true;
   const removal = controller.enrolment.removeNode(joined.node.id, audit);
   await assert.rejects(removal, { code: 'STORAGE_FULL' });
-  assert.equal(controller.enrolment.authenticateNode(legacy(joined)).state, 'active');
+  assert.equal(controller.enrolment.authenticateNode(peerCertificateOf(joined)).state, 'active');
   assert.deepEqual(controller.removed, []);
 });
 
@@ -274,14 +255,14 @@ test('renewal updates the certificate and addresses, and preserves the rest of t
   assert.equal(after.certificateNotAfter, before.certificateNotAfter + 60 * dayMs);
   assert.deepEqual([after.draining, after.joinedAt], [true, before.joinedAt]);
   for (const joined of [first, second])
-    assert.equal(enrolment.authenticateNode(legacy(joined)).id, after.id);
+    assert.equal(enrolment.authenticateNode(peerCertificateOf(joined)).id, after.id);
 });
 
 test('a well-formed certificate of an unregistered node is rejected', async () => {
   const controller = await testController();
   const other = await testController();
   const foreignNode = await join(other, testApplicant('x'));
-  for (const certificate of [legacy(foreignNode), null, undefined, {}]) {
+  for (const certificate of [peerCertificateOf(foreignNode), null, undefined, {}]) {
     assert.throws(() => controller.enrolment.authenticateNode(certificate), {
       code: 'UNAUTHENTICATED',
     });
@@ -349,7 +330,7 @@ test('a certificate lists only verified addresses and names that resolve to no o
     const request = await renewalRequest(nas);
     const claim = { addresses, httpsPort: 7443 };
     const joined = await enrolment.renewClaimed(node.id, request, claim);
-    const names = legacy(joined).subjectaltname?.split(', ').slice(1) ?? [];
+    const names = peerCertificateOf(joined).subjectaltname?.split(', ').slice(1) ?? [];
     return names.filter((name) => !/localhost|127|0:0:1$|muster/.test(name)).join(' ');
   };
   const names = 'DNS:nas.local DNS:nas.lan';
@@ -394,7 +375,7 @@ test('a node counts as migrated once it connects with its newest certificate', a
   const applicant = testApplicant('nas');
   const { nodeId } = applicant.identity;
   const peerOf = (joined: JoinAnswer) => {
-    const peer = readPeerCertificate(legacy(joined));
+    const peer = readPeerCertificate(peerCertificateOf(joined));
     return peer.ok ? peer.value : assert.fail();
   };
   const first = peerOf(await join(controller, applicant));
@@ -435,23 +416,4 @@ test('node names are unique, including previous names', async () => {
   assert.deepEqual([nameOf(pi), enrolment.node(nas)?.formerNames], ['nas', []]);
   await enrolment.applyConfiguredName(pi, 'Big Box');
   assert.equal(nameOf(pi), 'big-box');
-});
-
-test('only a node of an earlier release may use a shared key, until it has replaced it', async () => {
-  const controller = await testController();
-  const { enrolment, clock } = controller;
-  const old = testApplicant('old');
-  const makeRequest = () => old.makeRequest(old.identity.sharedKeyPem ?? '');
-  await join(controller, { ...old, makeRequest });
-  await join(controller, testApplicant('new'));
-  const published: string[][] = [];
-  const list = sharedKeyNodes(
-    () => enrolment.listNodes(),
-    clock,
-    () => void published.push(list.ids()),
-  );
-  assert.deepEqual(list.ids(), [old.identity.nodeId]);
-  for (const node of enrolment.listNodes()) list.update({ ...node, hasProcessKeys: true });
-  clock.advance(1000);
-  assert.deepEqual(published, [[]]);
 });

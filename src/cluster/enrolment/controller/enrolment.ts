@@ -113,7 +113,6 @@ export class Enrolment {
     const peer = readPeerCertificate(certificate, purposes);
     if (!peer.ok) throw new MusterError('UNAUTHENTICATED', peer.problem);
     const node = this.#registry.get(peer.value.nodeId);
-    if (node?.hasProcessKeys && peer.value.isSharedKey) throw replacedKey(node);
     if (node?.state === 'active' && !this.revocations.isRevoked(peer.value)) return node;
     throw new MusterError('UNAUTHENTICATED', 'this node is not a member of the cluster', {
       details: `node id ${peer.value.nodeId}`,
@@ -313,31 +312,22 @@ export class Enrolment {
   /**
    * Returns whether a peer with a verified certificate may open a control link. Also records the
    * first use of a node's newest certificate, because the previous certificate must stay valid
-   * until then. Likewise, the first use of the daemon's own key ends the node's shared key.
+   * until then.
    */
-  authoriseLink({ nodeId, serial, isSharedKey }: PeerIdentity): boolean {
+  authoriseLink({ nodeId, serial }: PeerIdentity): boolean {
     const node = this.#registry.get(nodeId);
     if (node?.state !== 'active' || this.revocations.isRevoked({ nodeId, serial })) return false;
-    if (isSharedKey && node.hasProcessKeys) return false;
-    const isNewest = node.certificateSerial === serial;
-    if ((isNewest && !node.isCertificateUsed) || (!isSharedKey && !node.hasProcessKeys)) {
+    if (node.certificateSerial === serial && !node.isCertificateUsed) {
       // If the write fails, the next control link retries it.
-      void this.#exclusive
-        .run(() => this.#certificateUsed(nodeId, serial, !isSharedKey))
-        .catch(() => {});
+      void this.#exclusive.run(() => this.#certificateUsed(nodeId, serial)).catch(() => {});
     }
     return true;
   }
 
-  async #certificateUsed(nodeId: string, serial: string, isOwnKey: boolean): Promise<void> {
+  async #certificateUsed(nodeId: string, serial: string): Promise<void> {
     const node = this.#registry.get(nodeId);
-    if (node?.state !== 'active') return;
-    const used = {
-      ...node,
-      ...(node.certificateSerial === serial && { isCertificateUsed: true }),
-      ...(isOwnKey && { hasProcessKeys: true }),
-    };
-    await this.#registry.commit(used, commitWith());
+    if (node?.state !== 'active' || node.certificateSerial !== serial) return;
+    await this.#registry.commit({ ...node, isCertificateUsed: true }, commitWith());
   }
 
   /**
@@ -492,13 +482,6 @@ export class Enrolment {
       suggestion: 'list the nodes: muster nodes list',
     });
   }
-}
-
-function replacedKey({ name }: NodeRecord): MusterError {
-  return new MusterError('UNAUTHENTICATED', `the node ${name} has replaced this key`, {
-    details: 'the certificate is for a key that the gateway and the memory server also had',
-    suggestion: 'run the current version of Muster on the node: muster upgrade',
-  });
 }
 
 function giveUpRoleHint({ name }: NodeRecord): string {

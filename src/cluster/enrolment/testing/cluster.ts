@@ -25,7 +25,6 @@ import {
 } from '../../../platform/store/testing/memory-store.ts';
 import { loadIdentity } from '../../identity/identity-directory.ts';
 import type { Authority, AuthorityFiles, SigningAuthority } from '../../identity/ports.ts';
-import { p256KeyPem } from '../../pki/testing/certificates.ts';
 import { createAuthority, openAuthority } from '../../pki/x509/authority.ts';
 import { createCertificateRequest } from '../../pki/x509/certificate-request.ts';
 import type { DialBack } from '../controller/admission.ts';
@@ -89,7 +88,7 @@ export const audit = commitWith({
 
 export function testIdentity(): NodeIdentity {
   const { privateKey } = generateKeyPairSync('ed25519');
-  return loadIdentity(String(privateKey.export({ type: 'pkcs8', format: 'pem' })), p256KeyPem());
+  return loadIdentity(String(privateKey.export({ type: 'pkcs8', format: 'pem' })));
 }
 
 export function testApplicant(name: string, addresses: readonly string[] = []): Applicant {

@@ -119,19 +119,16 @@ export function joinAddressOf({
 
 /** Derives the certificates that one of a node's processes presents, and the CAs that it trusts. */
 export function credentialsOf(
-  { tlsKeys, sharedKeyPem = '' }: Pick<NodeIdentity, 'tlsKeys' | 'sharedKeyPem'>,
+  { tlsKeys }: Pick<NodeIdentity, 'tlsKeys'>,
   membership: JoinAnswer,
   purpose: KeyPurpose = 'daemon',
 ): TlsCredentials {
-  const { certificate_pem: pem, rekeyed_controllers: rekeyedControllers = [] } = membership;
   const { removed_nodes: removedNodes = [], untrusted_nodes: untrustedNodes = [] } = membership;
   return {
-    keyPem: isForSharedKey(pem) ? sharedKeyPem : tlsKeys[purpose],
-    ...chainOf(certificatesOf(pem, purpose), membership),
+    keyPem: tlsKeys[purpose],
+    ...chainOf(certificatesOf(membership.certificate_pem, purpose), membership),
     removedNodes,
     untrustedNodes,
-    rekeyedControllers,
-    sharedKeyNodes: membership.shared_key_nodes,
   };
 }
 
@@ -156,7 +153,8 @@ export function chainOf(
 
 /**
  * Splits a PEM bundle into the leaf certificates of one process (`own`) and CA cross-certificates
- * (`links`). A second leaf exists if the node has names that a previous CA may not certify.
+ * (`links`). A second leaf exists if the node has names that a previous CA may not certify. The
+ * leaves of a service name no process, and are always in `own`.
  */
 export function certificatesOf(
   pem: string,
@@ -173,11 +171,6 @@ export function certificatesOf(
     else if ((purposeOf(certificate) ?? purpose) === purpose) own.push(each);
   }
   return { own, links };
-}
-
-/** Whether a node's bundle is from an earlier version, whose processes shared one key. */
-export function isForSharedKey(pem: string): boolean {
-  return purposeOf(new X509Certificate(pem)) === undefined;
 }
 
 function purposeOf({ subject }: X509Certificate): string | undefined {

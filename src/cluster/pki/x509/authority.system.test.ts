@@ -87,7 +87,7 @@ test('a node certificate lists the node id and its private addresses, but no pub
   );
   assert.deepEqual(readPeerCertificate(x509.toLegacyObject()), {
     ok: true,
-    value: { nodeId, serial: certificate.serial, isSharedKey: true },
+    value: { nodeId, serial: certificate.serial },
   });
   assert.equal(await opensslVerify(certificate.pem, 'sslserver'), 'OK');
 });

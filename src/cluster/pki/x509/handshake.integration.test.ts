@@ -64,7 +64,7 @@ test('two nodes authenticate each other by id, regardless of address', async () 
   const { nodeId, certificate } = client;
   assert.deepEqual(result.seen, {
     ok: true,
-    value: { nodeId, serial: certificate.serial, isSharedKey: true },
+    value: { nodeId, serial: certificate.serial },
   });
 });
 
@@ -116,7 +116,7 @@ test('a removed node passes TLS verification but is on the revocation list', asy
   assert.equal(authorized, true);
   assert.deepEqual(seen, {
     ok: true,
-    value: { nodeId: removed.nodeId, serial, isSharedKey: true },
+    value: { nodeId: removed.nodeId, serial },
   });
   assert.equal(list.isRevoked({ nodeId: removed.nodeId, serial }), true);
 });

@@ -119,7 +119,7 @@ async function issueCertificate(
   };
   const serverKeys = subject.nodeId === null ? [] : request.serverKeys;
   const pems = await Promise.all([
-    certify(request.publicKey, serial, serverKeys.length > 0 ? 'daemon' : undefined),
+    certify(request.publicKey, serial, subject.nodeId === null ? undefined : 'daemon'),
     ...serverKeys.map(({ publicKey, purpose }) => certify(publicKey, newSerial(), purpose)),
   ]);
   return {

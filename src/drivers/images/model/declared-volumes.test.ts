@@ -1,7 +1,7 @@
 /** Tests which `VOLUME` paths of an image need storage. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { errorText, toMusterError } from '../../../lib/errors.ts';
+import { toMusterError } from '../../../lib/errors.ts';
 import { checkDeclaredVolumes, refusedVolumePaths } from './declared-volumes.ts';
 
 function refused(...args: Parameters<typeof checkDeclaredVolumes>) {
@@ -9,10 +9,7 @@ function refused(...args: Parameters<typeof checkDeclaredVolumes>) {
     checkDeclaredVolumes(...args);
     return [];
   } catch (error) {
-    const paths = refusedVolumePaths({ volume_paths: toMusterError(error).reason?.paths });
-    // Nodes of earlier releases send and read only the text.
-    assert.deepEqual(refusedVolumePaths({ reason: errorText(error) }), paths);
-    return paths;
+    return refusedVolumePaths({ volume_paths: toMusterError(error).reason?.paths });
   }
 }
 const service = { keepsImageVolumes: true };

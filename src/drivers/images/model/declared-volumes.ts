@@ -10,13 +10,9 @@ import { isWithin, normalise } from './image-paths.ts';
 export const volatilePath =
   /^(?:\/(?:dev|proc|sys|run|var\/run|var\/lock)(?:\/|$)|(?:\/var)?\/tmp$|$)/;
 
-/** How workers of earlier releases report the paths. Their outcomes have no `volume_paths`. */
-const legacyRefusal = /the image declares a VOLUME that needs storage: (\/\S*(?: \/\S*)*) \(/;
-
 /** The fields of an attempt's outcome that are relevant here. */
 interface Outcome {
   readonly volume_paths?: readonly string[] | undefined;
-  readonly reason?: string | undefined;
 }
 
 /** The fields of a launch that are relevant here. */
@@ -59,7 +55,6 @@ export function checkDeclaredVolumes(
   );
   if (paths.length === 0) return;
   const list = paths.map((path) => encodeURI(path.toWellFormed())).join(' ');
-  // Controllers of earlier releases parse this text with `legacyRefusal`.
   throw new MusterError('UNAVAILABLE', 'the image declares a VOLUME that needs storage', {
     reason: { code: 'image_volumes', paths: paths.map((path) => path.toWellFormed()) },
     details: `${list} (mount a volume or a shared directory there, or a tmpfs to discard the data)`,
@@ -68,16 +63,5 @@ export function checkDeclaredVolumes(
 
 /** Returns the paths for which `checkDeclaredVolumes` refused an attempt, given its outcome. */
 export function refusedVolumePaths(outcome: Outcome | null): readonly string[] {
-  if (outcome?.volume_paths) return outcome.volume_paths;
-  try {
-    return (
-      legacyRefusal
-        .exec(outcome?.reason ?? '')?.[1]
-        ?.split(' ')
-        .map(decodeURI) ?? []
-    );
-  } catch {
-    // The percent-encoding is malformed.
-    return [];
-  }
+  return outcome?.volume_paths ?? [];
 }

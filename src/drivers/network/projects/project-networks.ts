@@ -290,7 +290,6 @@ export class ProjectNetworks {
     const router = {
       id,
       project,
-      acceptsClients: true,
       holder: await createRouter(host, records, id),
     };
     this.#applied.delete(project);

@@ -25,8 +25,6 @@ export interface RouterRecord {
   readonly project: string;
   /** The process that keeps the namespace alive. */
   readonly holder: ProcessIdentity;
-  /** Absent if the socket helper is of an earlier version, which rejects the address of a client. */
-  readonly acceptsClients?: boolean;
 }
 
 /** An attempt in a project. One with `share` has the namespace and address of the attempt in `sharedId`. */

@@ -266,7 +266,7 @@ export class Alerts {
       resolvedAt: null,
       ending: null,
       acknowledged: null,
-      told: {}, // legacy name: stored in alert records
+      deliveries: {},
     };
     return this.#message([alert], true);
   }
@@ -325,7 +325,7 @@ export class Alerts {
   #queueDelivery(alert: AlertRecord): void {
     if (alert.state !== 'firing' || this.isSilenced(alert)) return;
     const statuses = Object.fromEntries(this.#senders.map(({ name }) => [name, 'trying' as const]));
-    this.#tracker.replace({ ...alert, told: statuses }); // legacy name: stored in alert records
+    this.#tracker.replace({ ...alert, deliveries: statuses });
   }
 
   /** Stores these alerts and retries earlier failed writes. Never rejects. */

@@ -158,7 +158,7 @@ export class AlertTracker {
       resolvedAt: null,
       ending: null,
       acknowledged: null,
-      told: {}, // legacy name: stored in alert records
+      deliveries: {},
     };
     this.#firing.set(key, { record, recoveredSinceMs: null, unknownSinceMs: null });
     return record;

@@ -55,12 +55,12 @@ export interface AlertRecord extends PendingAlert {
   readonly ending: string | null;
   readonly acknowledged: Acknowledgement | null;
   /** Delivery status by channel name. */
-  readonly told: Readonly<Record<string, DeliveryStatus>>; // legacy name: stored in alert records
+  readonly deliveries: Readonly<Record<string, DeliveryStatus>>;
 }
 
 /** Whether the alert's current state still has to be sent to the channel. */
 export function needsDelivery(alert: AlertRecord, channel: string, silenced: boolean): boolean {
-  const status = alert.told[channel]; // legacy name: stored in alert records
+  const status = alert.deliveries[channel];
   if (alert.state === 'firing') {
     const isOpen = status === undefined || status === 'trying';
     return isOpen && !silenced && alert.acknowledged === null;
@@ -74,7 +74,7 @@ export function withDeliveryStatus(
   channel: string,
   status: DeliveryStatus,
 ): AlertRecord {
-  return { ...alert, told: { ...alert.told, [channel]: status } }; // legacy name: stored in alert records
+  return { ...alert, deliveries: { ...alert.deliveries, [channel]: status } };
 }
 
 /**

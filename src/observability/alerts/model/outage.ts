@@ -38,6 +38,6 @@ export function outageAlert(outage: Outage, watcher: string): AlertRecord {
     resolvedAt,
     ending: resolvedAt === null ? null : 'a controller is reachable',
     acknowledged: null,
-    told: {}, // legacy name: stored in alert records
+    deliveries: {},
   };
 }

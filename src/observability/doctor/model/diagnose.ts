@@ -32,7 +32,6 @@ export function diagnose({
   outage,
   controllers,
   outbound,
-  restrictions = [],
 }: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
   // On Windows and macOS, `muster up` fails until the machine has joined a cluster.
@@ -45,9 +44,6 @@ export function diagnose({
     ...diagnoseReach(outbound, machine, network),
     ...(controllers ? diagnoseControllers(controllers) : []),
     ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
-    ...restrictions.map(({ summary, suggestion }) =>
-      issue('note', 'upgrade', `since the upgrade, ${summary}`, suggestion),
-    ),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
 }

@@ -21,8 +21,6 @@ export interface Facts {
   readonly outbound?: OutboundCause | undefined;
   /** Absent unless the cluster has several controllers. */
   readonly controllers?: ControllerFacts | undefined;
-  /** What recent upgrades have restricted. */
-  readonly restrictions?: readonly { readonly summary: string; readonly suggestion: string }[];
 }
 
 export interface ControllerFacts {

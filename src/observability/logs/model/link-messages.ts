@@ -16,7 +16,7 @@ export const nodeLogMessages = defineMessages({
       since_ms: Type.Optional(SafeCount),
       lines: Type.Integer({ minimum: 0, maximum: taskLimits.logLinesShownMax }),
       follow: Type.Boolean(),
-      /** Selects only the lines of this API request. An older node ignores the field. */
+      /** Selects only the lines of this API request. */
       request_id: Type.Optional(RequestId),
     },
     offlineSuggestion: 'read the log locally on that node: muster logs',

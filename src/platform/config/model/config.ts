@@ -105,13 +105,9 @@ function firstOf(
   return fromFile.get(setting.key) ?? { text: setting.default, origin: 'default' };
 }
 
-/** Settings that no longer have an effect. They are ignored, so that an upgraded node still starts. */
-const removedKeys: readonly string[] = ['ports.agent_rpc'];
-
 function readFile(path: string, text: string): Map<string, ConfigValue> {
   const values = new Map<string, ConfigValue>();
   for (const [key, value] of flatten(parseToml(path, text), '')) {
-    if (removedKeys.includes(key)) continue;
     const origin = `${path} line ${lineOf(text, key)}`;
     if (!settings.some((setting) => setting.key === key)) {
       const keys = settings.map((setting) => setting.key);

@@ -230,7 +230,7 @@ export class LinkServer {
   /** Whether the node uses this link protocol version. If not, sends it the reason. */
   #isCompatible(
     connection: LineConnection,
-    { link_version: version = 1 }: DataOf<'register'>,
+    { link_version: version = 0 }: DataOf<'register'>,
   ): boolean {
     if (version === linkVersion) return true;
     const data = versionMismatch(version, linkVersion);

@@ -31,7 +31,7 @@ const HardwareSpecs = Type.Object({
 export const coreMessages = defineMessages({
   register: {
     data: {
-      /** The sender's `linkVersion`. Absent means 1. */
+      /** The sender's `linkVersion`, which the link adds. A registration without it is rejected. */
       link_version: Type.Optional(SafeCount),
       /**
        * Identifies this run of the daemon. The controller also uses it to detect a second daemon
@@ -44,10 +44,7 @@ export const coreMessages = defineMessages({
       reach: Type.Optional(Type.Enum(['direct', 'outbound'])),
       /** The time for which an ephemeral worker can still run tasks. Absent means no limit. */
       remaining_ms: Type.Optional(SafeCount),
-      /**
-       * Identifies the node's lists of removed and untrusted nodes. If absent, the node always gets them in
-       * full.
-       */
+      /** Identifies the node's lists of removed and untrusted nodes. On a mismatch, it receives both. */
       restricted_nodes_sha256: Type.Optional(text(64)),
       device_info: NodeInfo,
       hardware_specs: HardwareSpecs,
@@ -114,13 +111,13 @@ export const coreMessages = defineMessages({
   /** Carries the same measurements as a heartbeat, between heartbeats. */
   metrics: { data: Measurement },
 
-  /** Measures the round-trip time. Sent only to nodes that report `pingFeature`. */
+  /** Measures the round-trip time. */
   ping_request: { data: {}, response: Type.Object({}) },
 
-  /** Requests when the node's programs last changed. Sent only to nodes that report `softwareFeature`. */
+  /** Requests when the node's programs last changed. */
   software_request: { data: {}, response: Type.Object({ changed_at_ms: Type.Number() }) },
 
-  /** Requests a `StateStatement` and its signature. Sent only to nodes that report `signedStateFeature`. */
+  /** Requests a `StateStatement` and its signature. */
   state_request: {
     data: { nonce: text(64) },
     response: Type.Object({ statement: text(500_000), signature: text(128) }),
@@ -147,21 +144,3 @@ export const coreMessages = defineMessages({
     isResentOnRegister: true,
   },
 });
-
-/** An entry of `features` in `register`: the node's gateway enforces the sign-in of services. */
-export const gatewayAuthFeature = 'gateway_auth';
-
-/** The node honours `container_id`, and handles `kept_containers`. */
-export const keptContainersFeature = 'kept_containers';
-/** An entry of `features` in `register`: the node applies `pipes` in a `terminal_request`. */
-export const pipesFeature = 'pipes';
-/** An entry of `features` in `register`: a `log_request` can name the time index of a log. */
-export const logTimesFeature = 'log_times';
-/** An entry of `features` in `register`: the node connects to ports that a task has not declared. */
-export const anyPortFeature = 'any_port';
-/** An entry of `features` in `register`: the node responds to `ping_request`. */
-export const pingFeature = 'ping';
-/** An entry of `features` in `register`: the node responds to `software_request`. */
-export const softwareFeature = 'software';
-/** An entry of `features` in `register`: the node responds to `state_request`. */
-export const signedStateFeature = 'signed_state';

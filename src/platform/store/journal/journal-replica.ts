@@ -30,7 +30,7 @@ import { type EtcdJournal, notLeaderError } from './etcd-journal.ts';
 
 const positionDocument = { collection: 'journal', id: 'position' } as const;
 /** Must be raised when `EncodedWrite` changes, so that an older controller stops following. */
-const entryFormat = 1;
+const entryFormat = 2;
 
 /** Replicates one SQLite store, and provides the leader lease that guards its commits. */
 export class JournalReplica implements LeaderLease {

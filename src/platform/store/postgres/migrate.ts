@@ -4,12 +4,10 @@ import { MusterError } from '../../../lib/errors.ts';
 import { type Migration, pendingMigrations } from '../sqlite/migrate.ts';
 import type { Connections } from './connections.ts';
 import baseline from './migrations/0001-baseline.sql' with { type: 'text' };
-import requestIds from './migrations/0002-request-ids.sql' with { type: 'text' };
 
 /** The files in `migrations/`, by name without the extension. */
 const files: Readonly<Record<string, string>> = {
   '0001-baseline': baseline,
-  '0002-request-ids': requestIds,
 };
 
 const migrations: readonly Migration[] = Object.entries(files).map(([name, sql]) => ({

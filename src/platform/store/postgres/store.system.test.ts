@@ -175,6 +175,16 @@ describe('the PostgreSQL store', { skip: postgresSkipReason }, () => {
     assert.equal(await standby.lease.holder(), null);
   });
 
+  test('a database with another baseline is rejected as incompatible', async (context) => {
+    const address = await newDatabase();
+    await open(context, address);
+    await postgres.sql(address.database, `update muster.schema_migrations set sha256 = 'other'`);
+    await assert.rejects(open(context, address), {
+      message: /incompatible version/,
+      suggestion: /attempts\/volumes/,
+    });
+  });
+
   test('a member opens only the database of its own cluster', async (context) => {
     const address = await newDatabase();
     await assert.rejects(open(context, address, { clusterId: 'one' }), /contains no cluster/);

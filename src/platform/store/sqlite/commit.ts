@@ -72,10 +72,10 @@ export function createWriter(database: DatabaseSync): (write: EncodedWrite) => v
     const [id = null] = cells;
     switch (kind) {
       case 'task.insert': {
-        const [spec = null, origin = null] = cells.splice(specPosition);
+        const fixed = cells.splice(specPosition);
         const inserted = statements.insertTask.run(...cells);
         if (inserted.changes === 0) throw taskExists(id);
-        statements.insertSpec.run(inserted.lastInsertRowid, spec, origin);
+        statements.insertSpec.run(inserted.lastInsertRowid, ...fixed);
         return;
       }
       case 'task.update':
@@ -114,7 +114,9 @@ function prepareStatements(database: DatabaseSync) {
     insertTask: database.prepare(
       `insert into tasks (${columns}) values (${placeholders(columns)}) on conflict (id) do nothing`,
     ),
-    insertSpec: database.prepare('insert into task_specs (seq, spec, origin) values (?, ?, ?)'),
+    insertSpec: database.prepare(
+      'insert into task_specs (seq, spec, origin, owner_id) values (?, ?, ?, ?)',
+    ),
     updateTask: database.prepare(`update tasks set ${assignments} where id = ?1`),
     deleteTaskParts: ['attempts where task_seq', 'task_specs where seq'].map((rows) =>
       database.prepare(`delete from ${rows} = (select seq from tasks where ${endedTask})`),

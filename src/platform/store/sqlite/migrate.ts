@@ -4,46 +4,16 @@ import type { DatabaseSync } from 'node:sqlite';
 import { MusterError } from '../../../lib/errors.ts';
 import { transact } from './database.ts';
 import baseline from './migrations/0001-baseline.sql' with { type: 'text' };
-import requestIds from './migrations/0002-request-ids.sql' with { type: 'text' };
 
 /**
  * Applies all pending migrations in one transaction, so that a crash leaves either the old schema
- * or the new one. Throws INVALID_CONFIG if the database is too old, and in the same cases as
- * `pendingMigrations`.
+ * or the new one. Throws INVALID_CONFIG in the same cases as `pendingMigrations`.
  */
 export function migrate(database: DatabaseSync, available: readonly Migration[]): void {
-  const applied = appliedMigrations(database);
-  const squashed = squashedHistory(available, applied);
-  const pending = pendingMigrations(available, squashed ?? applied);
-  if (squashed === undefined && pending.length === 0) return;
+  const pending = pendingMigrations(available, appliedMigrations(database));
+  if (pending.length === 0) return;
   transact(database, () => {
-    if (squashed !== undefined) {
-      database.exec('delete from schema_migrations');
-      for (const migration of squashed) record(database, migration);
-    }
     for (const migration of pending) apply(database, migration);
-  });
-}
-
-/** SHA-256 of `0006-states`, the last of the six migrations that the baseline replaces. */
-const lastSquashedSha256 = '8d36e1b0eb84081ac844e35d7d6876f4f2e507c2583f2f657901bb317b67e58e';
-
-/**
- * Handles a database from commit 6e7878eb, which reached the baseline schema in six migrations.
- * Returns the migration history to record instead, which is the baseline alone. Returns undefined
- * for a newer database, and throws INVALID_CONFIG for an older one.
- */
-function squashedHistory(
-  available: readonly Migration[],
-  applied: readonly AppliedMigration[],
-): readonly AppliedMigration[] | undefined {
-  if (applied[0]?.name !== '0001-initial') return undefined;
-  const last = applied.at(-1);
-  if (last?.sha256 === lastSquashedSha256) return available.slice(0, 1);
-  throw new MusterError('INVALID_CONFIG', 'the database is too old for this version of Muster', {
-    details: `its last migration is ${last?.name}, but an upgrade requires 0006-states`,
-    suggestion:
-      'start Muster at commit 6e7878eb once to migrate it, or use an empty data directory',
   });
 }
 
@@ -53,7 +23,7 @@ function squashedHistory(
  */
 export function checkMigrations(database: DatabaseSync, available: readonly Migration[]): void {
   const applied = appliedMigrations(database);
-  pendingMigrations(available, squashedHistory(available, applied) ?? applied);
+  pendingMigrations(available, applied);
   if (applied.length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'the file is not a Muster database', {
       suggestion: 'use a file written by muster backup',
@@ -66,10 +36,6 @@ function apply(database: DatabaseSync, migration: Migration): void {
     number integer primary key, name text not null, sha256 text not null, applied_at integer not null
   ) strict`);
   database.exec(migration.sql);
-  record(database, migration);
-}
-
-function record(database: DatabaseSync, migration: AppliedMigration): void {
   database
     .prepare('insert into schema_migrations values (?, ?, ?, unixepoch() * 1000)')
     .run(migration.number, migration.name, migration.sha256);
@@ -125,10 +91,15 @@ export function pendingMigrations(
       });
     }
     if (bundled.sha256 !== step.sha256) {
-      throw new MusterError('INVALID_CONFIG', 'an applied database migration was changed', {
-        details: `${step.name} was applied with SHA-256 ${step.sha256}, but this version has ${bundled.sha256}`,
-        suggestion: 'install an unmodified release of Muster',
-      });
+      throw new MusterError(
+        'INVALID_CONFIG',
+        'the database is from an incompatible version of Muster',
+        {
+          details: `${step.name} was applied with SHA-256 ${step.sha256}, but this version has ${bundled.sha256}`,
+          suggestion:
+            'use the version that wrote it, or create a new cluster with an empty database; the database is unchanged, and each node keeps its volumes in MUSTER_HOME/attempts/volumes',
+        },
+      );
     }
   }
   const newest = Math.max(0, ...applied.map((step) => step.number));
@@ -138,7 +109,6 @@ export function pendingMigrations(
 /** The files in `migrations/`, by name without the extension. */
 const files: Readonly<Record<string, string>> = {
   '0001-baseline': baseline,
-  '0002-request-ids': requestIds,
 };
 
 /**

@@ -17,7 +17,14 @@ export function taskId(n: number): string {
 
 export function newTask(n: number, changes: Partial<TaskRecord> = {}): TaskRecord {
   const spec = { command: ['echo', String(n)] };
-  const about = { id: taskId(n), owner: 'local', spec, priority: 2, createdAt: firstDayMs + n };
+  const about = {
+    id: taskId(n),
+    owner: 'local',
+    ownerId: 'local/0',
+    spec,
+    priority: 2,
+    createdAt: firstDayMs + n,
+  };
   return { ...submitted(about), ...changes };
 }
 

@@ -313,7 +313,7 @@ export class Deployment {
 
   #place(): Placement {
     const { services, volumes, queue } = this.#deps;
-    const { project, drafts, volumeKeys, externalVolumes } = this.#scope;
+    const { project, drafts, externalVolumes } = this.#scope;
     const { node: selector, build_contexts: contexts = {}, allow_untrusted } = this.#request;
     const selectorProblem = selector === undefined ? null : parseNodeSelector(selector).problem;
     if (selectorProblem !== null)
@@ -389,13 +389,6 @@ export class Deployment {
         existingSeed(name) {
           if (volumes.findUsed(name) === undefined) return undefined;
           return current.find((mount) => mount.name === name)?.seed ?? [];
-        },
-        // Earlier versions of Muster did not prefix the volumes of a project.
-        volumeName: (name) => {
-          const earlier = volumes.find(volumeKeys.get(name) ?? '');
-          const isOwn =
-            earlier?.project !== undefined && isSameProject(this.#project, earlier.project);
-          return isOwn && volumes.find(name) === undefined ? earlier.name : name;
         },
       },
     });

@@ -155,7 +155,7 @@ export function sourceView(
       'NOT_FOUND',
       `the cluster does not have the files of the project ${name}`,
       {
-        details: 'an earlier release deployed it',
+        details: 'the project has no readable copy of them',
         suggestion: 'deploy it once more, which restarts nothing if its files are unchanged',
       },
     );

@@ -101,7 +101,7 @@ export function missingNoLocks(
 ) {
   const { shares = {} } = node;
   const exclusive = (projectPathsOf(shares, version.project)?.bindfs_paths ?? []).filter(
-    (path) => projectWritersOf(shares, version.project, path) === 'single',
+    (path) => projectWritersOf(shares, path) === 'single',
   );
   const unlocked = unlockedProjectPaths(shares);
   const uses = ({ spec, containers }: NodeService, path: string) =>

@@ -12,6 +12,7 @@ const service = (fields: Partial<ServiceRecord> = {}): ServiceRecord => ({
     id: '1',
     name: 'app',
     owner: 'local',
+    ownerId: 'local/0',
     createdAt: 0,
     replicas: 1,
     spec: admitted({ command: [] }),

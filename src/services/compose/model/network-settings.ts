@@ -79,7 +79,6 @@ export function applyNetworkSettings(
     else if (address === undefined)
       at.problem(`${range} has no free address: choose a larger subnet`);
     else taken.add(address);
-    // Even an empty list keeps the service off older nodes, which cannot route to fixed addresses.
     spec.project_network = {
       ...spec.project_network,
       addresses: isSingle && address ? [address] : [],

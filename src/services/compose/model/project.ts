@@ -19,8 +19,8 @@ export interface ProjectRecord extends ComposeProject, Owned {
   readonly volumes: readonly string[];
   /** The volumes that are read-only copies of directories, and so hold no data of their own. */
   readonly copies: readonly string[];
-  /** The encrypted `StoredSource`. Absent if an earlier release deployed the project. */
-  readonly source?: string;
+  /** The encrypted `StoredSource`. */
+  readonly source: string;
 }
 
 /** The options of a deployment that are stored with its files. Consent is not among them. */

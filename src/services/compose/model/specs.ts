@@ -32,8 +32,6 @@ export interface Surroundings {
   mountedVolume?(service: string, target: string): string | undefined;
   /** The volume that has replaced the host path of a bind mount since a promotion. */
   movedMount?(bind: Bind): VolumeMount | undefined;
-  /** The name to use for a named volume. */
-  volumeName(name: string): string;
   /** The uploaded build context of a service. */
   buildContext(key: string): Pick<FileRef, 'sha256' | 'size_bytes'> | undefined;
   /** The gateway settings that a service has from an earlier deployment. */
@@ -64,7 +62,6 @@ const pendingBlob = { sha256: pendingHash, size_bytes: 0 };
 export const noSurroundings: Surroundings = {
   hostPath: () => undefined,
   existingSeed: () => undefined,
-  volumeName: (name) => name,
   buildContext: () => undefined,
   storedOptions: () => undefined,
   hash: () => pendingHash,
@@ -79,10 +76,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   const direct: Bind[] = [];
   const mounts: HostMount[] = [];
   const hostPaths = [...(draft.spec.container?.host_paths ?? [])];
-  const volumes: VolumeMount[] = draft.volumes.map((mount) => ({
-    ...mount,
-    name: around.volumeName(mount.name),
-  }));
+  const volumes: VolumeMount[] = [...draft.volumes];
   const files: FileMount[] = draft.inlineFiles.map(({ target, text, mode }) => {
     return {
       target,

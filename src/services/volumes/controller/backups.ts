@@ -417,8 +417,7 @@ export class VolumeBackups {
 
   async #run(record: BackupRecord, volume: VolumeRecord): Promise<Warnings> {
     const { jobs, transfers, stopping, clusterId } = this.#deps;
-    const { name, keep, stops } = record;
-    const repository = { account: this.#deps.accountOf(record.owner), ...record.repository };
+    const { name, keep, stops, repository } = record;
     const place = placeOf(repository, volume.nodeId);
     const { nodeId } = place;
     const common = {

@@ -59,7 +59,7 @@ export class Copier {
     if (!online) throw new MusterError('UNAVAILABLE', `the node ${name} is not online`);
     if (features?.has(copiesFeature)) return;
     throw new MusterError('UNSATISFIABLE', `the node ${name} does not support consistent copies`, {
-      details: 'it needs Linux and the current version of Muster',
+      details: 'it needs Linux',
     });
   }
 

@@ -108,7 +108,7 @@ export class StaleCopies {
     const homeId = volumes.find(name)?.nodeId;
     // If the new node has been removed meanwhile, the previous one has the only files.
     const isOnlyCopy = homeId !== undefined && nodeDirectory.live(homeId) === undefined;
-    if (keepAs === undefined && (disposal === undefined || isOnlyCopy)) {
+    if (keepAs === undefined && isOnlyCopy) {
       const { owner, ownerId } = volumes.find(name) ?? {
         owner: 'local',
         ownerId: principalId('local', 0),
@@ -136,7 +136,7 @@ export class StaleCopies {
           `the node has not yet cleared its old copy of ${name}`,
           {
             details: message,
-            suggestion: 'try again when the node is online and runs the current version',
+            suggestion: 'try again when the node is online',
           },
         );
       }

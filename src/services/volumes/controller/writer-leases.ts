@@ -134,7 +134,8 @@ export class WriterLeases {
       new MusterError('CONFLICT', `${anchor.name} may still be running on ${name}`, {
         details: `${cause}; reconnect ${name}, or switch it off and pass --force`,
       });
-    if (!witnessIds) throw refusal('its version of Muster does not pause replicated services');
+    if (!witnessIds)
+      throw refusal('it has not confirmed the lease that pauses replicated services');
     let renewedMs = from?.lastContactMs ?? clock.now();
     for (const witnessId of witnessIds) {
       const witness = this.#node(witnessId)?.name ?? 'a removed node';

@@ -17,7 +17,15 @@ test('a destination is a directory, a node or an S3 URL without credentials', ()
 test('a scheduled backup becomes stale when it is overdue, and stays failed until it succeeds', () => {
   const hourMs = 3_600_000;
   const record: BackupRecord = {
-    ...{ name: 'data', owner: 'ann', createdAt: 0, configuredAt: 0, keep: 1, stops: false },
+    ...{
+      name: 'data',
+      owner: 'ann',
+      ownerId: 'ann/0',
+      createdAt: 0,
+      configuredAt: 0,
+      keep: 1,
+      stops: false,
+    },
     repository: { kind: 'managed', location: 'data', password: { name: 'P', createdAt: 0 } },
     schedule: { cron: '0 3 * * *', zone: 'UTC' },
   };

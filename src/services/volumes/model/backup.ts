@@ -37,7 +37,7 @@ export interface RepositoryRef {
   readonly location: string;
   /** The node that has the repository. Absent for S3. */
   readonly nodeId?: string;
-  /** The account that a share with `--user` must admit. Absent in the settings of an earlier release. */
+  /** The account that a share with `--user` must admit. */
   readonly account?: string;
   /** The caller who chose a repository in a shared directory, and must still have access to it. */
   readonly chosenBy?: Owned;
@@ -52,7 +52,7 @@ export interface BackupRecord extends Owned {
   readonly repository: RepositoryRef;
   readonly keep: number;
   readonly stops: boolean;
-  /** The limit for a consistent copy. Absent with `--live`, and in the settings of an earlier release. */
+  /** The limit for a consistent copy. Absent with `--live`. */
   readonly pauseMsMax?: number;
   readonly preCommand?: {
     readonly serviceId: string;

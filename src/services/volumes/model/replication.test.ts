@@ -22,6 +22,7 @@ function service(name: string, storage: Partial<TaskSpec>, project?: string): Se
       id: name,
       name,
       owner: 'local',
+      ownerId: 'local/0',
       createdAt: 0,
       replicas: 1,
       earlier: [version],
@@ -66,7 +67,16 @@ test('nested bind mounts become subpaths of one volume, also for a rollback', ()
 
 test('an automatic failover needs leases and a copy that is not late', () => {
   const record: ReplicationRecord = {
-    ...{ id: 'r', owner: 'local', owners: [], createdAt: 0, startedAt: 0, fromId: 'a', toId: 'b' },
+    ...{
+      id: 'r',
+      owner: 'local',
+      ownerId: 'local/0',
+      owners: [],
+      createdAt: 0,
+      startedAt: 0,
+      fromId: 'a',
+      toId: 'b',
+    },
     ...{
       everyMs: 60_000,
       pauseMsMax: 1,

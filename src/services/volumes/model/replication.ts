@@ -71,7 +71,7 @@ export interface ReplicationRecord extends Owned {
   readonly promotion: string | null;
 }
 
-export const ownerKey = ({ owner, ownerId = owner }: Owned): string => ownerId;
+export const ownerKey = ({ ownerId }: Owned): string => ownerId;
 
 /** The services and data that can only move together. */
 export interface Application {

@@ -50,9 +50,8 @@ test('a lease outlasts a controller that is shut down until gossip forgets it, b
     return fenceOf({ lifetime: 'service', name: 'db' } as never);
   };
   await module.start?.();
-  // The registration, and the first heartbeat.
   module.acknowledged(0);
-  module.acknowledged(0);
+  await module.linkHandlers?.writer_leases?.({ leases: [lease] });
   assert.equal(fenceAfterMinute(), null);
   members = [];
   assert.equal(fenceAfterMinute(), null);
@@ -84,9 +83,9 @@ async function startSource(setGuards: (guards: readonly WriterGuard[]) => Promis
     },
   );
   await module.start?.();
-  const connect = () => {
+  const connect = async () => {
     module.acknowledged(clock.now());
-    module.acknowledged(clock.now());
+    await module.linkHandlers?.writer_leases?.({ leases: [lease] });
   };
   const prepare = async () => await module.hook.prepare?.(attempt, {});
   return { key, connect, prepare };
@@ -97,7 +96,7 @@ test('a new daemon leaves the deadline of a guard until a renewal, and names a w
   const source = await startSource(async (next) => void (guards = next));
   await source.prepare();
   assert.deepEqual(guards, [{ id: 'data' }]);
-  source.connect();
+  await source.connect();
   await source.prepare();
   assert.deepEqual(guards, [
     { id: 'data', renewal: { remainingMs: 33_000, attempts: [source.key] } },
@@ -106,6 +105,6 @@ test('a new daemon leaves the deadline of a guard until a renewal, and names a w
 
 test('a writer is not launched without a guard', async () => {
   const source = await startSource(() => Promise.reject(new Error('the disk has failed')));
-  source.connect();
+  await assert.rejects(source.connect());
   await assert.rejects(source.prepare(), /failed to guard/);
 });

@@ -46,7 +46,6 @@ export function writerLeasesModule(
   let cancelCheck = () => {};
   /** The link on which `saved` arrived. Any other may lead to a controller that has promoted a copy. */
   let listedOn = -1;
-  let acknowledgedOn = -1;
   let acknowledgedMs = Number.NEGATIVE_INFINITY;
   let fences = new Map<string, Fence>();
   /** By id, the last renewal that this node has received as a source, and sent as a witness. */
@@ -140,9 +139,6 @@ export function writerLeasesModule(
   function acknowledged(sentMs: number): void {
     acknowledgedMs = sentMs;
     hasLeft.clear();
-    // An older controller sends no list. By the first heartbeat, it has cancelled all superseded writers.
-    if (link.generation === acknowledgedOn) listedOn = acknowledgedOn;
-    acknowledgedOn = link.generation;
     if (link.generation === listedOn) for (const { id } of own()) renew(id, sentMs);
   }
 

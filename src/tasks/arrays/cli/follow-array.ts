@@ -93,7 +93,6 @@ export async function readArray(
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let resultCount = 0;
   let noticesLeft = reportedFailuresMax;
-  let includesFiles = files !== undefined;
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : waitMs;
@@ -103,18 +102,15 @@ export async function readArray(
           order,
           after,
           timeout_ms,
-          ...(includesFiles && { files: true }),
+          ...(files !== undefined && { files: true }),
         })
         .catch((error: unknown) => {
           const { code } = toMusterError(error);
-          // An older controller rejects the parameter.
-          if (code === 'INVALID_ARGUMENT' && includesFiles) return void (includesFiles = false);
           if (isOnce || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
           show(toMusterError(error));
           return null;
         });
       if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'stopped following the job array');
-      if (response === undefined) continue;
       if (response === null) {
         await delay(retryDelayMs);
         continue;

@@ -117,6 +117,7 @@ async function openArrays(store: MemoryStore, node: FakeNode) {
 
 const baseArray: Omit<ArrayRecord, 'id'> = {
   owner: 'local',
+  ownerId: 'local/0',
   createdAt: 1,
   spec: admitted({ command: ['true'] }),
   count: 400,
@@ -220,7 +221,12 @@ test('a schedule runs once to catch up on several missed days', async () => {
   let { schedules, queue } = await openArrays(store, new FakeNode());
   const daily = { cron: '@daily', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
   const spec = admitted({ name: 'nightly', command: ['true'] });
-  const common = { owner: 'local', createdAt: clock.wallNow(), spec };
+  const common = {
+    owner: 'local',
+    ownerId: 'local/0',
+    createdAt: clock.wallNow(),
+    spec,
+  };
   const schedule = await schedules.add({ ...common, ...daily, isPaused: false }, commitWith());
   const isDue = async () => schedules.progressOf(schedule).nextAt !== null;
   await until('the next run time is set', isDue);
@@ -245,6 +251,7 @@ test('a manual run starts immediately and does not move the next scheduled run',
   const yearly = { cron: '@yearly', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
   const common = {
     owner: 'local',
+    ownerId: 'local/0',
     createdAt: clock.wallNow(),
     spec: admitted({ command: ['true'] }),
   };
@@ -271,6 +278,7 @@ test('the next run time is computed once, not on every tick', async () => {
   await schedules.start();
   const common = {
     owner: 'local',
+    ownerId: 'local/0',
     createdAt: 1,
     spec: admitted({ command: ['true'] }),
     isPaused: false,
@@ -295,7 +303,12 @@ test('the next run time is computed once, not on every tick', async () => {
 test('schedules, arrays and services respect the queue limit of their owner', async () => {
   const store = await newStore();
   const owner = 'local';
-  const common = { owner, createdAt: 1, spec: admitted({ command: ['true'] }) };
+  const common = {
+    ownerId: `${owner}/0`,
+    owner,
+    createdAt: 1,
+    spec: admitted({ command: ['true'] }),
+  };
   const schedules = new Schedules(store, clock, () => {});
   const arrays = new JobArrays(store, () => {});
   const services = new Services({
@@ -328,6 +341,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
       const made = start.map((member, index) =>
         newTask({
           ...member,
+          ownerId: common.ownerId,
           id: `${member.group.id}-${minute}-${index}`,
           priority: 2,
           createdAt: 1,

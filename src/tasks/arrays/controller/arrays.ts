@@ -50,16 +50,15 @@ export class JobArrays implements Reconciler {
   readonly #store: Store;
   readonly #wake: () => void;
   readonly #notifications: EndNotifier | undefined;
-  // The stored collections keep the names that earlier releases gave them.
-  readonly #arrays = new Collection<ArrayRecord>('groups');
+  readonly #arrays = new Collection<ArrayRecord>('arrays');
   readonly #byKey = this.#arrays.index(({ owner, key }) => `${owner} ${key}`);
-  readonly #progress = new Collection<ArrayProgress>('group-progress');
+  readonly #progress = new Collection<ArrayProgress>('array-progress');
   /**
    * Bitmaps of the failed, cancelled and retried elements, keyed by array id and block number, such
    * as `g12/0`.
    */
-  readonly #marks = new Collection<ElementMarks>('group-marks');
-  readonly #numbers = new Collection<number>('group-numbers');
+  readonly #marks = new Collection<ElementMarks>('array-marks');
+  readonly #numbers = new Collection<number>('array-numbers');
   readonly #due = new Set<string>();
   /**
    * Ids of ended arrays to report in the next tick, so that tasks that depend on them can proceed.

@@ -160,7 +160,7 @@ export class ArrayOperations {
         return results.length > 0 || view.ended_at !== null;
       };
       await this.#until(id, poll, timeoutMs, abortSignal());
-      return { array: view, group: view, results };
+      return { array: view, results };
     },
     cancel: async ({ id }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);

@@ -17,6 +17,7 @@ function array(changes: Partial<ArrayRecord> = {}): ArrayRecord {
   return {
     id: 'g1',
     owner: 'local',
+    ownerId: 'local/0',
     createdAt: 0,
     spec: admitted({ command: ['true'] }),
     count: 10,

@@ -288,7 +288,7 @@ class AttemptOutput {
       chunks.push(chunk);
     };
     // A node deletes output that the result contains in full.
-    if (!(known && reaches(known, 0)) && (await watch.hasLogTimes(this.#attempt))) {
+    if (!(known && reaches(known, 0))) {
       const range = { stream: `${this.#stream}.times`, offset_bytes: 0, follow: false } as const;
       // If the node is unreachable, the read of the output reports that.
       await this.#request(range, signal, collect).catch(() => {});

@@ -5,7 +5,6 @@ import { isAdoptable, type TaskRecord } from '../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import { Notifier } from '../../../lib/notifier.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { logTimesFeature } from '../../../platform/link/model/core-messages.ts';
 import type { Queue } from '../queue.ts';
 
 /** The end of an attempt. `outcome` is null if the attempt was lost or rejected. */
@@ -104,12 +103,6 @@ export class TaskWatch {
   async latestWriteAt(attempt: number): Promise<number> {
     const records = (await this.endOf(attempt)) ? await this.#queue.attempts(this.#task) : [];
     return records.find((record) => record.attempt === attempt)?.endedAt ?? this.#clock.wallNow();
-  }
-
-  /** Whether the attempt's node can send the time index of a log. */
-  async hasLogTimes(attempt: number): Promise<boolean> {
-    const node = this.#queue.dispatcher.node((await this.nodeOf(attempt)) ?? '');
-    return node?.features.has(logTimesFeature) ?? false;
   }
 
   /** The id of the node that holds the attempt's output, or null if it is unknown. */

@@ -10,6 +10,7 @@ function daily(changes: Partial<ScheduleRecord> = {}): ScheduleRecord {
   return {
     id: 's1',
     owner: 'local',
+    ownerId: 'local/0',
     createdAt: 0,
     spec: admitted({ command: ['true'] }),
     ...berlin,

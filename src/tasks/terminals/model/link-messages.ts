@@ -27,7 +27,7 @@ export const terminalMessages = defineMessages({
       }),
       /** Connect to the serial console of the attempt's microVM. */
       console: Type.Optional(Type.Boolean()),
-      /** Run the command with pipes instead of a terminal. Requires `pipesFeature`. */
+      /** Run the command with pipes instead of a terminal. */
       pipes: Type.Optional(Type.Boolean()),
       columns: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
       rows: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
@@ -45,9 +45,9 @@ export const terminalMessages = defineMessages({
     data: {
       ...AttemptRef,
       connection_id: Id,
-      /** A name from the spec or, with `anyPortFeature`, a number. */
+      /** A name from the spec, or a number. */
       port: text(taskLimits.portNameLengthMax),
-      /** Send `connectedMessage` before any data. Requires `anyPortFeature`. */
+      /** Send `connectedMessage` before any data. */
       confirm: Type.Optional(Type.Boolean()),
       /** The node's address. If set, the node also offers the client a direct connection there. */
       direct_host: Type.Optional(text(256)),

@@ -28,7 +28,11 @@ create table muster.tasks (
   -- Set while the state is terminal. History is pruned in this order.
   finished_at bigint,
   rank bigint,
-  spec text not null
+  spec text not null,
+  -- The request that created the task, with its trace context, as JSON.
+  origin text,
+  -- The principal id of the task's owner.
+  owner_id text not null
 ) with (fillfactor = 70);
 
 -- A B-tree entry is limited to about 2,700 bytes, so text of any length is indexed by a prefix or a digest.
@@ -70,7 +74,8 @@ create table muster.audit (
   subject text not null,
   source text not null,
   result text not null,
-  details text
+  details text,
+  request_id text
 );
 
 -- The leader lease. It is separate from the fence, so that a renewal never waits for a commit. Functions
@@ -176,11 +181,11 @@ begin
     with inserted as (
       insert into muster.tasks (id, owner, name, priority, created_at, group_id, generation, element, state,
         reason, cancel_reason, attempt, node_id, retries, losses, not_before, assigned_at, started_at,
-        ended_at, outcome, finished_at, rank, spec)
+        ended_at, outcome, finished_at, rank, spec, origin, owner_id)
       select r->>1, r->>2, r->>3, (r->>4)::bigint, (r->>5)::bigint, r->>6, (r->>7)::bigint, (r->>8)::bigint,
         r->>9, r->>10, r->>11, (r->>12)::bigint, r->>13, (r->>14)::bigint, (r->>15)::bigint,
         (r->>16)::bigint, (r->>17)::bigint, (r->>18)::bigint, (r->>19)::bigint, r->>20, (r->>21)::bigint,
-        (r->>22)::bigint, r->>23
+        (r->>22)::bigint, r->>23, r->>24, r->>25
       from jsonb_array_elements(writes) with ordinality as input(r, n) order by n
       on conflict (id) do nothing returning id
     ) select coalesce(array_agg(id), '{}') into ids from inserted;
@@ -243,8 +248,8 @@ begin
 
   writes := batch->'audit.append';
   if writes is not null then
-    insert into muster.audit (at, actor, action, subject, source, result, details)
-    select (r->>1)::bigint, r->>2, r->>3, r->>4, r->>5, r->>6, r->>7
+    insert into muster.audit (at, actor, action, subject, source, result, details, request_id)
+    select (r->>1)::bigint, r->>2, r->>3, r->>4, r->>5, r->>6, r->>7, r->>8
     from jsonb_array_elements(writes) with ordinality as input(r, n) order by n;
   end if;
 end $$;

@@ -46,7 +46,11 @@ create index tasks_by_rare_state on tasks (state) where state not in ('queued', 
 -- Specs have their own table, so that updating a task does not rewrite its spec.
 create table task_specs (
   seq integer primary key,
-  spec text not null
+  spec text not null,
+  -- The request that created the task, with its trace context, as JSON.
+  origin text,
+  -- The principal id of the task's owner.
+  owner_id text not null
 ) strict;
 
 create table attempts (
@@ -77,5 +81,6 @@ create table audit (
   subject text not null,
   source text not null,
   result text not null,
-  details text
+  details text,
+  request_id text
 ) strict;

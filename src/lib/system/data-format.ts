@@ -1,0 +1,37 @@
+/** Detects a data directory whose format this version of Muster cannot read. */
+import { existsSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { MusterError } from '../errors.ts';
+import { externalAttemptsDirectory } from './task-paths.ts';
+
+/**
+ * An empty file in `identity/`, which is created atomically and is part of every backup. Raise the number
+ * when stored data changes without a migration. The number is in the name, so that root opens no file that
+ * the daemon controls.
+ */
+export const formatFileName = 'format-1';
+
+/**
+ * Rejects with INVALID_CONFIG if the directory holds a node of another format. Call it before the first
+ * write. A directory that is missing or unreadable passes.
+ */
+export async function assertDataFormat(home: string): Promise<void> {
+  const names = await readdir(join(home, 'identity')).catch((): string[] => []);
+  if (!names.includes('identity.key') || names.includes(formatFileName)) return;
+  const volumes = [resolve(home, 'attempts'), externalAttemptsDirectory(resolve(home))]
+    .map((attempts) => join(attempts, 'volumes'))
+    .filter((directory) => existsSync(directory))
+    .map((directory) => join(directory, 'NAME', 'files'));
+  const location =
+    volumes.length > 0 ? `its volumes are in ${volumes.join(' and ')}` : 'it has no volumes';
+  throw new MusterError(
+    'INVALID_CONFIG',
+    'the data directory is from an incompatible version of Muster',
+    {
+      details: `${home} is unchanged; ${location}`,
+      suggestion:
+        'use the version that created it; or stop its workloads with that version (muster down --stop-tasks), and set MUSTER_HOME to a new directory',
+    },
+  );
+}
