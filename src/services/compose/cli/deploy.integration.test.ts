@@ -12,7 +12,7 @@ import { TestWorker } from '../../../daemon/testing/worker.ts';
 const { cluster } = await startCluster();
 
 test('outside files and shell variables reach the controller only after the confirmation', async (t) => {
-  assert.ok(new TestWorker(cluster, await cluster.join('nas')));
+  t.after(new TestWorker(cluster, await cluster.join('nas')).stayOnline());
   const home = join(cluster.home, 'shop');
   mkdirSync(home, { mode: 0o700 });
   let sent = '';
