@@ -1,7 +1,6 @@
 /** Runs the daemon as a process of its own: detached, or under systemd. */
 import { writeSync } from 'node:fs';
 import { errorMeanings, toErrorData, toMusterError } from '../lib/errors.ts';
-import { programArguments } from '../lib/subprocess.ts';
 import { openCLibrary } from '../lib/system/libc.ts';
 import type { DaemonReport } from './model/start-report.ts';
 
@@ -20,8 +19,6 @@ export async function main(argv: readonly string[]): Promise<void> {
     }
   };
   try {
-    // If this fails, `muster doctor` reports the outdated unit.
-    await refreshOwnUnit().catch(() => undefined);
     if (process.getuid?.() === 0) {
       if (isListening) process.env['MUSTER_READY_FD'] = String(moveToStdin(readyFd));
       const { dropPrivileges } = await import('./drop-privileges.ts');
@@ -35,16 +32,6 @@ export async function main(argv: readonly string[]): Promise<void> {
     // A failed start can leave threads and timers, which would keep the process alive.
     process.exit(errorMeanings[errorData.code].exitCode);
   }
-}
-
-/** Only an outdated unit starts the daemon without a notification socket. */
-async function refreshOwnUnit(): Promise<void> {
-  const { INVOCATION_ID, NOTIFY_SOCKET, MUSTER_HOME: home } = process.env;
-  if (!INVOCATION_ID || NOTIFY_SOCKET || !home) return;
-  const { refreshOutdatedUnit } = await import('../install/cli/systemd.ts');
-  const command = [process.execPath, ...programArguments(import.meta.url)] as const;
-  const scope = process.getuid?.() === 0 ? 'system' : 'user';
-  await refreshOutdatedUnit({ scope, home, command }, process.env);
 }
 
 /**

@@ -76,20 +76,6 @@ export async function refreshUnit(
   await systemctl.reload();
 }
 
-/** Replaces a unit that does not stop workloads at shutdown. The versions that wrote it never update it. */
-export async function refreshOutdatedUnit(
-  options: UnitOptions,
-  env: NodeJS.ProcessEnv,
-): Promise<void> {
-  const directory = unitDirectory(options.scope, env);
-  const text = await readUnit(join(directory, unitName));
-  if (text !== undefined && isOurUnit(text) && !text.includes('--stop-tasks'))
-    await refreshUnit(
-      { directory, systemctl: createSystemctl(options.scope) },
-      renderUnit(options),
-    );
-}
-
 /**
  * Returns whether the unit is installed.
  *
