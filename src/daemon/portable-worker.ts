@@ -1,6 +1,7 @@
 /** Creates the adapters in which a worker on Windows or macOS differs from one on Linux. */
 
 import { defaultTiming } from '../domain/tasks/timing.ts';
+import { withLaunchSteps } from '../drivers/launch-steps.ts';
 import { PortableDriver } from '../drivers/portable/portable-driver.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { needsLinux, type PortableSystem, withSlashes } from '../lib/operating-system.ts';
@@ -10,7 +11,7 @@ import { PortableProbe } from '../nodes/inventory/probes/portable-probe.ts';
 import { portableSensors } from '../nodes/inventory/probes/portable-sensors.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
-import { withWorkDirectories } from '../storage/attempt-driver.ts';
+import { workDirectoriesStep } from '../storage/launch-step.ts';
 import { pathStorage, startInDaemon } from '../storage/path-directory.ts';
 import { ProcessWorkFiles } from '../storage/work-files.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
@@ -32,7 +33,15 @@ export function portableAdapters(
   const driver = new PortableDriver({ attemptsDirectory: root, clock, env });
   return {
     isPortable: true,
-    driver: withWorkDirectories(driver, directories),
+    driver: withLaunchSteps(driver, [workDirectoriesStep(directories)]),
+    runtimeImages: { pullImage: unavailable('a container image') },
+    // This system never has a volume, a cache or a container.
+    housekeeping: {
+      removeVolume: async () => {},
+      removeCache: async () => {},
+      containerLevel: async () => null,
+      pruneContainers: async () => true,
+    },
     directories,
     workFiles: new ProcessWorkFiles({ directories, clock, startProcess }),
     probe,

@@ -78,7 +78,7 @@ export async function createWorkerDeps(
     readLog: logReader(system.directories, clock),
     images: new ImageCache({
       directory: join(home, 'image-cache'),
-      driver: system.driver,
+      driver: system.runtimeImages,
       registries: host.registries,
       plainHttpRegistries: listOf(context.config, 'worker.insecure_registries'),
       transferCap,
@@ -151,7 +151,7 @@ async function linuxAdapters(context: NodeContext, host: Host): Promise<SystemAd
     probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
     gpus: withSelfTests(
       new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
-      workloads.driver,
+      workloads,
       clock,
     ),
     presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),

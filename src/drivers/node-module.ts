@@ -6,19 +6,19 @@ import type { DataOf } from '../platform/link/model/messages.ts';
 import type { ControllerClient } from '../platform/link/ports.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import type { NodeImages, WorkerDriver } from './ports.ts';
+import type { Housekeeping, NodeImages } from './ports.ts';
 
 const pruneRetryMs = 5000;
 const pruneIntervalMs = 3_600_000;
 
 export interface DriversAdapters {
-  readonly driver: WorkerDriver;
+  readonly housekeeping: Housekeeping;
   readonly images: NodeImages;
 }
 
 export function driversModule(
   { log, clock }: NodeContext,
-  { driver, images }: DriversAdapters,
+  { housekeeping, images }: DriversAdapters,
   { client }: { readonly client: ControllerClient },
 ): NodeModule {
   /** Never rejects: on failure, the receiver sees the stream end early. */
@@ -33,7 +33,7 @@ export function driversModule(
   let kept: readonly string[] = [];
   let pruning: Repeater | undefined;
   const prune = async () =>
-    (await driver.pruneContainers?.(kept)) === false ? pruneRetryMs : pruneIntervalMs;
+    (await housekeeping.pruneContainers(kept)) ? pruneIntervalMs : pruneRetryMs;
 
   return {
     stop: async () => await pruning?.stop(),
@@ -61,7 +61,7 @@ export function driversModule(
       },
       image_request: (request) => void sendImage(request),
       async volume_deleted({ name }) {
-        await driver.removeVolume(name);
+        await housekeeping.removeVolume(name);
         return {};
       },
     },

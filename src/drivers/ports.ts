@@ -1,4 +1,4 @@
-/** The driver interface, through which a worker launches, controls and observes attempts. */
+/** The interfaces through which a worker runs attempts, and manages their images, volumes and terminals. */
 
 import type { Duplex, Readable, Writable } from 'node:stream';
 import type { Writers } from '../domain/nodes/shares.ts';
@@ -132,7 +132,7 @@ export interface TaggedImage {
 
 /** Resolves image names, downloads images for the driver, and serves them to other nodes. */
 export interface NodeImages {
-  /** See `Driver.pullImage`. */
+  /** See `RuntimeImages.pullImage`. */
   pull(request: ImageRequest, onProgress: (progress: string) => void): Promise<string>;
   /** Returns the image that a tag means for a service on this machine, without using a registry. */
   resolveTag(service: string, name: string): Promise<TaggedImage | null>;
@@ -262,7 +262,7 @@ export interface Launch {
   readonly command: readonly string[];
   /** Overrides the image's entrypoint. */
   readonly entrypoint?: readonly string[];
-  /** The image id returned by `Driver.pullImage`. Absent: the attempt uses the host file system. */
+  /** The image id returned by `RuntimeImages.pullImage`. Absent: the attempt uses the host file system. */
   readonly image?: string;
   /** Requires an image, and a container engine or `DriverCapabilities.ociFeatures`. */
   readonly container?: ContainerOptions;
@@ -339,11 +339,11 @@ export interface Launch {
   readonly links?: Readonly<Record<string, number>>;
   /** The project networks that the attempt joins. Requires a sandbox. */
   readonly project?: ProjectNetwork;
-  /** The namespace to run in, which replaces `network`. Only `withProjectNetworks` sets it. */
+  /** The namespace to run in, which replaces `network`. Only `projectNetworksStep` sets it. */
   readonly joinedNetwork?: JoinedNetwork;
   /** Set instead of `joinedNetwork` if the driver creates the namespace. Returns the completed launch. */
   readonly joinNetwork?: (created: { pid: number; userNamespace: string }) => Promise<Launch>;
-  /** The files of the GPUs' driver, to mount read-only. Only `withGpus` sets it. */
+  /** The files of the GPUs' driver, to mount read-only. Only `gpuStep` sets it. */
   readonly gpuBinds?: readonly GpuBind[];
   /** Device files, such as those of GPUs, to expose in the sandbox. */
   readonly devices?: readonly string[];
@@ -432,23 +432,10 @@ export interface Driver {
    */
   adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'>;
   /**
-   * Prepares an image for launch, which may take minutes. Resolves with the id for `Launch.image`,
-   * and rejects if the image is unusable.
-   *
-   * @param onProgress Receives human-readable progress messages.
-   */
-  pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
-  /** Looks up an image in the container engine, and returns the digest of its config. */
-  findImage?(name: string): Promise<HeldImage | null>;
-  /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */
-  packImage?(name: string): Promise<Readable>;
-  /**
    * Resolves once the launch has begun. Later failures are reported through `exited`, with a
    * reason. If it rejects, the command never runs.
    */
   launch(launch: Launch): Promise<void>;
-  /** Initialises a GPU's driver in an attempt. Resolves with null, or with the reason for the failure. */
-  testGpu?(request: GpuTestRequest): Promise<string | null>;
   /** Returns the stream for the attempt's stdin. Ending the stream closes the process's stdin. */
   stdin(key: AttemptKey): Promise<Writable>;
   /** Sends a signal to every process of the attempt. A no-op if it has ended. */
@@ -485,32 +472,50 @@ export interface Driver {
    * attempt is not running.
    */
   imageCheck(key: AttemptKey): Promise<ImageCheck | null>;
-  /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
-  removeVolume(name: string): Promise<void>;
-  /** The level of the runtime that has the files of this `Launch.containerId`, or null if none has. */
-  containerLevel?(id: string): Promise<IsolationLevel | null>;
-  /** Deletes the files of every other `Launch.containerId`. Resolves with false if some are still in use. */
-  pruneContainers?(kept: readonly string[]): Promise<boolean>;
-  /** Like `removeVolume`, for a cache id from `Launch.caches`. */
-  removeCache(cache: string): Promise<void>;
   /** Returns the attempt that a host process belongs to, if any. */
   ownerOf(pid: number): Promise<AttemptKey | undefined>;
   /** At least the topmost processes of the attempt with this name. Only volume jobs need it. */
   pidsOf?(name: string): Promise<readonly number[]>;
 }
 
-/** The part of a driver that maintains project networks. */
-export interface ProjectDriver {
-  /** Updates the routers of this node's projects. */
-  setProjectRoutes(routes: NodeRoutes): Promise<void>;
+/** The images of a node's runtimes. */
+export interface RuntimeImages {
+  /**
+   * Prepares an image for launch, which may take minutes. Resolves with the id for `Launch.image`,
+   * and rejects if the image is unusable.
+   *
+   * @param onProgress Receives human-readable progress messages.
+   */
+  pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
+  /** Looks up an image in the container engine, and returns the digest of its config. */
+  findImage?(name: string): Promise<HeldImage | null>;
+  /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */
+  packImage?(name: string): Promise<Readable>;
 }
+
+/** Manages the files that outlive attempts. */
+export interface Housekeeping {
+  /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
+  removeVolume(name: string): Promise<void>;
+  /** The level of the runtime that has the files of this `Launch.containerId`, or null if none has. */
+  containerLevel(id: string): Promise<IsolationLevel | null>;
+  /** Deletes the files of every other `Launch.containerId`. Resolves with false if some are still in use. */
+  pruneContainers(kept: readonly string[]): Promise<boolean>;
+  /** Like `removeVolume`, for a cache id from `Launch.caches`. */
+  removeCache(cache: string): Promise<void>;
+}
+
+/** Initialises a GPU's driver in an attempt. Resolves with null, or with the reason for the failure. */
+export type TestGpu = (request: GpuTestRequest) => Promise<string | null>;
+
+/** Updates the routers of this node's projects. */
+export type SetProjectRoutes = (routes: NodeRoutes) => Promise<void>;
 
 /**
  * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
  * privileges, so the daemon uses `Terminals` instead.
  */
-export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole' | 'commandPid'> &
-  Partial<ProjectDriver>;
+export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole' | 'commandPid'>;
 
 export interface TerminalRequest {
   /** The attempt to enter. Absent: the command runs on the node itself. */

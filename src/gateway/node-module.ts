@@ -1,7 +1,7 @@
 /** Node module that supervises the gateway process and passes it routes and certificates. */
 
 import { authFailureReporter } from '../accounts/node.ts';
-import type { WorkerDriver } from '../drivers/ports.ts';
+import type { SetProjectRoutes } from '../drivers/ports.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { Endpoint } from '../lib/ports/network.ts';
 import { version } from '../lib/version.ts';
@@ -32,7 +32,8 @@ export interface GatewayNodeAdapters {
   /** Absent if the redirect is turned off. */
   readonly consoleRedirect?: ConsoleRedirect | undefined;
   readonly offerVirtualIp: OfferVirtualIp;
-  readonly driver: WorkerDriver;
+  /** Absent on Windows and macOS. */
+  readonly setProjectRoutes?: SetProjectRoutes;
   /** Connects the leader's relay to the local gateway. */
   acceptRelay(leader: ControllerTarget, relayId: string, gateway: Endpoint): Promise<void>;
   /** True on Windows and macOS, where a worker has no gateway. */
@@ -54,7 +55,7 @@ export function gatewayModule(
     serviceKeys,
     gatewayStore,
     consoleRedirect,
-    driver,
+    setProjectRoutes,
     acceptRelay,
     offerVirtualIp,
     isPortable,
@@ -102,11 +103,9 @@ export function gatewayModule(
     },
     idleChanged: (services) => worker.setIdleServices(services),
     projectsChanged: (routes) =>
-      void driver
-        .setProjectRoutes?.({ nodeId: identity.nodeId, routes })
-        .catch((error: unknown) => {
-          log.warn('failed to update the project networks', { problem: String(error) });
-        }),
+      void setProjectRoutes?.({ nodeId: identity.nodeId, routes }).catch((error: unknown) => {
+        log.warn('failed to update the project networks', { problem: String(error) });
+      }),
     portChanged: () => link.renew(),
   });
   function updateRelay(): void {

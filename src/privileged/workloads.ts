@@ -8,14 +8,24 @@ import { join } from 'node:path';
 import { isAtLeast } from '../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
 import { ContainerDriver } from '../drivers/container/container-driver.ts';
-import { routedDriver } from '../drivers/container/routed-driver.ts';
-import { withGpus } from '../drivers/gpu/gpu-driver.ts';
-import { withRemoteMounts } from '../drivers/mounts/remote-mounts.ts';
+import { routedDriver, routedImages } from '../drivers/container/routed-driver.ts';
+import { gpuStep } from '../drivers/gpu/launch-step.ts';
+import { withLaunchSteps } from '../drivers/launch-steps.ts';
+import { remoteMountsStep } from '../drivers/mounts/remote-mounts.ts';
 import { ShareServers } from '../drivers/mounts/share-server.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
-import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
+import { projectNetworksStep } from '../drivers/network/projects/launch-step.ts';
 import { ProjectRecords } from '../drivers/network/projects/records.ts';
-import type { ShareExports, Terminals, VolumeJobs, WorkerDriver } from '../drivers/ports.ts';
+import type {
+  Housekeeping,
+  RuntimeImages,
+  SetProjectRoutes,
+  ShareExports,
+  Terminals,
+  TestGpu,
+  VolumeJobs,
+  WorkerDriver,
+} from '../drivers/ports.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
 import { VolumeDirectories } from '../drivers/process/volumes.ts';
 import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
@@ -27,8 +37,8 @@ import type { SharedDirectories } from '../nodes/inventory/ports.ts';
 import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
-import { withWorkDirectories } from '../storage/attempt-driver.ts';
 import { measureDirectories } from '../storage/disk-usage.ts';
+import { workDirectoriesStep } from '../storage/launch-step.ts';
 import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
 import type { DiskUsage } from '../storage/ports/disk-usage.ts';
 import { highestLevel } from '../worker/model/isolation-settings.ts';
@@ -36,6 +46,10 @@ import { runDirectory } from './paths.ts';
 
 export interface Workloads {
   readonly driver: WorkerDriver;
+  readonly runtimeImages: RuntimeImages;
+  readonly housekeeping: Housekeeping;
+  readonly testGpu: TestGpu;
+  readonly setProjectRoutes: SetProjectRoutes;
   readonly directories: AttemptDirectories;
   readonly terminals: Terminals;
   /** The names of the open terminals, such as `pts/5`. */
@@ -76,7 +90,8 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
   const containers = { ...common, directory: join(home, 'containers'), env: process.env };
   const container = isAtLeast(levelMax, 'container') ? new ContainerDriver(containers) : undefined;
   const routed = container ? routedDriver(exec, container) : exec;
-  const driver = withProjectNetworks(withGpus(routed, attemptsDirectory, clock), {
+  const gpus = gpuStep(routed, attemptsDirectory, clock);
+  const projectNetworks = projectNetworksStep(routed, {
     clock,
     log,
     attemptsDirectory,
@@ -86,12 +101,29 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
   const isShellAllowed = textOf(config, 'worker.shell') === 'on';
   const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock });
+  const driver = withLaunchSteps(routed, [
+    // First, so that the outputs are lent only after the other steps have finished with an exit.
+    workDirectoriesStep(directories),
+    remoteMountsStep(routed, clock),
+    projectNetworks,
+    gpus,
+  ]);
+  const { volumes } = common;
   return {
-    driver: withWorkDirectories(withRemoteMounts(driver, clock), directories),
+    driver,
+    runtimeImages: container ? routedImages(exec, container) : exec,
+    housekeeping: {
+      removeVolume: (name) => volumes.remove(name),
+      removeCache: (cache) => volumes.removeCache(cache),
+      containerLevel: async (id) => volumes.layers.levelOf(id),
+      pruneContainers: (kept) => volumes.layers.prune(kept, container?.freeLayer.bind(container)),
+    },
+    testGpu: gpus.testGpu,
+    setProjectRoutes: projectNetworks.setProjectRoutes,
     shareServers: new ShareServers({
       attemptsDirectory,
       runDirectory: runDirectory(home),
-      claims: common.volumes.claims,
+      claims: volumes.claims,
       clock,
       log,
     }),
@@ -103,7 +135,7 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
     }),
     terminalNames: () => ptys.names,
     volumeJobs: new SandboxedVolumeJobs({
-      volumes: common.volumes,
+      volumes,
       driver,
       clock,
       hostNetwork: hostNetworkRuleOf(textOf(config, 'worker.host_network')),

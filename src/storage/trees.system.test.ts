@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../tests/support/until.ts';
+import { withLaunchSteps } from '../drivers/launch-steps.ts';
 import { accountPathOf } from '../drivers/mounts/work-overlay.ts';
 import type { Driver, DriverExit } from '../drivers/ports.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
@@ -15,7 +16,7 @@ import { detachMount } from '../lib/linux/mount-api.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { writeTree } from '../tasks/testing/sync-node.ts';
 import { FileAttemptDirectories } from './attempt-directories.ts';
-import { withWorkDirectories } from './attempt-driver.ts';
+import { workDirectoriesStep } from './launch-step.ts';
 import { endedUser } from './testing/attempt-directories.ts';
 import { ProcessWorkFiles } from './work-files.ts';
 
@@ -37,7 +38,7 @@ async function setUp(t: TestContext) {
   };
   const directories = new FileAttemptDirectories({ root, clock });
   const exec = new ExecDriver({ attemptsDirectory: root, clock: system, log });
-  const driver = withWorkDirectories(exec, directories);
+  const driver = withLaunchSteps(exec, [workDirectoriesStep(directories)]);
   const files = new ProcessWorkFiles({ directories, clock: system });
   t.after(async () => {
     files.stop();
@@ -203,7 +204,9 @@ test('an attempt that has exited is adopted with its working directory in place'
   const directory = (await directories.locate(keyOf('a'))) ?? '';
   const adopt = async () => (directories.accounts.isLent(directory) ? 'unknown' : 'running');
   // No other method of the driver is called.
-  const driver = withWorkDirectories({ adopt } as unknown as Driver, directories);
+  const driver = withLaunchSteps({ adopt } as unknown as Driver, [
+    workDirectoriesStep(directories),
+  ]);
   assert.equal(await driver.adopt(keyOf('a'), directory), 'running');
   assert.deepEqual(await contentOf('a', ['*']), changed);
 });

@@ -2,7 +2,7 @@
 
 import type { LendingState } from '../domain/nodes/lending-rules.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
-import type { WorkerDriver } from '../drivers/ports.ts';
+import type { Housekeeping, WorkerDriver } from '../drivers/ports.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { MetricsSampler } from '../nodes/inventory/node/metrics-sampler.ts';
@@ -32,6 +32,7 @@ import { policyOf } from './registration/node.ts';
 
 export interface WorkerModuleAdapters {
   readonly driver: WorkerDriver;
+  readonly housekeeping: Housekeeping;
   readonly gpus: GpuProbe;
   readonly directories: AttemptDirectories;
   /** Downloaded input files. */
@@ -77,6 +78,7 @@ export function tasksModule(
     hooks,
     frozen,
     driver,
+    housekeeping: adapters.housekeeping,
     gpus,
     directories,
     workFiles,
@@ -173,7 +175,7 @@ export function tasksModule(
       }),
       log_request: (request) => void worker.sendOutput(request),
       async cache_deleted({ account, name }) {
-        await driver.removeCache(cacheOf(account, name));
+        await adapters.housekeeping.removeCache(cacheOf(account, name));
         return {};
       },
     },

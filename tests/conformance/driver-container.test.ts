@@ -471,7 +471,8 @@ describe('a container image', { skip: missing ?? false }, () => {
       '',
     ]);
     assert.deepEqual(await runAs('root', 'cat kept own; echo y >>own'), ['wheel\nmore\nx\n', '']);
-    await (await start(t))?.world.driver.removeCache('ada.pip');
+    const { root } = await sharedWorld(t, subject);
+    await new VolumeDirectories(root).removeCache('ada.pip');
     assert.deepEqual(await runAs('web', 'ls'), ['', '']);
   });
 

@@ -30,7 +30,7 @@ const silent = () => undefined;
 const log = { debug: silent, info: silent, warn: console.warn, error: console.error };
 const subject = {
   name: 'exec',
-  create: (attemptsDirectory: string): Driver =>
+  create: (attemptsDirectory: string) =>
     new ExecDriver({ attemptsDirectory, clock: createSystemClock(), log, usesOciRuntime: false }),
   supervisorPid: () => Promise.reject(new Error('not needed')),
   daemonCommand: ['false'] as const,

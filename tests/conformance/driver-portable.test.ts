@@ -23,7 +23,9 @@ import {
 const subject: DriverSubject = {
   name: 'portable',
   create: (attemptsDirectory) =>
-    new PortableDriver({ attemptsDirectory, clock: createSystemClock(), env: {} }),
+    Object.assign(new PortableDriver({ attemptsDirectory, clock: createSystemClock(), env: {} }), {
+      pullImage: () => assert.fail('this driver runs no images'),
+    }),
   supervisorPid: async (directory) =>
     Number(JSON.parse(await readFile(join(directory, claimFile), 'utf8')).pid),
   daemonCommand: ['false'],

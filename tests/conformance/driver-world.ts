@@ -16,6 +16,7 @@ import type {
   DriverCapabilities,
   DriverExit,
   Launch,
+  RuntimeImages,
 } from '../../src/drivers/ports.ts';
 import { listPids } from '../../src/lib/system/process-table.ts';
 import { timeoutMs, until } from '../support/until.ts';
@@ -23,7 +24,7 @@ import { timeoutMs, until } from '../support/until.ts';
 /** A driver under test, with access to the internals that the tests need. */
 export interface DriverSubject {
   readonly name: string;
-  create(attemptsDirectory: string): Driver;
+  create(attemptsDirectory: string): Driver & RuntimeImages;
   /** Returns the pid of the supervisor, which records the attempt's exit for a later daemon. */
   supervisorPid(directory: string): Promise<number>;
   /** Executable and arguments of a daemon that implements the protocol of `driver-daemon.ts`. */
@@ -51,12 +52,12 @@ interface Watcher {
 /** A driver with its own attempts directory, and a record of the events of its attempts. */
 export class DriverWorld {
   readonly root: string;
-  readonly driver: Driver;
+  readonly driver: Driver & RuntimeImages;
   capabilities: DriverCapabilities | undefined;
   #watchers = new Map<string, Watcher>();
   readonly #launched: AttemptKey[] = [];
 
-  constructor(root: string, driver: Driver) {
+  constructor(root: string, driver: Driver & RuntimeImages) {
     this.root = root;
     this.driver = driver;
   }

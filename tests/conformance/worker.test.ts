@@ -10,6 +10,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { attemptHooks, type HookDeps } from '../../src/daemon/node/attempt-hooks.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { imageCacheFor } from '../../src/drivers/images/testing/image-cache.ts';
+import { withLaunchSteps } from '../../src/drivers/launch-steps.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
@@ -28,8 +29,8 @@ import type { Workloads } from '../../src/privileged/workloads.ts';
 import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
 import { replicaFilesIn } from '../../src/services/replica-files.ts';
 import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
-import { withWorkDirectories } from '../../src/storage/attempt-driver.ts';
 import { logReader } from '../../src/storage/follow-file.ts';
+import { workDirectoriesStep } from '../../src/storage/launch-step.ts';
 import { ProcessWorkFiles } from '../../src/storage/work-files.ts';
 import { Worker } from '../../src/worker/node/worker.ts';
 import type { WorkerDeps } from '../../src/worker/node/worker-deps.ts';
@@ -67,7 +68,7 @@ class Rig {
       this.isUnkillable ? undefined : signal(...signalArgs);
     const directories = new FileAttemptDirectories({ root, clock });
     const shared = {
-      driver: remote?.driver ?? withWorkDirectories(driver, directories),
+      driver: remote?.driver ?? withLaunchSteps(driver, [workDirectoriesStep(directories)]),
       directories: remote?.directories ?? directories,
       readLog: logReader(remote?.directories ?? directories, clock),
       images: imageCacheFor(driver, join(root, 'image-cache')),
@@ -104,6 +105,7 @@ class Rig {
       }),
     });
     this.worker = new Worker({
+      housekeeping: { containerLevel: async () => null },
       ...shared,
       hooks,
       replicaStore: replicaFilesIn(`${root}/replicas`, 'test'),

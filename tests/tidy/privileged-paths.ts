@@ -48,7 +48,7 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     "copies Muster's own code to a directory that root owns",
   'src/privileged/startup/supervisor.ts':
     'keeps one record in a directory that only root can write',
-  'src/drivers/gpu/gpu-driver.ts': 'only the script of the self-test opens paths, in an attempt',
+  'src/drivers/gpu/launch-step.ts': 'only the script of the self-test opens paths, in an attempt',
   'src/drivers/gpu/host-driver.ts': 'reads system directories that only root can write',
   'src/drivers/gpu/test-image.ts': 'runs in the daemon, and reads the C library',
   'src/drivers/oci/host-files.ts':

@@ -2,6 +2,7 @@
 
 import type { ArchiveAdapters } from '../../controllers/backups/node-module.ts';
 import type { DriversAdapters } from '../../drivers/node-module.ts';
+import type { RuntimeImages } from '../../drivers/ports.ts';
 import type { GatewayNodeAdapters } from '../../gateway/node-module.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { MemoryAdapters } from '../../memory/node-module.ts';
@@ -55,6 +56,8 @@ export type SystemAdapters = Pick<
   NodeWorkerDeps,
   | 'isPortable'
   | 'driver'
+  | 'housekeeping'
+  | 'setProjectRoutes'
   | 'directories'
   | 'diskUsage'
   | 'workFiles'
@@ -66,4 +69,4 @@ export type SystemAdapters = Pick<
   | 'shareExports'
   | 'volumeJobs'
   | 'consoleRedirect'
->;
+> & { readonly runtimeImages: RuntimeImages };

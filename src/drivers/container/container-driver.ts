@@ -37,6 +37,7 @@ import type {
   DriverExit,
   DriverLoad,
   Launch,
+  RuntimeImages,
 } from '../ports.ts';
 import { checkMountPaths } from '../process/check-mounts.ts';
 import type { LaunchRecord } from '../process/launch-record.ts';
@@ -179,7 +180,7 @@ interface Attempt {
  * Runs images with the host's Docker or Podman. The engine owns the container, and an engine client
  * copies its output into the attempt directory. Both keep running while the daemon is down.
  */
-export class ContainerDriver implements Driver {
+export class ContainerDriver implements Driver, RuntimeImages {
   readonly name = 'container';
   readonly #options: ContainerDriverOptions;
   readonly #attempts = new Map<string, Attempt>();
@@ -226,7 +227,7 @@ export class ContainerDriver implements Driver {
     await pause(this.#options.clock, stopKillMsMax, killed.signal);
   }
 
-  async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
+  async pullImage(...image: Parameters<RuntimeImages['pullImage']>): Promise<string> {
     return await (this.#host.images ?? noEngine()).pullImage(...image);
   }
 
@@ -693,18 +694,9 @@ export class ContainerDriver implements Driver {
     await renewed;
   }
 
-  async removeVolume(name: string): Promise<void> {
-    await this.#options.volumes.remove(name);
-  }
-
-  pruneContainers(kept: readonly string[]): Promise<boolean> {
-    return this.#options.volumes.layers.prune(kept, (layer) =>
-      freeContainer(this.#host.engine, layer),
-    );
-  }
-
-  async removeCache(cache: string): Promise<void> {
-    await this.#options.volumes.removeCache(cache);
+  /** Removes the engine's container that holds the files of a `Launch.containerId`. */
+  freeLayer(layer: string) {
+    return freeContainer(this.#host.engine, layer);
   }
 
   usage(key: AttemptKey): Promise<Usage> {

@@ -188,7 +188,7 @@ export class EngineImages {
     return Readable.from(this.#engine.read(['save', digest]), { objectMode: false });
   }
 
-  /** See `Driver.findImage`. */
+  /** See `RuntimeImages.findImage`. */
   async find(name: string): Promise<HeldImage | null> {
     const reference = parseImageName(name);
     if (!reference) return null;

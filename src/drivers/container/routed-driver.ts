@@ -4,7 +4,14 @@ import { type IsolationLevel, levelNumber } from '../../domain/runtimes/isolatio
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runtimeFor } from '../model/runtimes.ts';
-import type { AttemptKey, Driver, DriverCapabilities, DriverEvents, Launch } from '../ports.ts';
+import type {
+  AttemptKey,
+  Driver,
+  DriverCapabilities,
+  DriverEvents,
+  Launch,
+  RuntimeImages,
+} from '../ports.ts';
 import { launchRecordFile } from '../process/launch-record.ts';
 import type { ContainerDriver } from './container-driver.ts';
 
@@ -68,10 +75,6 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     },
     stop: async () => void (await Promise.all([exec.stop(), container.stop()])),
     adopt: (key, directory) => (isContainer(directory) ? container : exec).adopt(key, directory),
-    pullImage: (image, onProgress) =>
-      driverForLevel(image.isolationLevel).pullImage(image, onProgress),
-    findImage: (name) => container.findImage(name),
-    packImage: (name) => container.packImage(name),
     launch: launchOnce,
     stdin: (key) => driverOf(key).stdin(key),
     signal: (key, signal) => driverOf(key).signal(key, signal),
@@ -84,15 +87,21 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     ...(exec.enterConsole && { enterConsole: exec.enterConsole.bind(exec) }),
     check: (key, command, timeoutMs) => driverOf(key).check(key, command, timeoutMs),
     imageCheck: (key) => driverOf(key).imageCheck(key),
-    removeVolume: (name) => exec.removeVolume(name),
-    containerLevel: async (id) => (await exec.containerLevel?.(id)) ?? null,
-    pruneContainers: (kept) => container.pruneContainers(kept),
-    removeCache: (cache) => exec.removeCache(cache),
     pidsOf: async (name) => [
       ...((await exec.pidsOf?.(name)) ?? []),
       ...(await container.pidsOf(name)),
     ],
     ownerOf: (pid) => exec.ownerOf(pid),
+  };
+}
+
+/** Like `routedDriver`, for images. */
+export function routedImages(exec: RuntimeImages, container: ContainerDriver): RuntimeImages {
+  return {
+    pullImage: (image, onProgress) =>
+      (runtimeFor(image.isolationLevel).isEngine ? container : exec).pullImage(image, onProgress),
+    findImage: (name) => container.findImage(name),
+    packImage: (name) => container.packImage(name),
   };
 }
 

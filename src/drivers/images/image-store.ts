@@ -54,7 +54,7 @@ export class ImageStore {
     this.#clock = clock;
   }
 
-  /** See `Driver.pullImage`. */
+  /** See `RuntimeImages.pullImage`. */
   async pullImage(source: ImageSource, onProgress: (progress: string) => void): Promise<string> {
     const { name, isOffline, abort: stop } = source;
     const { id: hash, download } = downloadOf(source) ?? throwImageNotFound(name);

@@ -21,7 +21,7 @@ import {
 } from '../../lib/system/process-table.ts';
 import { describeFailure, findProgram, runProgram } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { withOverrides } from '../override.ts';
+import type { LaunchStep } from '../launch-steps.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverExit, Launch } from '../ports.ts';
 import { systemPaths } from '../volumes/job-sandbox.ts';
 import { MountStage } from './mount-stage.ts';
@@ -220,8 +220,9 @@ function withSupport(capabilities: DriverCapabilities): DriverCapabilities {
   }
 }
 
-export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock): Base {
-  if (process.getuid?.() !== 0) return driver;
+/** The launch step that watches and ends an attempt's remote mounts. It does nothing without root. */
+export function remoteMountsStep(driver: Pick<Driver, 'signal'>, clock: Clock): LaunchStep {
+  if (process.getuid?.() !== 0) return {};
   const attempts = new Map<
     string,
     { readonly directory: string; readonly ended: AbortController }
@@ -233,6 +234,15 @@ export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock
 
   async function abandon(key: AttemptKey, directory: string): Promise<void> {
     if (attempts.delete(nameOf(key))) await unmount(directory);
+  }
+
+  /** Call with each SIGKILL. See `killMsMax`. */
+  function unmountIfStuck(key: AttemptKey): void {
+    const attempt = attempts.get(nameOf(key));
+    if (attempt === undefined) return;
+    clock.after(killMsMax, () => {
+      if (!attempt.ended.signal.aborted) void succeeds(unmount(attempt.directory));
+    });
   }
 
   /** Kills the attempt as soon as one of its mounts has failed. */
@@ -252,8 +262,10 @@ export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock
     };
     for (const mount of mounts) void sendHeartbeats(mount);
     while (!ended.aborted) {
-      if (!mounts.every(({ sandbox }) => isAlive(sandbox, bootId)))
-        await succeeds(overrides.signal(key, 'SIGKILL'));
+      if (!mounts.every(({ sandbox }) => isAlive(sandbox, bootId))) {
+        unmountIfStuck(key);
+        await succeeds(driver.signal(key, 'SIGKILL'));
+      }
       await pause(clock, watchMs, ended);
     }
   }
@@ -272,10 +284,10 @@ export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock
     return failure === null ? exit : { ...exit, exitCode: null, ...failure };
   }
 
-  const overrides: Pick<Driver, 'start' | 'stop' | 'launch' | 'adopt' | 'signal'> = {
-    start: async (events) =>
+  return {
+    start: async (next, events) =>
       withSupport(
-        await driver.start({
+        await next({
           ...events,
           changed: (capabilities) => events.changed?.(withSupport(capabilities)),
           exited(key, exit) {
@@ -285,36 +297,31 @@ export function withRemoteMounts<Base extends Driver>(driver: Base, clock: Clock
           },
         }),
       ),
-    stop() {
+    stop(next) {
       for (const { ended } of attempts.values()) ended.abort();
-      return driver.stop();
+      return next();
     },
-    async launch(launch) {
-      if (remoteMountsOf(launch).length === 0) return await driver.launch(launch);
+    async launch(next, launch) {
+      if (remoteMountsOf(launch).length === 0) return await next(launch);
       // A tunnel belongs to one attempt, so its sandbox cannot be reused.
       const { series: _, ...unshared } = launch;
       track(launch.key, launch.directory);
-      await driver.launch(unshared).catch(async (error: unknown) => {
+      await next(unshared).catch(async (error: unknown) => {
         await abandon(launch.key, launch.directory);
         throw error;
       });
       void succeeds(watch(launch.key));
     },
-    async adopt(key, directory) {
+    async adopt(next, key, directory) {
       if (await readRecord(directory)) track(key, directory);
-      const state = await driver.adopt(key, directory);
+      const state = await next(key, directory);
       if (state === 'unknown') await abandon(key, directory);
       else void succeeds(watch(key));
       return state;
     },
-    signal(key, signal) {
-      const attempt = attempts.get(nameOf(key));
-      if (attempt && signal === 'SIGKILL')
-        clock.after(killMsMax, () => {
-          if (!attempt.ended.signal.aborted) void succeeds(unmount(attempt.directory));
-        });
-      return driver.signal(key, signal);
+    signal(next, key, signal) {
+      if (signal === 'SIGKILL') unmountIfStuck(key);
+      return next(key, signal);
     },
   };
-  return withOverrides(driver, overrides);
 }

@@ -251,13 +251,10 @@ export class PortableDriver implements Driver {
     return usage ? { cpuMs: usage.cpuMs, memoryBytes: usage.memoryBytes } : {};
   }
 
-  pullImage = () => Promise.reject(needsLinux('a container image'));
   enter = () => Promise.reject(needsLinux('a terminal'));
   check = async () => needsLinux('a health check').message;
-  // This driver never has an image, a volume or a cache, and cannot attribute GPU processes.
+  // This driver never has an image, and cannot attribute GPU processes.
   imageCheck = async () => null;
-  removeVolume = async () => {};
-  removeCache = async () => {};
   ownerOf = async () => undefined;
 }
 

@@ -26,7 +26,7 @@ export class ContainerLayers {
     return path;
   }
 
-  /** See `Driver.containerLevel`. An engine writes `container`, and runc creates `overlay`. */
+  /** See `Housekeeping.containerLevel`. An engine writes `container`, and runc creates `overlay`. */
   levelOf(id: string): 'container' | 'sandbox' | null {
     using layer = Directory.find(join(this.#path, `${id}.0`));
     if (layer?.stat('container')) return 'container';
@@ -42,7 +42,7 @@ export class ContainerLayers {
   }
 
   /**
-   * See `Driver.pruneContainers`.
+   * See `Housekeeping.pruneContainers`.
    * @param free Deletes what belongs to a layer outside its directory. If it rejects, the layer stays.
    */
   async prune(kept: readonly string[], free?: (path: string) => Promise<void>): Promise<boolean> {

@@ -24,6 +24,7 @@ import type {
   DriverEvents,
   DriverLoad,
   Launch,
+  RuntimeImages,
 } from '../ports.ts';
 import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
@@ -159,7 +160,7 @@ interface Parts {
  * stdout and stderr are truncated to `outputBytes`. Their size is checked about once a second and
  * at exit, so a fast writer can briefly use more disk space.
  */
-export class ExecDriver implements Driver {
+export class ExecDriver implements Driver, RuntimeImages {
   readonly name = 'exec';
   readonly #options: ExecDriverOptions;
   readonly #clock: Clock;
@@ -449,7 +450,7 @@ export class ExecDriver implements Driver {
    * Downloads and unpacks an image. No runner is held meanwhile, so a slow pull does not block
    * other attempts.
    */
-  async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
+  async pullImage(...image: Parameters<RuntimeImages['pullImage']>): Promise<string> {
     const runtime = this.#runtime(runtimeFor(image[0].isolationLevel));
     const id = await (runtime.images ?? this.#parts.host.images).pullImage(...image);
     await runtime.ready?.();
@@ -971,22 +972,6 @@ export class ExecDriver implements Driver {
     } catch (error) {
       return toMusterError(error).message;
     }
-  }
-
-  async removeVolume(name: string): Promise<void> {
-    await this.#volumes.remove(name);
-  }
-
-  containerLevel(id: string) {
-    return Promise.resolve(this.#volumes.layers.levelOf(id));
-  }
-
-  pruneContainers(kept: readonly string[]): Promise<boolean> {
-    return this.#volumes.layers.prune(kept);
-  }
-
-  async removeCache(cache: string): Promise<void> {
-    await this.#volumes.removeCache(cache);
   }
 
   async pidsOf(name: string): Promise<readonly number[]> {

@@ -3,7 +3,7 @@
  * adopt the running attempts, so the worker does not notice.
  */
 
-import { PassThrough, type Readable, type Writable } from 'node:stream';
+import { PassThrough, type Writable } from 'node:stream';
 import type { ImageCheck } from '../../domain/runtimes/image-check.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import type { NodeRoutes } from '../../drivers/network/projects/model/topology.ts';
@@ -13,14 +13,11 @@ import type {
   DriverEvents,
   DriverExit,
   DriverLoad,
-  GpuTestRequest,
-  ImageSource,
   Launch,
   WorkerDriver,
 } from '../../drivers/ports.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { HeldImage } from '../../platform/link/ports.ts';
 import type { ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
 
@@ -29,11 +26,6 @@ interface ActiveAttempt {
   readonly key: AttemptKey;
   readonly directory: string;
   hasStarted: boolean;
-}
-
-interface Pull {
-  readonly image: ImageSource;
-  readonly onProgress: (progress: string) => void;
 }
 
 /**
@@ -51,10 +43,8 @@ export class RemoteDriver implements WorkerDriver {
   readonly #connection: PrivilegedConnection;
   readonly #clock: Clock;
   readonly #active = new Map<string, ActiveAttempt>();
-  readonly #pulls = new Map<number, Pull>();
   #events: DriverEvents | undefined;
   #projectRoutes: NodeRoutes | undefined;
-  #lastPull = 0;
 
   /** @param summaries Receives the summary that comes with an exit, by the attempt's directory. */
   constructor(connection: PrivilegedConnection, clock: Clock, summaries: Map<string, ExitSummary>) {
@@ -75,11 +65,6 @@ export class RemoteDriver implements WorkerDriver {
         }),
       'driver.changed': (capabilities) =>
         void setImmediate(() => this.#events?.changed?.(capabilities)),
-      'image.progress': ({ pull, progress }) => this.#pulls.get(pull)?.onProgress(progress),
-      'image.archive': async ({ pull }) => {
-        const { archive, content } = this.#pulls.get(pull)?.image ?? {};
-        return { body: await ((archive ?? content)?.fetch() ?? noPull()) };
-      },
     });
   }
 
@@ -98,10 +83,6 @@ export class RemoteDriver implements WorkerDriver {
   async launch(launch: Launch): Promise<void> {
     const channel = await this.#connection.channel();
     await this.#track(channel, launch, channel.call('driver.launch', launch));
-  }
-
-  testGpu(request: GpuTestRequest): Promise<string | null> {
-    return this.#connection.call('driver.testGpu', request);
   }
 
   async adopt(attempt: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
@@ -169,41 +150,6 @@ export class RemoteDriver implements WorkerDriver {
     if (this.#active.delete(nameOf(key))) this.#events?.exited(key, exit);
   }
 
-  async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
-    const { name, isolationLevel, content, archive, build, abort } = image;
-    const pull = ++this.#lastPull;
-    const request = {
-      pull,
-      name,
-      isolationLevel,
-      ...(build && { build }),
-      ...(image.confirmedProject !== undefined && { confirmedProject: image.confirmedProject }),
-      ...(image.isOffline && { isOffline: true }),
-      ...(content && {
-        content: {
-          digest: content.digest,
-          sender: content.sender,
-          ...(content.scope && { scope: content.scope }),
-        },
-      }),
-      ...(archive && { archiveSha256: archive.sha256 }),
-    };
-    this.#pulls.set(pull, { image, onProgress });
-    try {
-      return await (await this.#connection.channel()).call('driver.pullImage', request, abort);
-    } finally {
-      this.#pulls.delete(pull);
-    }
-  }
-
-  findImage(name: string): Promise<HeldImage | null> {
-    return this.#connection.call('driver.findImage', { name });
-  }
-
-  async packImage(name: string): Promise<Readable> {
-    return (await this.#connection.call('driver.packImage', { name })).body;
-  }
-
   async stdin(key: AttemptKey): Promise<Writable> {
     const body = new PassThrough();
     await (await this.#connection.channel()).call('driver.stdin', { key: keyOf(key), body });
@@ -244,22 +190,7 @@ export class RemoteDriver implements WorkerDriver {
       .catch((error: unknown) => toMusterError(error).message);
   }
 
-  removeVolume(name: string): Promise<void> {
-    return this.#connection.call('driver.removeVolume', { name });
-  }
-
-  containerLevel(id: string) {
-    return this.#connection.call('driver.containerLevel', { id });
-  }
-
-  pruneContainers(kept: readonly string[]): Promise<boolean> {
-    return this.#connection.call('driver.pruneContainers', { kept: [...kept] });
-  }
-
-  removeCache(name: string): Promise<void> {
-    return this.#connection.call('driver.removeCache', { name });
-  }
-
+  /** The routes are sent again after a restart of the privileged process, before it adopts attempts. */
   setProjectRoutes(routes: NodeRoutes): Promise<void> {
     this.#projectRoutes = routes;
     return this.#connection.call('driver.setProjectRoutes', routes);
@@ -268,8 +199,4 @@ export class RemoteDriver implements WorkerDriver {
   ownerOf(pid: number): Promise<AttemptKey | undefined> {
     return this.#connection.call('driver.ownerOf', { pid });
   }
-}
-
-function noPull(): never {
-  throw new MusterError('NOT_FOUND', 'the image is no longer needed');
 }

@@ -11,15 +11,26 @@ import type { Workloads } from '../workloads.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { remoteDirectories } from './remote-directories.ts';
 import { RemoteDriver } from './remote-driver.ts';
+import { RemoteImages } from './remote-images.ts';
 
 export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock): Workloads {
   const terminals = new RemoteTerminals(connection);
   const summaries = new Map<string, ExitSummary>();
+  // After the privileged process restarts, these two restore their state in this order.
+  const directories = remoteDirectories(connection, clock, summaries);
+  const driver = new RemoteDriver(connection, clock, summaries);
   return {
-    // Create `directories` before `driver`. After the privileged process restarts, they restore
-    // their state in this order.
-    directories: remoteDirectories(connection, clock, summaries),
-    driver: new RemoteDriver(connection, clock, summaries),
+    directories,
+    driver,
+    runtimeImages: new RemoteImages(connection),
+    housekeeping: {
+      removeVolume: (name) => connection.call('driver.removeVolume', { name }),
+      removeCache: (name) => connection.call('driver.removeCache', { name }),
+      containerLevel: (id) => connection.call('driver.containerLevel', { id }),
+      pruneContainers: (kept) => connection.call('driver.pruneContainers', { kept: [...kept] }),
+    },
+    testGpu: (request) => connection.call('driver.testGpu', request),
+    setProjectRoutes: (routes) => driver.setProjectRoutes(routes),
     terminals,
     terminalNames: () => terminals.names,
     diskUsage: {

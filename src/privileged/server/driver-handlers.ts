@@ -59,7 +59,7 @@ function relayEvents({
 
 export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> {
   const { home, config, attemptsDirectory, clock, workloads, admission, daemon, notify } = context;
-  const { driver, sharedDirectories } = workloads;
+  const { driver, runtimeImages, housekeeping, sharedDirectories } = workloads;
   return {
     async 'driver.start'() {
       await workloads.shareServers.adopt();
@@ -105,7 +105,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     },
     async 'driver.testGpu'(request) {
       assertGpuDevices(request.devices);
-      return (await driver.testGpu?.(request)) ?? null;
+      return await workloads.testGpu(request);
     },
     async 'driver.adopt'(attempt) {
       assertOwnDirectory(attemptsDirectory, attempt);
@@ -127,9 +127,9 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.load': ({ key }) => driver.load(key),
     'driver.imageCheck': ({ key }) => driver.imageCheck(key),
     'driver.check': ({ key, command, timeoutMs }) => driver.check(key, command, timeoutMs),
-    'driver.setProjectRoutes': async (routes) => await driver.setProjectRoutes?.(routes),
+    'driver.setProjectRoutes': (routes) => workloads.setProjectRoutes(routes),
     'driver.ownerOf': ({ pid }) => driver.ownerOf(pid),
-    'driver.removeVolume': ({ name }) => driver.removeVolume(name),
+    'driver.removeVolume': ({ name }) => housekeeping.removeVolume(name),
     'driver.setWriterGuards': ({ guards }) => workloads.volumeJobs.setGuards(guards),
     async 'driver.runVolumeJob'({ job, body }) {
       const rules = await readApprovedRules(home, config);
@@ -138,9 +138,9 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       );
       return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
     },
-    'driver.containerLevel': ({ id }) => driver.containerLevel?.(id) ?? null,
-    'driver.pruneContainers': ({ kept }) => driver.pruneContainers?.(kept) ?? true,
-    'driver.removeCache': ({ name }) => driver.removeCache(name),
+    'driver.containerLevel': ({ id }) => housekeeping.containerLevel(id),
+    'driver.pruneContainers': ({ kept }) => housekeeping.pruneContainers(kept),
+    'driver.removeCache': ({ name }) => housekeeping.removeCache(name),
     async 'driver.pullImage'({ pull, content, archiveSha256: sha256, ...image }, abort) {
       if (image.build)
         assertPrivilegesAllowed(await readApprovedRules(home, config), {
@@ -158,13 +158,13 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
         ...(sha256 !== undefined && { archive: { sha256, fetch } }),
         ...(content && { content: { ...content, fetch } }),
       };
-      return await driver.pullImage(source, (progress) =>
+      return await runtimeImages.pullImage(source, (progress) =>
         notify('image.progress', { pull, progress }),
       );
     },
-    'driver.findImage': ({ name }) => driver.findImage?.(name) ?? null,
+    'driver.findImage': ({ name }) => runtimeImages.findImage?.(name) ?? null,
     'driver.packImage': async ({ name }) => ({
-      body: (await driver.packImage?.(name)) ?? throwImageNotFound(name),
+      body: (await runtimeImages.packImage?.(name)) ?? throwImageNotFound(name),
     }),
   };
 }

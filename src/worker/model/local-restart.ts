@@ -30,7 +30,7 @@ export function canRestartLocally(spec: TaskSpec): boolean {
 
 /** The values that a launch obtains from the controller or a registry. */
 export interface Fetched {
-  /** The id that `Driver.pullImage` returned. */
+  /** The id that `RuntimeImages.pullImage` returned. */
   readonly image?: string;
   /** Secret values, keyed as in `Launch.secrets`. */
   readonly secrets?: Readonly<Record<string, string>>;

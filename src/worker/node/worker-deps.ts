@@ -1,7 +1,12 @@
 /** The dependencies of the worker. */
 
 import type { Assignment } from '../../domain/tasks/assignment.ts';
-import type { DriverCapabilities, RemoteSource, WorkerDriver } from '../../drivers/ports.ts';
+import type {
+  DriverCapabilities,
+  Housekeeping,
+  RemoteSource,
+  WorkerDriver,
+} from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { GpuProbe, SharedPath, SharedPathRequest } from '../../nodes/inventory/ports.ts';
@@ -23,6 +28,7 @@ export interface WorkerDeps {
   readonly hooks: readonly AttemptHook[];
   readonly frozen?: FrozenAttempts;
   readonly driver: WorkerDriver;
+  readonly housekeeping: Pick<Housekeeping, 'containerLevel'>;
   readonly gpus: Pick<GpuProbe, 'access' | 'tests'>;
   readonly directories: AttemptDirectories;
   readonly workFiles: WorkFiles;

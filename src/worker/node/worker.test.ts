@@ -89,6 +89,7 @@ async function startWorker(
     clock: { now: () => 0, wallNow: () => 0, after: () => ignore },
   };
   const worker = new Worker({
+    housekeeping: { containerLevel: async () => null },
     readLog: () => Promise.reject(new Error('these tests read no log')),
     // The worker calls no other method in these tests.
     ...(fakes as unknown as Pick<WorkerDeps, keyof typeof fakes | 'files'>),

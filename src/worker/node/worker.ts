@@ -491,7 +491,7 @@ export class Worker {
     attempt.isUnlaunched = restarts === 0;
     try {
       const kept = spec.container_id
-        ? await this.#deps.driver.containerLevel?.(spec.container_id)
+        ? await this.#deps.housekeeping.containerLevel(spec.container_id)
         : null;
       const { isolationLevel, network } = this.#isolationOf(assigned, kept);
       const reused = reusableValues(saved, isolationLevel);
@@ -621,7 +621,7 @@ export class Worker {
 
   /**
    * The isolation level and the network for which the executor admitted the task.
-   * @param kept See `Driver.containerLevel`. No other runtime can read the container's files.
+   * @param kept See `Housekeeping.containerLevel`. No other runtime can read the container's files.
    */
   #isolationOf({ spec, role = 'submitter' }: Assignment, kept?: IsolationLevel | null) {
     const offered = this.#capabilities?.isolationLevels ?? [];

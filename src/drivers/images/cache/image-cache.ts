@@ -12,13 +12,13 @@ import { Directory } from '../../../lib/linux/directory.ts';
 import type { HeldImage } from '../../../platform/link/ports.ts';
 import { runtimeFor } from '../../model/runtimes.ts';
 import type {
-  Driver,
   ImageContent,
   ImageRequest,
   ImageSource,
   KeptImages,
   NeededImage,
   NodeImages,
+  RuntimeImages,
   TaggedImage,
 } from '../../ports.ts';
 import { archiveId, buildId, contentId, hashOf } from '../download.ts';
@@ -39,7 +39,7 @@ const publicOnlyHint =
 
 export interface ImageCacheDeps extends DownloadDeps {
   readonly directory: string;
-  readonly driver: Pick<Driver, 'pullImage' | 'findImage' | 'packImage'>;
+  readonly driver: RuntimeImages;
   /** The setting `worker.insecure_registries`. */
   readonly plainHttpRegistries?: readonly string[];
 }

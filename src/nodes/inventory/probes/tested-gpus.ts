@@ -8,7 +8,7 @@ import {
 } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { gpuTestImage } from '../../../drivers/gpu/test-image.ts';
-import type { Driver } from '../../../drivers/ports.ts';
+import type { RuntimeImages, TestGpu } from '../../../drivers/ports.ts';
 import { backoffMs } from '../../../lib/backoff.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -35,7 +35,7 @@ interface Entry {
 
 export function withSelfTests(
   probe: GpuProbe,
-  driver: Pick<Driver, 'pullImage' | 'testGpu'>,
+  { runtimeImages, testGpu }: { readonly runtimeImages: RuntimeImages; readonly testGpu: TestGpu },
   clock: Clock,
 ): GpuProbe {
   const entries = new Map<string, Entry>();
@@ -48,9 +48,9 @@ export function withSelfTests(
       const { devices, env } = probe.access([uuid], runtime !== 'host');
       const image =
         (runtime === 'image' || runtime === 'engine') &&
-        (await driver.pullImage({ ...(await gpuTestImage()), isolationLevel }, () => {}));
+        (await runtimeImages.pullImage({ ...(await gpuTestImage()), isolationLevel }, () => {}));
       const cudaDevice = env['CUDA_VISIBLE_DEVICES'] ?? '';
-      return await driver.testGpu?.({
+      return await testGpu({
         isolationLevel,
         devices,
         cudaDevice,

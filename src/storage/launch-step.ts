@@ -1,21 +1,20 @@
-/** Connects a driver to the attempt directories, whose working directories it shares with file processes. */
+/** The launch step for working directories, which a driver shares with the file processes. */
+
+import type { LaunchStep } from '../drivers/launch-steps.ts';
 import { runtimeFor } from '../drivers/model/runtimes.ts';
-import { withOverrides } from '../drivers/override.ts';
-import type { Driver } from '../drivers/ports.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { FileAttemptDirectories } from './attempt-directories.ts';
 
 /**
- * Returns a driver that takes the working directory from the file process before a launch, and lends it
+ * Takes the working directory from the file process before a launch, and lends it
  * again after the exit if it has outputs. The daemon then needs no separate calls for either step.
  */
-export function withWorkDirectories<Base extends Driver>(
-  driver: Base,
+export function workDirectoriesStep(
   directories: Pick<FileAttemptDirectories, 'recallWork' | 'recordLaunch' | 'lendOutputs'>,
-): Base {
-  const overrides: Pick<Driver, 'start' | 'launch' | 'adopt'> = {
-    start: (events) =>
-      driver.start({
+): LaunchStep {
+  return {
+    start: (next, events) =>
+      next({
         ...events,
         exited(key, exit) {
           const lent = directories.lendOutputs(key);
@@ -23,18 +22,17 @@ export function withWorkDirectories<Base extends Driver>(
           else events.exited(key, exit);
         },
       }),
-    async launch(launch) {
+    async launch(next, launch) {
       if (launch.trees && !runtimeFor(launch.isolationLevel).mountsTrees)
         throw new MusterError('INVALID_ARGUMENT', 'this runtime cannot mount cached files');
       await directories.recallWork(launch.directory);
       directories.recordLaunch(launch.directory);
-      await driver.launch(launch);
+      await next(launch);
     },
-    async adopt(key, directory) {
+    async adopt(next, key, directory) {
       // The attempt may have exited already. The driver then ends it again, and needs its files.
       await directories.recallWork(directory);
-      return await driver.adopt(key, directory);
+      return await next(key, directory);
     },
   };
-  return withOverrides(driver, overrides);
 }

@@ -1,4 +1,4 @@
-/** Adds project networks to a driver. */
+/** The launch step for project networks. */
 
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { ProjectNetwork } from '../../../domain/runtimes/project-network.ts';
@@ -7,15 +7,15 @@ import { readBootId } from '../../../lib/system/process-table.ts';
 import { runProgram } from '../../../lib/system/programs.ts';
 import { isPrivileged } from '../../container/launch-options.ts';
 import { isContainerImage } from '../../images/image-store.ts';
+import type { LaunchStep } from '../../launch-steps.ts';
 import { runtimeFor } from '../../model/runtimes.ts';
-import { withOverrides } from '../../override.ts';
 import type {
   AttemptKey,
   Driver,
   DriverCapabilities,
   JoinedNetwork,
   Launch,
-  ProjectDriver,
+  SetProjectRoutes,
 } from '../../ports.ts';
 import { findPrograms } from '../../process/programs.ts';
 import { makeEmptyNetwork, openEgress, openExitPipe } from '../isolated-network.ts';
@@ -29,10 +29,13 @@ const hostnameLengthMax = 63;
 type Deps = Omit<ProjectNetworksDeps, 'host'> & { readonly attemptsDirectory: string };
 
 /**
- * Returns a driver that creates the network namespace of a project's member before the launch, passes it
- * to `driver` as `Launch.joinedNetwork`, and removes it when the attempt has ended.
+ * Creates the network namespace of a project's member before the launch, passes it on as
+ * `Launch.joinedNetwork`, and removes it when the attempt has ended.
  */
-export function withProjectNetworks(driver: Driver, deps: Deps): Driver & ProjectDriver {
+export function projectNetworksStep(
+  driver: Pick<Driver, 'signal'>,
+  deps: Deps,
+): LaunchStep & { readonly setProjectRoutes: SetProjectRoutes } {
   let networks: ProjectNetworks | undefined;
 
   /**
@@ -45,8 +48,8 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
     await networks?.leave(key);
   }
 
-  const overrides: Pick<Driver, 'start' | 'stop' | 'launch' | 'adopt'> & ProjectDriver = {
-    async start(events) {
+  return {
+    async start(next, events) {
       const { attemptsDirectory } = deps;
       const host = {
         attemptsDirectory,
@@ -57,7 +60,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
       networks = started;
       const problem = await findProblem(host);
       let tested = Promise.resolve(problem);
-      const capabilities = await driver.start({
+      const capabilities = await next({
         ...events,
         exited(key, exit) {
           if (!started.has(key)) return events.exited(key, exit);
@@ -76,13 +79,13 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
       await started.recover();
       return await withFeature(host, capabilities, problem);
     },
-    async stop() {
-      await driver.stop();
+    async stop(next) {
+      await next();
       await networks?.stop();
     },
-    async launch(launch) {
+    async launch(next, launch) {
       const { key, project, isolationLevel, network } = launch;
-      if (project === undefined) return await driver.launch(launch);
+      if (project === undefined) return await next(launch);
       if (networks === undefined || !isSandboxed(isolationLevel) || network === 'host') {
         throw new MusterError('INVALID_ARGUMENT', 'a project network requires a sandbox', {
           details: `isolation level ${isolationLevel}, network ${network}`,
@@ -95,7 +98,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
         const join = networks.join.bind(networks, named, project);
         const joinNetwork: Launch['joinNetwork'] = async ({ pid, userNamespace }) =>
           inNetwork(named, { ...(await join(pid)), userNamespace });
-        await driver.launch(
+        await next(
           (await ownsNetwork(launch)) ? { ...named, joinNetwork } : inNetwork(named, await join()),
         );
       } catch (error) {
@@ -103,8 +106,8 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
         throw error;
       }
     },
-    async adopt(key, directory) {
-      const state = await driver.adopt(key, directory);
+    async adopt(next, key, directory) {
+      const state = await next(key, directory);
       if (state === 'unknown') await release(key);
       return state;
     },
@@ -113,7 +116,6 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
       else deps.records.write('routes', routes);
     },
   };
-  return withOverrides(driver, overrides);
 }
 
 /** Whether the attempt has a user namespace that should own its network. See `createContainerNetwork`. */

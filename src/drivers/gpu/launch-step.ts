@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { withOverrides } from '../override.ts';
-import type { Driver, DriverEvents, GpuTestRequest, Launch } from '../ports.ts';
+import type { LaunchStep } from '../launch-steps.ts';
+import type { Driver, DriverEvents, GpuTestRequest, Launch, TestGpu } from '../ports.ts';
 import { driverDirectoryName } from '../process/host.ts';
 import { explain, runProbe } from '../process/self-test.ts';
 import { describeDriver, loadUnifiedMemory } from './host-driver.ts';
@@ -28,7 +28,12 @@ const testScript = `try {
   process.exit(1);
 }`;
 
-export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock): Driver {
+/** Must be the last launch step, because its tests use `driver` directly and other steps must not see them. */
+export function gpuStep(
+  driver: Pick<Driver, 'launch' | 'signal'>,
+  attemptsDirectory: string,
+  clock: Clock,
+): LaunchStep & { readonly testGpu: TestGpu } {
   /** The receivers of the tests' events, by task id. */
   const tests = new Map<string, DriverEvents>();
   let lastTest: Promise<unknown> = Promise.resolve();
@@ -42,8 +47,8 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
     return join(attemptsDirectory, name);
   }
 
-  async function launch(request: Launch): Promise<void> {
-    if (!request.devices?.length) return await driver.launch(request);
+  async function launch(next: Driver['launch'], request: Launch): Promise<void> {
+    if (!request.devices?.length) return await next(request);
     if (request.devices.includes('/dev/nvidia-uvm')) await loadUnifiedMemory();
     const { devices, files } = describeDriver(request.devices);
     const saved = (request.image === undefined ? [] : files).map(
@@ -53,7 +58,7 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
       }),
     );
     const gpuBinds = [...imageBinds(await Promise.all(saved)), ...(request.gpuBinds ?? [])];
-    await driver.launch({ ...request, devices, gpuBinds });
+    await next({ ...request, devices, gpuBinds });
   }
 
   async function test({ cudaDevice, ...request }: GpuTestRequest): Promise<string | null> {
@@ -79,7 +84,12 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
       signal: driver.signal.bind(driver),
       async launchUnchecked(probe: Launch, events: DriverEvents) {
         tests.set(probe.key.taskId, events);
-        await launch({ ...probe, ...request, env, gpuBinds: [bun] }).catch((error: unknown) => {
+        await launch(driver.launch.bind(driver), {
+          ...probe,
+          ...request,
+          env,
+          gpuBinds: [bun],
+        }).catch((error: unknown) => {
           tests.delete(probe.key.taskId);
           throw error;
         });
@@ -98,9 +108,9 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
     return exit.exitCode === 0 ? null : stdout.trim().slice(0, 256) || explain(exit, stderr);
   }
 
-  const overrides: Required<Pick<Driver, 'start' | 'launch' | 'testGpu'>> = {
-    start: (events) =>
-      driver.start({
+  return {
+    start: (next, events) =>
+      next({
         ...events,
         started: (key, ...times) => (tests.get(key.taskId) ?? events).started(key, ...times),
         exited(key, exit) {
@@ -116,5 +126,4 @@ export function withGpus(driver: Driver, attemptsDirectory: string, clock: Clock
       return result;
     },
   };
-  return withOverrides(driver, overrides);
 }
