@@ -354,8 +354,11 @@ export interface Launch {
   readonly fileSizeBytes?: number;
   /** Size limit that applies separately to stdout and stderr. */
   readonly outputBytes: number;
-  /** At the output limit, discard the oldest lines. Absent: the attempt is killed. */
-  readonly losesOldest?: boolean;
+  /**
+   * Whether the attempt is a replica of a service. At the output limit, it loses its oldest lines instead of
+   * being killed. Signals and bindfs's locking also differ from those of a batch task.
+   */
+  readonly isService?: boolean;
   /**
    * Disk usage limit for the attempt directory, checked periodically. Absent: half of the space
    * that is free at launch.

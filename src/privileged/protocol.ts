@@ -129,7 +129,7 @@ const launch = fields({
     cpus: Amount,
     pids: Type.Integer({ minimum: 1 }),
     fileSizeBytes: Amount,
-    losesOldest: Flag,
+    isService: Flag,
     diskBytes: Amount,
     leaseMs: Amount,
   }),

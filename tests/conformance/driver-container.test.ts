@@ -566,7 +566,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const { world, at: base } = (await start(t)) ?? {};
     if (!world) return;
     const command = 'until [ -e go ]; do echo on; sleep 0.1; done; echo over; exit 5';
-    const attempt = await world.launch(['sh', '-c', command], { ...base, losesOldest: true });
+    const attempt = await world.launch(['sh', '-c', command], { ...base, isService: true });
     const batch = await world.launch(['sh', '-c', command], base);
     const fed = await world.launch(['cat'], { ...base, stdin: true });
     await Promise.all([attempt.started, batch.started, fed.started]);

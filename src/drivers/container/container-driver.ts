@@ -103,16 +103,16 @@ interface ContainerDriverOptions extends EngineHostDeps {
  * launch.
  */
 function persistentOptionsOf({
-  losesOldest,
+  isService,
   links,
   ports,
   terminal,
   joinedNetwork,
-}: Launch): Pick<ContainerRecord, 'address' | 'losesOldest' | 'links' | 'ports' | 'terminal'> {
+}: Launch): Pick<ContainerRecord, 'address' | 'isService' | 'links' | 'ports' | 'terminal'> {
   return {
     ...(ports && { ports }),
     ...(joinedNetwork && { address: joinedNetwork.address }),
-    ...(losesOldest && { losesOldest }),
+    ...(isService && { isService }),
     ...(links && { links }),
     ...(terminal && { terminal }),
   };
@@ -129,7 +129,7 @@ interface ContainerRecord
     | 'terminal'
     | 'layer'
     | 'outputBytes'
-    | 'losesOldest'
+    | 'isService'
     | 'memoryBytes'
     | 'secretsFolder'
     | 'stopSignal'
@@ -523,8 +523,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
     if (record.stdin) attempt.interruptReason ??= stdinDisconnected;
     // The output of a batch task is its result, and must not have a gap.
-    if (!record.losesOldest)
-      attempt.interruptReason ??= 'output was lost in a restart of the engine';
+    if (!record.isService) attempt.interruptReason ??= 'output was lost in a restart of the engine';
     if (attempt.isKilled || attempt.interruptReason !== undefined) return false;
     // Docker and Podman cannot attach to a paused container.
     if (state.Status === 'running') {
@@ -562,7 +561,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     await markLogs(attempt.directory);
     const isTooLong = largestLogBytes(attempt.directory) > outputBytes;
     if (!isTooLong || attempt.killReason !== undefined) return;
-    if (attempt.record.losesOldest && (await discardOldestOutput(attempt.directory, outputBytes)))
+    if (attempt.record.isService && (await discardOldestOutput(attempt.directory, outputBytes)))
       return;
     attempt.killReason = outputReason(outputBytes);
     void this.signal(attempt.key, 'SIGKILL').catch(() => undefined);
@@ -588,7 +587,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     // other user had files in this directory.
     await files.chownTree('work', 0);
     for (const stream of ['stdout', 'stderr'] as const) {
-      const isTooLong = logBytes(files, stream) > record.outputBytes && !record.losesOldest;
+      const isTooLong = logBytes(files, stream) > record.outputBytes && !record.isService;
       if (isTooLong) await files.truncate(stream, record.outputBytes);
     }
     const isOver = state !== null && !['running', 'created', 'paused'].includes(state.Status);
@@ -659,7 +658,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     if (attempt && signal === 'SIGKILL') attempt.isKilled = true;
     await attempt?.launched.promise;
     if (!attempt || this.#isStopped) return;
-    const { name, terminal, stopSignal = 'SIGTERM', losesOldest: isService } = attempt.record;
+    const { name, terminal, stopSignal = 'SIGTERM', isService } = attempt.record;
     const signalName = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
     const { clock } = this.#options;
     if (

@@ -31,7 +31,7 @@ export class BindfsMounts {
   constructor(stageOf: () => MountStage, launch: Launch, claims: PathClaims) {
     this.#stageOf = stageOf;
     this.#directory = launch.directory;
-    this.#isService = launch.losesOldest === true;
+    this.#isService = launch.isService === true;
     this.#claims = claims;
   }
 

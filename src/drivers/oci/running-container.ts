@@ -130,7 +130,7 @@ export async function signalContainer(
   const isKill = signal === 'SIGKILL';
   const first = await (isKill ? firstProcess(host, attempt) : startedProcess(host, attempt, clock));
   if (!first) return false;
-  const { terminal, losesOldest: isService } = attempt.facts.record;
+  const { terminal, isService } = attempt.facts.record;
   if (!terminal && !isService && (await signalBelowWrapper(clock, first.pid, signal))) return true;
   const targets = terminal && !isKill ? await processes() : [first];
   for (const { pid } of targets) sendSignal(pid, signalNumber(signal));

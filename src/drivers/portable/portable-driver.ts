@@ -305,9 +305,9 @@ function defaultVariables(directory: string): Readonly<Record<string, string>> {
 }
 
 function checkLaunch(launch: Launch, env: Readonly<Record<string, string>>, root: string): void {
-  const { command, directory, isolationLevel, image, terminal, losesOldest } = launch;
+  const { command, directory, isolationLevel, image, terminal, isService } = launch;
   if (isolationLevel !== 'none' || image !== undefined) throw needsLinux('isolation');
-  if (terminal || losesOldest) throw needsLinux(terminal ? 'a terminal' : 'a service');
+  if (terminal || isService) throw needsLinux(terminal ? 'a terminal' : 'a service');
   const invalid = (problem: string) => new MusterError('INVALID_ARGUMENT', problem);
   if (command.length === 0) throw invalid('the command is empty');
   if ([...command, ...Object.values(env)].some((text) => text.includes('\0')))

@@ -829,7 +829,7 @@ export class ExecDriver implements Driver, RuntimeImages {
   async #enforceOutputLimit(attempt: Attempt): Promise<void> {
     const { directory, record } = attempt.facts;
     const isBounded =
-      record.losesOldest && (await discardOldestOutput(directory, record.outputBytes));
+      record.isService && (await discardOldestOutput(directory, record.outputBytes));
     if (!isBounded) this.#killForLimit(attempt, outputReason(record.outputBytes));
   }
 

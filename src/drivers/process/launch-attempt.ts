@@ -311,7 +311,7 @@ async function recordOf(
     stdin,
     leased,
     outputBytes,
-    ...(launch.losesOldest && { losesOldest: true }),
+    ...(launch.isService && { isService: true }),
     ...(stderrOffsetBytes > 0 && { stderrOffsetBytes }),
     ...(launch.terminal && { terminal: true }),
     ...(diskBytes === undefined ? {} : { diskBytes }),

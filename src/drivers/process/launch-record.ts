@@ -17,7 +17,7 @@ export interface LaunchRecord {
   readonly stdin: boolean;
   readonly leased: boolean;
   readonly outputBytes: number;
-  readonly losesOldest?: boolean;
+  readonly isService?: boolean;
   /** The size of stderr at launch, if an earlier run of the attempt has written to it. */
   readonly stderrOffsetBytes?: number;
   /** Disk usage limit for the attempt directory. Absent: unlimited. */

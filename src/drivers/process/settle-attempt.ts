@@ -48,7 +48,7 @@ export async function settleAttempt(
   const oomKills = hostOomKills + (guest?.oomKills ?? 0);
   const exited = report && { files, record, status: report.status, notes, isOutputLost };
   const [isExceeded, problem] = await Promise.all([
-    truncateOutputs(files, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
+    truncateOutputs(files, record.isService ? Number.POSITIVE_INFINITY : record.outputBytes),
     exited && (report.failed ? scriptError(exited) : runtime.startProblem(exited)),
   ]);
   // The command never ran, so its stderr should be empty. The error is reported in the reason

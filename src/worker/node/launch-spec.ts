@@ -230,7 +230,7 @@ function processSpecOf(
     ...(fileSizeBytes === undefined ? {} : { fileSizeBytes }),
     ...(diskBytes === undefined ? {} : { diskBytes }),
     outputBytes: outputBytes ?? taskLimits.outputBytesDefault,
-    losesOldest: spec.lifetime === 'service',
+    isService: spec.lifetime === 'service',
     leased: spec.on_disconnect === 'exclusive',
     ...(Number.isFinite(leaseMs) ? { leaseMs } : {}),
   };
