@@ -1,9 +1,7 @@
 /** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
 
-import { createHash, randomUUID } from 'node:crypto';
-import { basename, dirname } from 'node:path';
+import { basename } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
-import { imageCheckOf } from '../../domain/runtimes/image-check.ts';
 import { isAtLeast } from '../../domain/runtimes/isolation.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -11,24 +9,12 @@ import { usageOfGroupOf } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
-import {
-  isAlive,
-  type ProcessIdentity,
-  readBootId,
-  readProcessStat,
-} from '../../lib/system/process-table.ts';
+import { isAlive, readBootId, readProcessStat } from '../../lib/system/process-table.ts';
 import type { HeldImage } from '../../platform/link/ports.ts';
 import { gpuVariables } from '../gpu/model/image-files.ts';
-import { parseAccounts, resolveUser } from '../images/model/accounts.ts';
-import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
-import { environmentOf, isForMachine, stopSignalOf } from '../images/model/documents.ts';
-import { redactHostPaths, throwImageNotFound } from '../images/model/image-errors.ts';
-import { workdirToKeep } from '../images/workdir-files.ts';
-import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
-import { stagesDirectory } from '../mounts/model/paths.ts';
-import { setuidProfile } from '../mounts/setuid-profile.ts';
+import { environmentOf } from '../images/model/documents.ts';
+import { redactHostPaths } from '../images/model/image-errors.ts';
 import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
-import { adoptVolume } from '../oci/container-mounts.ts';
 import type {
   AttemptKey,
   Driver,
@@ -40,13 +26,12 @@ import type {
   RuntimeImages,
 } from '../ports.ts';
 import { checkMountPaths } from '../process/check-mounts.ts';
-import type { LaunchRecord } from '../process/launch-record.ts';
 import { readTerminalCommand } from '../process/launch-script.ts';
 import { markLogs } from '../process/mark-logs.ts';
 import { discardOldestOutput, largestLogBytes, logBytes } from '../process/oldest-output.ts';
-import { giveWorkTo, statDevice } from '../process/prepare-directory.ts';
+import { giveWorkTo } from '../process/prepare-directory.ts';
 import { leaseEnd, writeLease } from '../process/runner.ts';
-import { removeSecrets, writeSecrets } from '../process/secret-files.ts';
+import { removeSecrets } from '../process/secret-files.ts';
 import { exitReport, outputReason } from '../process/settle-attempt.ts';
 import { signalBelowWrapper } from '../process/signal-attempt.ts';
 import { stdinDisconnected } from '../process/stdin-stream.ts';
@@ -55,28 +40,21 @@ import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
 import { readClientStatus, startClient } from './container-client.ts';
 import {
-  createArguments,
-  directoryLabel,
-  environmentFile,
-  profileFile,
-  readerId,
-  withSecretVariables,
-} from './create-arguments.ts';
+  type ContainerRecord,
+  persistentOptionsOf,
+  readRecord,
+  writeRecord,
+} from './container-record.ts';
+import { environmentFile, withSecretVariables } from './create-arguments.ts';
+import { ContainerCreator, keptInfix, nameOf } from './create-container.ts';
 import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
-import { continueContainer, freeContainer, killContainers } from './kept-container.ts';
+import { freeContainer, killContainers } from './kept-container.ts';
 import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 import { engineTraits } from './model/traits.ts';
 import { bridgesOf, startNetworkContainer } from './network-container.ts';
-import { labelMounts } from './selinux.ts';
 import { keepWorkdirChanges } from './workdir-changes.ts';
-
-/** Limit on the size of `container.json`. */
-const recordBytesMax = 1 << 20;
-
-/** An engine's containers can use any id. Higher ones belong to sandboxes, or mark an adopted volume. */
-const engineIdMax = 1_999_999_998;
 
 /** Interval at which running attempts are polled. */
 const pollMs = 500;
@@ -86,8 +64,6 @@ const execPollsMax = 200;
 const firstLeaseMs = 30_000;
 /** How long `stop` waits for an engine that does not respond. */
 const stopKillMsMax = 5000;
-/** In the name of a container that outlives its attempt, before a random suffix. */
-const keptInfix = '-kept-';
 
 interface ContainerDriverOptions extends EngineHostDeps {
   /**
@@ -96,63 +72,6 @@ interface ContainerDriverOptions extends EngineHostDeps {
   readonly volumes: VolumeDirectories;
   /** Forwards ports into containers and exposes linked services in their networks. */
   readonly networks: AttemptNetworks;
-}
-
-/**
- * Selects the launch options that are saved in the `ContainerRecord`, because they are needed after
- * launch.
- */
-function persistentOptionsOf({
-  isService,
-  links,
-  ports,
-  terminal,
-  joinedNetwork,
-}: Launch): Pick<ContainerRecord, 'address' | 'isService' | 'links' | 'ports' | 'terminal'> {
-  return {
-    ...(ports && { ports }),
-    ...(joinedNetwork && { address: joinedNetwork.address }),
-    ...(isService && { isService }),
-    ...(links && { links }),
-    ...(terminal && { terminal }),
-  };
-}
-
-/**
- * The state that a later daemon needs to adopt the attempt. Stored as `container.json` in its
- * directory.
- */
-interface ContainerRecord
-  extends Pick<
-    LaunchRecord,
-    | 'stdin'
-    | 'terminal'
-    | 'layer'
-    | 'outputBytes'
-    | 'isService'
-    | 'memoryBytes'
-    | 'secretsFolder'
-    | 'stopSignal'
-    | 'imageCheck'
-  > {
-  readonly name: string;
-  /** The client process that copies the output. It outlives the daemon. */
-  readonly client: ProcessIdentity;
-  readonly startedAt: number;
-  readonly links?: Readonly<Record<string, number>>;
-  readonly ports?: Launch['ports'];
-  /** The container's address in its project network. */
-  readonly address?: string;
-  /**
-   * The image's architecture, if it differs from the host's. Some hosts can run it under emulation.
-   */
-  readonly madeFor?: string;
-  /** See `workdirToKeep`. */
-  readonly workdir?: string;
-  /** Names of volumes. */
-  readonly volumes?: readonly string[];
-  /** See `PreparedMounts`. */
-  readonly writable?: readonly string[];
 }
 
 interface Attempt {
@@ -185,15 +104,15 @@ export class ContainerDriver implements Driver, RuntimeImages {
   readonly #options: ContainerDriverOptions;
   readonly #attempts = new Map<string, Attempt>();
   readonly #host: EngineHost;
+  readonly #creator: ContainerCreator;
   #events: DriverEvents | null = null;
   #bootId = '';
-  /** False once the engine has failed to find a staged mount, because it has its own mount namespace. */
-  #seesStage = true;
   #isStopped = false;
 
   constructor(options: ContainerDriverOptions) {
     this.#options = options;
     this.#host = new EngineHost(options);
+    this.#creator = new ContainerCreator(this.#host, options.volumes);
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
@@ -263,7 +182,11 @@ export class ContainerDriver implements Driver, RuntimeImages {
     await attemptDirectory.chmod('', 0o700);
     if (process.getuid?.() === 0) await giveWorkTo(attemptDirectory, 0);
     await attemptDirectory.chmod('work', 0o777);
-    const created = await this.#create(engine, { ...launch, image, env: { ...env, ...added } });
+    const created = await this.#creator.create(engine, {
+      ...launch,
+      image,
+      env: { ...env, ...added },
+    });
     const { name } = created;
     const place = { directory, name, bootId: this.#bootId };
     const attach = ['start', '--attach', ...(stdin ? ['--interactive'] : [])];
@@ -300,125 +223,6 @@ export class ContainerDriver implements Driver, RuntimeImages {
     void this.#watch(attempt, 0);
   }
 
-  /** Creates the container with its volumes and secrets. Cleans up on failure. */
-  async #create(
-    engine: Engine,
-    launch: Launch & { readonly image: string },
-  ): Promise<
-    Pick<
-      ContainerRecord,
-      | 'name'
-      | 'layer'
-      | 'secretsFolder'
-      | 'volumes'
-      | 'writable'
-      | 'stopSignal'
-      | 'imageCheck'
-      | 'madeFor'
-      | 'workdir'
-    >
-  > {
-    const { directory, image, secrets, containerId, volumes = {} } = launch;
-    const inspected = (await engine.inspect('image', image)) ?? throwImageNotFound(image);
-    const { Architecture: architecture, Config: config } = inspected;
-    checkDeclaredVolumes(launch, Object.keys(config.Volumes ?? {}), true);
-    const workdir = workdirToKeep(launch, config.WorkingDir);
-    const imageCheck = imageCheckOf(
-      (await engine.storedConfig(inspected.Id)) ?? {
-        Healthcheck: inspected.Healthcheck,
-        ...config,
-      },
-    );
-    const name = nameOf(directory) + (containerId ? keptInfix + randomUUID().slice(0, 8) : '');
-    const { volumes: directories } = this.#options;
-    const user = basename(directory);
-    const caches = await directories.caches.claim(launch, user);
-    const volumeNames = [...Object.values(volumes), ...Object.values(caches)];
-    using _ = await directories.lock(volumeNames);
-    try {
-      await directories.open(volumeNames, user, undefined);
-    } catch (error) {
-      await directories.close(volumeNames, directory);
-      throw error;
-    }
-    const secretsFolder = secrets && (await writeSecrets(launch, 'image', undefined));
-    let writable: readonly string[];
-    let kept: { readonly layer: string; readonly image: string } | undefined;
-    try {
-      const layer = containerId && (await directories.layers.claim(containerId, user));
-      if (layer) kept = { layer, image: await continueContainer(engine, layer, name, image) };
-      const mounter = { kind: 'engine', seesStage: this.#seesStage } as const;
-      const toFill = await seedVolumes(directories, launch, mounter);
-      for (const [path, staging] of Object.entries(toFill))
-        await copyFromImage(engine, image, path, staging);
-      // Create the cache mount points now. If the engine created them, they would have an owner
-      // whose files this process's user cannot delete.
-      using attempt = Directory.open(directory);
-      for (const path of Object.keys(caches)) await attempt.makeDirectory(path.slice(1), 0o777);
-      // Images run as different users, so cache files must be accessible to all of them.
-      for (const cache of Object.values(caches)) await directories.makeWorldWritable(cache);
-      const withCaches = { ...launch, volumes: { ...volumes, ...caches } };
-      const create = async (seesStage: boolean) => {
-        const mounts = await prepareBindMounts(directories, withCaches, { ...mounter, seesStage });
-        for (const volume of mounts.exposesPrivateFiles ? volumeNames : [])
-          await directories.giveToContainerUser(volume, readerId);
-        if (writesToHost(launch))
-          await attempt.writeFile(profileFile, JSON.stringify(setuidProfile()), 0o600);
-        const { hasSelinux, cpusWithoutQuota } = this.#host.kernel;
-        if (hasSelinux)
-          await labelMounts(
-            launch,
-            volumeNames.map((it) => directories.filesOf(it)),
-            secretsFolder,
-          );
-        const place = {
-          name,
-          cpusWithoutQuota,
-          engine: engine.program,
-          networkName:
-            launch.network === 'outbound' && !launch.joinedNetwork
-              ? await this.#host.isolatedNetwork(engine)
-              : undefined,
-          mounts,
-          kept,
-          deviceGroups: groupsOf(launch.devices),
-          ...(secretsFolder !== undefined && { secretsFolder }),
-        };
-        await engine.request(createArguments(launch, place, config));
-        return mounts.writable;
-      };
-      writable = await create(mounter.seesStage).catch((error: unknown) => {
-        if (!toMusterError(error).details?.includes(`does not exist: ${stagesDirectory}/`))
-          throw error;
-        this.#seesStage = false;
-        return create(false);
-      });
-      const findUser = () => userOf(engine, name, launch.container?.user ?? config.User ?? '');
-      for (const volume of Object.values(volumes).filter((it) => !directories.isShared(it)))
-        await adoptVolume(directories, volume, findUser, engineIdMax).catch(
-          async (error: unknown) => {
-            await engine.remove(name);
-            throw error;
-          },
-        );
-    } catch (error) {
-      await directories.close(volumeNames, directory);
-      await removeSecrets(secretsFolder);
-      throw error;
-    }
-    return {
-      name,
-      ...(kept && { layer: kept.layer }),
-      volumes: volumeNames,
-      writable,
-      stopSignal: stopSignalOf(launch.container?.stop_signal ?? config.StopSignal),
-      imageCheck,
-      ...(workdir && { workdir }),
-      ...(!isForMachine({ architecture }, process.arch) && { madeFor: architecture }),
-      ...(secretsFolder !== undefined && { secretsFolder }),
-    };
-  }
-
   /**
    * Starts a process that kills the container when its lease expires, even if the daemon is dead.
    */
@@ -427,9 +231,8 @@ export class ContainerDriver implements Driver, RuntimeImages {
   }
 
   async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
-    using files = Directory.find(directory);
-    const text = String((await files?.read('container.json', recordBytesMax))?.bytes ?? '');
-    if (text === '') {
+    const record = await readRecord(directory);
+    if (record === undefined) {
       const { engine } = this.#host;
       await engine?.remove(nameOf(directory)).catch(() => undefined);
       if (engine)
@@ -437,8 +240,6 @@ export class ContainerDriver implements Driver, RuntimeImages {
       await this.#options.volumes.close([], directory);
       return 'unknown';
     }
-    // `launch` wrote this file, in a directory that the daemon owns.
-    const record = JSON.parse(text) as ContainerRecord;
     const launched = Promise.withResolvers<void>();
     const fresh = { pid: 0, usage: {}, leaseRenewal: Promise.resolve() };
     const attempt: Attempt = { key, directory, record, stdin: null, launched, ...fresh };
@@ -841,11 +642,6 @@ function capabilitiesOf(
   };
 }
 
-async function writeRecord({ directory, record }: Attempt): Promise<void> {
-  using files = Directory.open(directory);
-  await files.replaceFile('container.json', JSON.stringify(record), 0o600);
-}
-
 function noEngine(): never {
   throw new MusterError('UNAVAILABLE', 'no container engine is available on this node');
 }
@@ -870,47 +666,4 @@ function measure(attempt: Attempt): void {
   if (memoryPeakBytes !== undefined) {
     attempt.usage = { ...attempt.usage, memory_peak_bytes: memoryPeakBytes };
   }
-}
-
-/** Replaces the staging directory with a copy of the image's entry at `path`, if it has one. */
-async function copyFromImage(
-  engine: Engine,
-  image: string,
-  path: string,
-  staging: string,
-): Promise<void> {
-  const label = `${directoryLabel}=${staging}/-`;
-  const container = await engine.request(['create', '--label', label, image, '-']);
-  using volume = Directory.open(dirname(staging));
-  try {
-    await volume.removeTreeSafely(basename(staging));
-    await engine.request(['cp', '--archive', `${container}:${path}`, staging]);
-  } catch {
-    // The image has nothing at this path.
-    await volume.removeTreeSafely(basename(staging));
-  } finally {
-    await engine.remove(container);
-  }
-}
-
-/** Resolves a user with the account files of a container that has not started. */
-async function userOf(engine: Engine, name: string, user: string) {
-  // The engine writes a tar archive, in which zeros surround the file.
-  const read = async (path: string) =>
-    (await engine.request(['cp', `${name}:${path}`, '-']).catch(() => '')).replace(/\0+/g, '\n');
-  return resolveUser(parseAccounts(await read('/etc/passwd'), await read('/etc/group')), user);
-}
-
-/** Returns the non-root groups that own these devices. */
-function groupsOf(devices: readonly string[] = []): readonly number[] {
-  return [...new Set(devices.map((path) => statDevice(path)?.gid ?? 0))].filter((gid) => gid !== 0);
-}
-
-/**
- * Returns the container name for an attempt directory. The name includes a hash of the full path,
- * because two nodes on one machine may run the same task one after the other.
- */
-function nameOf(directory: string): string {
-  const place = createHash('sha256').update(directory).digest('hex').slice(0, 8);
-  return `muster-${basename(directory)}-${place}`;
 }

@@ -5,11 +5,9 @@ import type { Writable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import type { Cgroups } from '../../lib/linux/cgroups.ts';
-import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import { pause, readUptimeMs } from '../../lib/system/clock.ts';
+import { pause } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import { runtimeFor } from '../model/runtimes.ts';
@@ -29,6 +27,7 @@ import type {
 import type { EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
 import { createRuntimes } from '../runtimes.ts';
+import { adoptFound, clearUnknown } from './adopt-attempt.ts';
 import {
   Attempt,
   attemptName,
@@ -43,7 +42,7 @@ import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
-import { addNewPrograms, type HostSettings, prepareHost } from './host.ts';
+import { prepareHost } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import {
   checkLaunch,
@@ -56,13 +55,11 @@ import {
   traitsOf,
   uidKindOf,
 } from './launch-attempt.ts';
-import { launchRecordFile } from './launch-record.ts';
 import { discardOldestOutput } from './oldest-output.ts';
 import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
 import { canUsePipes } from './output-fifos.ts';
 import { OutputPipes } from './output-pipes.ts';
 import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
-import { closeDirectory } from './prepare-directory.ts';
 import {
   leaseEnd,
   type Runner,
@@ -74,10 +71,10 @@ import {
 import { RunnerHomeSweep } from './runner-homes.ts';
 import { type NetworkSource, RunnerPool } from './runner-pool.ts';
 import type { Runtime } from './runtime.ts';
-import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
-import { mergeSupport, type Support } from './self-test.ts';
+import { RuntimeSupport } from './runtime-support.ts';
+import { removeOrphanedSecrets } from './secret-files.ts';
 import { outputReason } from './settle-attempt.ts';
-import { groupSince, hasMovableInputs } from './shared-sandbox.ts';
+import { hasMovableInputs } from './shared-sandbox.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
 import type { AttemptSignal } from './signal-attempt.ts';
 import { stdinDisconnected } from './stdin-stream.ts';
@@ -91,10 +88,6 @@ const linkPollMs = 10;
  * one message and one commit instead of two.
  */
 const holdStartMs = 25;
-/** Bounds of the delay before a failed self-test is repeated. It doubles after each failure. */
-const retestMsMin = 2000;
-const retestMsMax = 600_000;
-const programsPollMs = 10_000;
 
 export interface ExecDriverOptions {
   /**
@@ -138,6 +131,7 @@ interface Parts {
   readonly host: ExecHost;
   readonly events: DriverEvents;
   readonly runtimes: readonly Runtime[];
+  readonly support: RuntimeSupport;
   readonly pool: RunnerPool;
   readonly homes: RunnerHomeSweep;
   readonly watch: AttemptWatch;
@@ -172,13 +166,6 @@ export class ExecDriver implements Driver, RuntimeImages {
   /** Cleanup that is still in progress for ended attempts. */
   readonly #ending = new Set<Promise<void>>();
   #partsOrNull: Parts | null = null;
-  #levels: readonly IsolationLevel[] = [];
-  /** Undefined if cgroups do not work on this machine. */
-  #cgroups: Cgroups | undefined;
-  /** What the tests of the runtimes have found, in the order of the runtimes. */
-  #support = new Map<Runtime, Support>();
-  #cancelRetest: () => void = () => {};
-  #cancelPoll: () => void = () => {};
   #isStopped = true;
 
   constructor(options: ExecDriverOptions) {
@@ -208,89 +195,9 @@ export class ExecDriver implements Driver, RuntimeImages {
       return this.#unavailableCapabilities(toMusterError(error));
     }
     this.#partsOrNull = this.#createParts(host, events);
-    this.#cgroups = host.cgroups;
     this.#isStopped = false;
     await this.#recoverHostState();
-    const capabilities = await this.#use(await this.#test(retestMsMin));
-    this.#watchPrograms(settings);
-    return capabilities;
-  }
-
-  /** Repeats the self-test whenever a helper program has been installed. */
-  #watchPrograms(settings: HostSettings): void {
-    const poll = async () => {
-      if (!(await addNewPrograms(this.#parts.host, settings)) || this.#isStopped) return;
-      this.#cancelRetest();
-      const latest = await this.#use(await this.#test(retestMsMin));
-      this.#parts.events.changed?.(latest);
-    };
-    if (this.#isStopped) return;
-    this.#cancelPoll = this.#clock.after(programsPollMs, () => {
-      void poll()
-        .catch((error: unknown) =>
-          this.#log.warn('the self-test failed', { problem: String(error) }),
-        )
-        .finally(() => this.#watchPrograms(settings));
-    });
-  }
-
-  /** Tests the runtimes that require no other. A failed test is repeated after `retestMs`. */
-  async #test(retestMs: number): Promise<Map<Runtime, Support>> {
-    const tests = this.#parts.runtimes
-      .filter(({ requires }) => requires === undefined)
-      .map(async (runtime) => [runtime, await this.#testOne(runtime)] as const);
-    const support = new Map(await Promise.all(tests));
-    if (support.values().some(({ hasFailed }) => hasFailed) && !this.#isStopped)
-      this.#cancelRetest = this.#clock.after(retestMs, () => void this.#retest(retestMs));
-    return support;
-  }
-
-  #testOne(runtime: Runtime): Promise<Support> {
-    return runtime.test((support) => {
-      this.#support.set(runtime, support);
-      const capabilities = this.#updateLevels();
-      this.#parts.events.changed?.(capabilities);
-    });
-  }
-
-  /** Repeats a failed self-test, and reports the result if it adds an isolation level. Never rejects. */
-  async #retest(delayMs: number): Promise<void> {
-    const support = await this.#test(Math.min(2 * delayMs, retestMsMax));
-    const { isolationLevels } = this.#capabilitiesOf(support);
-    if (this.#isStopped || isolationLevels.length <= this.#levels.length) return;
-    const latest = await this.#use(support);
-    this.#parts.events.changed?.(latest);
-  }
-
-  /** Applies the result of `#test`, and tests the runtimes that build on the levels that it found. */
-  async #use(support: Map<Runtime, Support>): Promise<DriverCapabilities> {
-    const { isolationLevels, limits } = this.#capabilitiesOf(support);
-    this.#support = support;
-    // If no command ran, the self-test has not tested cgroups.
-    if (limits === 'rlimit' && isolationLevels.length > 0) this.#cgroups = undefined;
-    for (const runtime of this.#parts.runtimes) {
-      if (runtime.requires && isolationLevels.includes(runtime.requires))
-        support.set(runtime, await this.#testOne(runtime));
-    }
-    return this.#updateLevels();
-  }
-
-  /** Makes the levels that work available to `launch`. */
-  #updateLevels(): DriverCapabilities {
-    const capabilities = this.#capabilitiesOf(this.#support);
-    this.#levels = capabilities.isolationLevels;
-    return capabilities;
-  }
-
-  #capabilitiesOf(support: ReadonlyMap<Runtime, Support>): DriverCapabilities {
-    const { host } = this.#parts;
-    const merged = mergeSupport([...support.values()], host, this.#levelMax);
-    const systemView = host.sandbox?.system;
-    return { driver: this.name, ownUid: host.uids !== undefined, systemView, ...merged };
-  }
-
-  get #levelMax(): IsolationLevel {
-    return this.#options.levelMax ?? 'sandbox';
+    return await this.#parts.support.start(settings);
   }
 
   /**
@@ -353,15 +260,18 @@ export class ExecDriver implements Driver, RuntimeImages {
       sweep: new SharedUidSweep(clock),
       inBackground: (work: Promise<void>) => this.#track(work),
     };
+    const { levelMax = 'sandbox' } = this.#options;
     const runtimes = createRuntimes({
       host,
       clock,
       driver: this,
-      levelMax: this.#levelMax,
+      levelMax,
       mapsPorts: this.#options.networks !== undefined,
       microvmKernel: this.#options.microvmKernel,
     });
-    return { host, events, runtimes, pool, homes, watch, outputs, ending };
+    const onChanged = (latest: DriverCapabilities) => events.changed?.(latest);
+    const support = new RuntimeSupport({ host, runtimes, levelMax, clock, log, onChanged });
+    return { host, events, runtimes, support, pool, homes, watch, outputs, ending };
   }
 
   #runtime(traits: RuntimeTraits): Runtime {
@@ -415,8 +325,7 @@ export class ExecDriver implements Driver, RuntimeImages {
     for (const runtime of this.#partsOrNull?.runtimes ?? []) if (runtime.stop) await runtime.stop();
     if (this.#isStopped) return;
     this.#isStopped = true;
-    this.#cancelRetest();
-    this.#cancelPoll();
+    this.#parts.support.stop();
     this.#parts.watch.stop();
     this.#parts.homes.stop();
     const closed = this.#parts.pool.close();
@@ -463,12 +372,13 @@ export class ExecDriver implements Driver, RuntimeImages {
   }
 
   async launch(launch: Launch): Promise<void> {
-    if (!this.#levels.includes(launch.isolationLevel)) {
+    const levels = this.#partsOrNull?.support.levels ?? [];
+    if (!levels.includes(launch.isolationLevel)) {
       throw new MusterError(
         'UNSATISFIABLE',
         'this node does not support the requested isolation level',
         {
-          details: `requested ${launch.isolationLevel}, available: ${this.#levels.join(', ') || 'none'}`,
+          details: `requested ${launch.isolationLevel}, available: ${levels.join(', ') || 'none'}`,
         },
       );
     }
@@ -564,7 +474,7 @@ export class ExecDriver implements Driver, RuntimeImages {
       runtime,
       volumes: this.#volumes,
       clock: this.#clock,
-      cgroups: this.#cgroups,
+      cgroups: this.#parts.support.cgroups,
     };
   }
 
@@ -698,12 +608,13 @@ export class ExecDriver implements Driver, RuntimeImages {
   async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
     const name = attemptName(key);
     return this.#exclusively(name, async () => {
+      const deps = { ...this.#parts.ending, events: this.#parts.events };
       const found = await findAttempt(this.#parts.host, directory, this.#clock);
       if (!found?.entry) {
-        await this.#clearUnknown(directory, found?.record.secretsFolder);
+        await clearUnknown(deps, directory, found?.record.secretsFolder);
         return 'unknown';
       }
-      const attempt = this.#adoptFound(key, directory, found);
+      const attempt = adoptFound(deps, key, directory, found);
       // The attempt's state must be final here, because a poll may end it before `#takeOver` runs.
       if (!found.hasAllStdin) attempt.interruptReason = stdinDisconnected;
       this.#holdStart(attempt);
@@ -713,65 +624,6 @@ export class ExecDriver implements Driver, RuntimeImages {
       setImmediate(() => this.#takeOver(attempt, found));
       return 'running';
     });
-  }
-
-  /**
-   * Cleans up the directory of an attempt that no runner has claimed, so that it can be launched. Also kills
-   * its processes, because it may have started anyway: an unsandboxed command can truncate the journal.
-   */
-  async #clearUnknown(directory: string, secretsFolder: string | undefined): Promise<void> {
-    await removeSecrets(secretsFolder);
-    await this.#volumes.close([], directory);
-    const uid = this.#uidOfDirectory(directory);
-    if (uid !== undefined) {
-      await this.#parts.pool.clean(uid);
-      await closeDirectory(directory);
-    }
-    using attempt = Directory.find(directory);
-    await attempt?.removeTreeSafely(launchRecordFile);
-  }
-
-  #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Attempt {
-    const { record, entry } = found;
-    const { groupName = attemptName(key), usageBefore } = record.sharedSandbox ?? {};
-    const uid = this.#uidOfDirectory(directory);
-    if (uid !== undefined) this.#parts.pool.reserve(uid);
-    if (record.cpuIds) this.#parts.host.cpuPins.keep(attemptName(key), record.cpuIds);
-    this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
-    this.#volumes.layers.adopt(record.layer, attemptName(key));
-    // The cgroup of a shared sandbox belongs to its latest item.
-    const hasGroup = record.grouped && !(record.sharedSandbox && entry?.hasSuccessor);
-    const group = hasGroup ? this.#parts.host.cgroups?.open(groupName, uid) : undefined;
-    const launched = Promise.withResolvers<void>();
-    launched.resolve();
-    return new Attempt({
-      key,
-      directory,
-      events: this.#parts.events,
-      record,
-      slot: uid,
-      uid,
-      runner: undefined,
-      adoptedFrom: record.runner,
-      group: group && groupSince(group, usageBefore),
-      stdin: undefined,
-      launched,
-      startedAt: record.launchedAt,
-      startedMs: this.#clock.now() - this.#ageMs(found),
-    });
-  }
-
-  /**
-   * Computes the age from the system uptime. Falls back to the wall clock for an attempt from an
-   * earlier boot.
-   */
-  #ageMs({ record }: FoundAttempt): number {
-    const uptimeMs = readUptimeMs();
-    const isOfThisBoot = record.runner.bootId === this.#parts.host.bootId;
-    if (isOfThisBoot && uptimeMs !== undefined && record.uptimeMs !== undefined) {
-      return Math.max(0, uptimeMs - record.uptimeMs);
-    }
-    return Math.max(0, this.#clock.wallNow() - record.launchedAt);
   }
 
   #takeOver(attempt: Attempt, { hasAllStdin }: FoundAttempt): void {
@@ -982,16 +834,6 @@ export class ExecDriver implements Driver, RuntimeImages {
 
   async ownerOf(pid: number): Promise<AttemptKey | undefined> {
     return await ownerOf(this.#attempts.values(), pid);
-  }
-
-  /**
-   * Returns the uid that has access to this attempt directory. Undefined if attempts share a uid, or if
-   * that access has been revoked.
-   */
-  #uidOfDirectory(directory: string): number | undefined {
-    using attempt = Directory.find(directory);
-    const gid = attempt?.stat()?.gid;
-    return gid !== undefined && this.#parts.host.uids?.has(gid) ? gid : undefined;
   }
 }
 
