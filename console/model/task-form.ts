@@ -3,6 +3,7 @@
 import type { TaskSpec } from '../../src/client/client.ts';
 import { shellWords, splitWords } from '../../src/lib/command-text.ts';
 import { MusterError } from '../../src/lib/errors.ts';
+import { definedFields } from '../../src/lib/pick.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 import { type ContainerForm, containerFormOf, containerOptionsOf } from './container-form.ts';
 
@@ -162,20 +163,10 @@ export function specOf(form: TaskForm): SpecResult {
     return invalid('checkpoint', 'enter a directory, or remove the interval');
   const resources = {
     ...form.extraSpec.resources,
-    ...(cpus !== undefined && { cpus }),
-    ...(memory !== undefined && { memory_bytes: memory }),
-    ...(gpus !== undefined && { gpus }),
-    ...(gpuMemory !== undefined && { gpu_memory_bytes: gpuMemory }),
+    ...definedFields({ cpus, memory_bytes: memory, gpus, gpu_memory_bytes: gpuMemory }),
   };
-  const notifyChannels = [
-    ...(form.extraSpec.notify ?? []),
-    ...(form.shouldNotify ? (['browser'] as const) : []),
-  ];
-  const container = containerOptionsOf(form, form.extraSpec.container);
   const name = form.name.trim();
   const node = form.node.trim();
-  const priority = priorities.find((known) => known === form.priority);
-  const placement = placements.find((known) => known === form.placement);
   return {
     ok: true,
     spec: {
@@ -195,25 +186,41 @@ export function specOf(form: TaskForm): SpecResult {
           ...(checkpointInterval !== undefined && { interval_ms: checkpointInterval }),
         },
       }),
-      ...(timeout !== undefined && { timeout_ms: timeout }),
-      ...(grace !== undefined && { grace_ms: grace }),
-      ...(retries !== undefined && { max_retries: retries }),
-      ...(verify !== undefined && { verify }),
-      ...(nodes !== undefined && { nodes }),
-      ...(processesPerNode !== undefined && { processes_per_node: processesPerNode }),
-      ...(form.usesMpi && { mpi: true }),
-      ...(form.shouldReuse && { reuse: true }),
-      ...(form.wantsReceipt && { receipt: true }),
-      ...(priority !== undefined && priority !== 'normal' && { priority }),
-      ...(form.isPreemptible && { preemptible: true }),
-      ...(placement !== undefined && { placement }),
-      ...(form.hasNetwork && { network: true }),
-      ...(form.hasHostNetwork && { host_network: true }),
-      ...(container && { container }),
-      ...(form.allowPrivileged && { allow_privileged: true }),
-      ...(form.allowUntrusted && { allow_untrusted: true }),
-      ...(notifyChannels.length > 0 && { notify: notifyChannels }),
+      ...definedFields({
+        timeout_ms: timeout,
+        grace_ms: grace,
+        max_retries: retries,
+        verify,
+        nodes,
+        processes_per_node: processesPerNode,
+      }),
+      ...optionsOf(form),
     },
+  };
+}
+
+/** The fields of the spec that come from check boxes and lists, and therefore cannot be invalid. */
+function optionsOf(form: TaskForm): Partial<TaskSpec> {
+  const notifyChannels = [
+    ...(form.extraSpec.notify ?? []),
+    ...(form.shouldNotify ? (['browser'] as const) : []),
+  ];
+  const container = containerOptionsOf(form, form.extraSpec.container);
+  const priority = priorities.find((known) => known === form.priority);
+  const placement = placements.find((known) => known === form.placement);
+  return {
+    ...(form.usesMpi && { mpi: true }),
+    ...(form.shouldReuse && { reuse: true }),
+    ...(form.wantsReceipt && { receipt: true }),
+    ...(priority !== undefined && priority !== 'normal' && { priority }),
+    ...(form.isPreemptible && { preemptible: true }),
+    ...(placement !== undefined && { placement }),
+    ...(form.hasNetwork && { network: true }),
+    ...(form.hasHostNetwork && { host_network: true }),
+    ...(container && { container }),
+    ...(form.allowPrivileged && { allow_privileged: true }),
+    ...(form.allowUntrusted && { allow_untrusted: true }),
+    ...(notifyChannels.length > 0 && { notify: notifyChannels }),
   };
 }
 
@@ -272,14 +279,14 @@ export function formOf(spec: TaskSpec): TaskForm {
     isShell: isShell || command.length === 0,
     image,
     name,
-    cpus: cpus?.toString() ?? '',
+    cpus: numberText(cpus),
     memory: withUnit(memory, sizeUnits),
-    gpus: gpus?.toString() ?? '',
+    gpus: numberText(gpus),
     gpuMemory: withUnit(gpuMemory, sizeUnits),
     timeout: withUnit(timeout, timeUnits),
     grace: withUnit(grace, timeUnits),
-    retries: retries?.toString() ?? '',
-    verify: verify?.toString() ?? '',
+    retries: numberText(retries),
+    verify: numberText(verify),
     shouldReuse,
     wantsReceipt,
     priority,
@@ -300,8 +307,8 @@ export function formOf(spec: TaskSpec): TaskForm {
     checkpoint: checkpoint?.path ?? '',
     checkpointInterval: withUnit(checkpoint?.interval_ms, timeUnits),
     times: '',
-    nodes: nodes?.toString() ?? '',
-    processesPerNode: processesPerNode?.toString() ?? '',
+    nodes: numberText(nodes),
+    processesPerNode: numberText(processesPerNode),
     usesMpi,
     extraSpec: {
       ...rest,
@@ -312,6 +319,10 @@ export function formOf(spec: TaskSpec): TaskForm {
       ...(Object.keys(otherRequirements).length > 0 && { requirements: otherRequirements }),
     },
   };
+}
+
+function numberText(value: number | undefined): string {
+  return value?.toString() ?? '';
 }
 
 const priorities = ['low', 'normal', 'high', 'urgent'] as const;

@@ -1,4 +1,4 @@
-/** Copies an allow-list of properties. */
+/** Copies some of the properties of an object. */
 
 /** Returns an object with only these properties. A property that the source lacks stays absent. */
 export function pick<Source extends object, Key extends keyof Source>(
@@ -8,4 +8,13 @@ export function pick<Source extends object, Key extends keyof Source>(
   const entries = keys.filter((key) => key in source).map((key) => [key, source[key]]);
   // The entries are exactly the listed properties of the source.
   return Object.fromEntries(entries) as Pick<Source, Key>;
+}
+
+type Defined<Fields> = { [Key in keyof Fields]?: Exclude<Fields[Key], undefined> };
+
+/** Returns a copy without the properties whose value is undefined. */
+export function definedFields<Fields extends object>(fields: Fields): Defined<Fields> {
+  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
+  // `Object.fromEntries` loses the key types.
+  return Object.fromEntries(entries) as Defined<Fields>;
 }

@@ -85,7 +85,7 @@ export function createArguments(
     secretsFolder === undefined
       ? []
       : [secret(secretFiles.files, secretsMountPath), secret(secretFiles.variables, variablesFile)];
-  const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
+  const { directory, network } = launch;
   const { gpuBinds = [], devices = [], container = {} } = launch;
   return [
     ...['create', '--name', name, '--label', `${directoryLabel}=${kept?.layer ?? directory}`],
@@ -126,6 +126,20 @@ export function createArguments(
     ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>
       [host, `${host}.local`].flatMap((each) => ['--add-host', `${each}:${address}`]),
     ),
+    ...limitArguments(launch, { name, cpusWithoutQuota }),
+    ...devices.flatMap((path) => ['--device', path]),
+    ...deviceGroups.flatMap((gid) => ['--group-add', String(gid)]),
+    ...gpuBinds.flatMap(({ source, target }) => ['--mount', `${bindOf(source, target)},readonly`]),
+    ...(launch.stdin ? ['--interactive'] : []),
+    ...[kept?.image ?? launch.image, ...(keepsEntrypoint ? command : args)],
+  ];
+}
+
+function limitArguments(
+  { memoryBytes, cpus, pids, fileSizeBytes }: Launch,
+  { name, cpusWithoutQuota }: Pick<ContainerSetup, 'name' | 'cpusWithoutQuota'>,
+): string[] {
+  return [
     // Disallow swap. Otherwise a container at its limit would thrash before it is killed.
     ...(memoryBytes === undefined
       ? []
@@ -133,11 +147,6 @@ export function createArguments(
     ...(cpus ? cpuLimitOf(cpus, name, cpusWithoutQuota) : []),
     ...['--pids-limit', String(pids ?? driverLimits.processesDefault)],
     ...(fileSizeBytes === undefined ? [] : ['--ulimit', `fsize=${fileSizeBytes}`]),
-    ...devices.flatMap((path) => ['--device', path]),
-    ...deviceGroups.flatMap((gid) => ['--group-add', String(gid)]),
-    ...gpuBinds.flatMap(({ source, target }) => ['--mount', `${bindOf(source, target)},readonly`]),
-    ...(launch.stdin ? ['--interactive'] : []),
-    ...[kept?.image ?? launch.image, ...(keepsEntrypoint ? command : args)],
   ];
 }
 

@@ -23,8 +23,8 @@ import {
   type StopSignal,
   stopSignalOf,
 } from '../images/model/documents.ts';
-import { defaultWorkdirOf, workdirToKeep } from '../images/workdir-files.ts';
 import { writableCopiesDirectory } from '../images/model/image-paths.ts';
+import { defaultWorkdirOf, workdirToKeep } from '../images/workdir-files.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
 import { mountWork } from '../mounts/work-overlay.ts';
 import type { Launch } from '../ports.ts';
@@ -135,13 +135,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     mounts.direct(join(bundleDirectory, name), `/etc/${name}`, options.read_only ?? false);
   }
   if (options.init) mounts.direct(required(initProgramOf(host.programs), 'init'), initPath, true);
-  const groupDirectory = hasHostRoot ? undefined : request.group?.exposedDirectory;
-  if (groupDirectory !== undefined) mounts.direct(groupDirectory, '/sys/fs/cgroup', true);
-  const limitFiles =
-    hasHostRoot || !request.group ? {} : limitFilesOf(launch, groupDirectory !== undefined);
-  if (host.cgroups?.controllers?.includes('memory') === false) delete limitFiles['memory.max'];
-  for (const path of Object.keys(limitFiles))
-    mounts.direct(join(bundleDirectory, basename(path)), `/sys/fs/cgroup/${path}`, true);
+  const limitFiles = hasHostRoot ? {} : mountLimits(request, mounts);
   const devices = hostDevices(launch);
   // An unprivileged runc cannot create device files, so it mounts those that root has created.
   for (const [index, { path }] of hasHostRoot ? [] : devices.entries())
@@ -224,6 +218,20 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
     launch.joinedNetwork?.userNamespace,
   );
   return { command: [...enterNamespaces(programs, holder.pid), ...runc], ...common, holder };
+}
+
+/** Shows the container its limits in /sys/fs/cgroup. Returns the files that the bundle needs for that. */
+function mountLimits(
+  { host, launch, group }: ContainerRequest,
+  mounts: Awaited<ReturnType<typeof prepareMounts>>,
+) {
+  const groupDirectory = group?.exposedDirectory;
+  if (groupDirectory !== undefined) mounts.direct(groupDirectory, '/sys/fs/cgroup', true);
+  const limitFiles = group ? limitFilesOf(launch, groupDirectory !== undefined) : {};
+  if (host.cgroups?.controllers?.includes('memory') === false) delete limitFiles['memory.max'];
+  for (const path of Object.keys(limitFiles))
+    mounts.direct(join(bundleDirectory, basename(path)), `/sys/fs/cgroup/${path}`, true);
+  return limitFiles;
 }
 
 /** Replacements for the cgroup's limits, which include an allowance for runc that programs must not use. */

@@ -6,6 +6,7 @@ import type { Usage } from '../../domain/tasks/outcome.ts';
 import { notStarted } from '../../domain/tasks/reasons.ts';
 import type { GroupUsage, UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { definedFields } from '../../lib/pick.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Attempt, FoundEnd } from './attempt.ts';
@@ -66,9 +67,7 @@ export async function settleAttempt(
   return exitReport({
     record,
     report: startError === undefined ? report : report && { ...report, failed: true },
-    ...(killReason === undefined ? {} : { killReason }),
-    ...(interruptReason === undefined ? {} : { interruptReason }),
-    ...(startError === undefined ? {} : { startError }),
+    ...definedFields({ killReason, interruptReason, startError }),
     isOutputLost,
     oomKills,
     forksRefused: guest?.forksRefused ?? group?.forksRefused ?? 0,

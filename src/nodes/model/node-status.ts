@@ -44,21 +44,27 @@ export function nodeStatus(
       microvm: registration.policy?.microvm,
       transferBytesPerSecond: registration.policy?.transfer_bytes_per_second,
     },
-    capacity: live?.capacity ?? noResources,
-    reserved: live?.reserved ?? noResources,
+    ...usageOf(live),
     machine: registration?.machine ?? null,
-    metrics: live?.metrics ?? {},
-    gpus: live?.reportedGpus ?? [],
-    gpuCount: live?.gpus.count ?? 0,
-    gpusHeld: live?.gpus.heldCount ?? 0,
-    loads: live?.loads ?? [],
-    holdersOf: (uuid) => live?.gpus.reservations.holdersOf(uuid) ?? [],
-    attemptCount: live?.attemptCount ?? 0,
     ...(live?.fault && { fault: live.fault }),
     lastSeenAt: live?.lastContactWallMs ?? null,
     joinedAt: record.joinedAt,
     labels: record.labels ?? {},
     price: record.price ?? null,
+  };
+}
+
+function usageOf(live: Readonly<SchedulerNode> | undefined) {
+  return {
+    capacity: live?.capacity ?? noResources,
+    reserved: live?.reserved ?? noResources,
+    metrics: live?.metrics ?? {},
+    gpus: live?.reportedGpus ?? [],
+    gpuCount: live?.gpus.count ?? 0,
+    gpusHeld: live?.gpus.heldCount ?? 0,
+    loads: live?.loads ?? [],
+    holdersOf: (uuid: string) => live?.gpus.reservations.holdersOf(uuid) ?? [],
+    attemptCount: live?.attemptCount ?? 0,
   };
 }
 

@@ -12,6 +12,7 @@ import { requireConfirmation } from '../../cli/prompt.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
+import { definedFields } from '../../lib/pick.ts';
 import type { ReplicationView, SnapshotView, VolumeOperationView } from '../volumes/api.ts';
 import {
   failoverWarning,
@@ -52,13 +53,6 @@ const operationView = viewOf<VolumeOperationView>('id', {
   warnings: [],
   started_at: [],
 });
-
-/** Omits the fields that are undefined. */
-function defined<Fields extends object>(fields: Fields) {
-  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
-  // The keys are those of `fields`, and no value is undefined.
-  return Object.fromEntries(entries) as { [Key in keyof Fields]?: NonNullable<Fields[Key]> };
-}
 
 function repositoryFields(flags: RepositoryFlags) {
   return {
@@ -138,7 +132,7 @@ export async function exportVolume(
   if (path !== '-') await access(dirname(path), constants.W_OK).catch(fileError('write', path));
   const archive: AsyncIterable<Buffer> = await (await cli.client()).exportVolume(
     name,
-    defined({ live, max_pause_ms: maxPause }),
+    definedFields({ live, max_pause_ms: maxPause }),
   );
   // An interrupted export must not replace an earlier archive.
   const partial = `${path}.partial`;
@@ -176,7 +170,7 @@ export async function importVolume(
   const archive = Readable.from(decompressed(file?.createReadStream() ?? process.stdin), {
     objectMode: false,
   });
-  const options = defined({ node: flags.on, replace: flags.replace, stop: flags.stop });
+  const options = definedFields({ node: flags.on, replace: flags.replace, stop: flags.stop });
   await (await cli.client()).importVolume(name, archive, options).finally(() => archive.destroy());
   await printWarnings(cli, await lastOperation(cli, name));
   await cli.note(`muster: imported volume ${name}`);
@@ -205,7 +199,7 @@ export async function moveVolume(
 ) {
   await follow(
     cli,
-    await cli.request('POST /volumes/:id/move', { id, node, ...defined({ stop }) }),
+    await cli.request('POST /volumes/:id/move', { id, node, ...definedFields({ stop }) }),
     stop,
   );
 }
@@ -228,7 +222,7 @@ export async function backUpVolume(
 ): Promise<void> {
   const { to, schedule, keep, preCommand, service, stop, off } = flags;
   const localZone = schedule && Intl.DateTimeFormat().resolvedOptions().timeZone;
-  const settings = defined({
+  const settings = definedFields({
     ...{ to, schedule, keep, service, stop, ...repositoryFields(flags) },
     time_zone: flags.timeZone ?? localZone,
     pre_command: preCommand,
@@ -252,7 +246,7 @@ export async function listSnapshots(
   [id = '']: Arguments,
   flags: RepositoryFlags & { readonly from?: string },
 ) {
-  const source = defined({ from: flags.from, ...repositoryFields(flags) });
+  const source = definedFields({ from: flags.from, ...repositoryFields(flags) });
   const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
   const snapshots = await cli.request('GET /volumes/:id/snapshots', { id, ...source });
   await cli.showList(view, snapshots, `the repository has no snapshots of volume ${id}`);
@@ -270,7 +264,7 @@ export async function restoreVolume(
   flags: RestoreFlags,
 ): Promise<void> {
   const { from, snapshot, into, on: node, replace, stop } = flags;
-  const options = defined({
+  const options = definedFields({
     from,
     snapshot,
     into,
@@ -318,7 +312,7 @@ export async function replicateVolume(
   [id]: Arguments,
   { to, every, failover, maxPause, acceptSource, off }: ReplicateFlags,
 ): Promise<void> {
-  const settings = defined({
+  const settings = definedFields({
     to,
     failover,
     every_ms: every,

@@ -97,7 +97,7 @@ export interface RunOptions extends ContainerFlags {
 }
 
 /** Returns the fields that are not undefined, or undefined if there are none. */
-function definedFields<T extends object>(
+function givenFields<T extends object>(
   fields: T,
 ): { [K in keyof T]: NonNullable<T[K]> } | undefined {
   const given = Object.entries(fields).filter(([, value]) => value !== undefined);
@@ -277,7 +277,7 @@ export function taskSpec(
 ): TaskSpec {
   const fields = {
     name: options.name,
-    env: definedFields(deps.env),
+    env: givenFields(deps.env),
     secrets: options.secret && secretsOf(options.secret),
     volumes: options.volume?.map(parseVolume),
     mounts: options.mount?.map(parseMount),
@@ -298,8 +298,8 @@ export function taskSpec(
     ...memoryFields(options),
     checkpoint: checkpointOf(options),
     resources: resourcesOf(options),
-    limits: definedFields({ pids: options.pids }),
-    requirements: definedFields({
+    limits: givenFields({ pids: options.pids }),
+    requirements: givenFields({
       node: options.node,
       platform: options.platform,
       architecture: options.arch,
@@ -332,7 +332,7 @@ export function taskSpec(
     verify: options.verify,
     queue_if_unsatisfiable: options.queueIfUnsatisfiable,
   };
-  return { command: [...command], ...definedFields(fields) };
+  return { command: [...command], ...givenFields(fields) };
 }
 
 function checkpointOf({
@@ -340,7 +340,7 @@ function checkpointOf({
   checkpointInterval,
   resume,
 }: RunOptions): TaskSpec['checkpoint'] {
-  const settings = definedFields({ interval_ms: checkpointInterval, resume_from: resume });
+  const settings = givenFields({ interval_ms: checkpointInterval, resume_from: resume });
   if (checkpoint === undefined) {
     if (settings === undefined) return undefined;
     throw new MusterError(
@@ -401,7 +401,7 @@ function memoryFields(options: {
 export function resourcesOf(
   options: Pick<RunOptions, 'cpus' | 'memory' | 'disk' | 'gpus' | 'gpuMemory' | 'gpuCapability'>,
 ) {
-  return definedFields({
+  return givenFields({
     cpus: options.cpus,
     memory_bytes: options.memory,
     disk_bytes: options.disk,

@@ -14,6 +14,7 @@ import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { definedFields } from '../../lib/pick.ts';
 import { traceHeaders } from '../../lib/request-context.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { mountsOf } from './launch-mounts.ts';
@@ -135,7 +136,7 @@ function processSpecOf(
 ): Launch {
   const { directory, isolationLevel, network } = request;
   const hasOwnNetwork = network !== 'host';
-  const { taskId, attempt, spec, existingVolumes, gpus: reserved = [] } = request.assignment;
+  const { taskId, attempt, spec, gpus: reserved = [] } = request.assignment;
   const { rendezvous } = request.assignment;
   const access = gpus.access(reserved, isSandboxed(isolationLevel) && !spec.container?.privileged);
   const { isEngine, guest } = runtimeFor(isolationLevel);
@@ -155,19 +156,11 @@ function processSpecOf(
   if (leaseMs <= 0) {
     throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
   }
-  const { disk_bytes: diskBytes } = spec.resources ?? {};
-  const defaults = guest ? { memory_bytes: guest.memoryBytesDefault } : {};
-  const { memory_bytes: memoryBytes, cpus } = { ...defaults, ...spec.resources, ...spec.limits };
+  const limits = limitsOf(request);
   const listeners = ports.map(({ name, container: port }) => {
     return { port, protocol: spec.ports?.[name]?.protocol ?? 'tcp' };
   });
   const work = posix.join(isSandboxed(isolationLevel) ? '/' : directory, 'work');
-  const { pids, output_bytes: outputBytes } = spec.limits ?? {};
-  // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
-  const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
-  // An image has its own working directory, which does not contain the synced files.
-  const startsInWork = image !== undefined && (spec.sync ?? spec.setup) !== undefined;
-  const workdir = spec.workdir ?? (startsInWork ? '.' : undefined);
   return {
     key: { taskId, attempt },
     directory,
@@ -195,7 +188,7 @@ function processSpecOf(
       // A cache is a separate mount, so uv cannot create hard links to it.
       ...(spec.caches?.includes('uv') && { UV_LINK_MODE: 'copy' }),
       ...setupVariables(spec),
-      ...cpuVariables(cpus),
+      ...cpuVariables(limits.cpus),
       ...traceVariables(request.assignment),
       ...portNames,
       ...(rendezvous && rankVariables(spec, rendezvous)),
@@ -212,27 +205,47 @@ function processSpecOf(
     isolationLevel,
     network,
     devices: access.devices,
+    ...storageOf(request, image),
+    ...(hasOwnNetwork && spec.ports && { ports }),
+    ...(guest && spec.ports && { listeners }),
+    ...(spec.links && { links: spec.links }),
+    ...(project && { project: { ...project, internal: network === 'none' } }),
+    ...limits,
+    isService: spec.lifetime === 'service',
+    leased: spec.on_disconnect === 'exclusive',
+    ...(Number.isFinite(leaseMs) ? { leaseMs } : {}),
+  };
+}
+
+/** The working directory, and the files that outlive the attempt. */
+function storageOf({ assignment }: LaunchRequest, image: string | undefined) {
+  const { spec, existingVolumes } = assignment;
+  // An image has its own working directory, which does not contain the synced files.
+  const startsInWork = image !== undefined && (spec.sync ?? spec.setup) !== undefined;
+  const workdir = spec.workdir ?? (startsInWork ? '.' : undefined);
+  return {
     ...(existingVolumes && { existingVolumes }),
     ...(image !== undefined &&
       workdir === undefined &&
       hasRelativeCheckpoint(spec) && { hasRelativeCheckpoint: true }),
     ...(image !== undefined && spec.lifetime === 'service' && { keepsImageVolumes: true }),
     ...(spec.container_id && { containerId: spec.container_id }),
-    ...(spec.caches && { caches: cachesOf(request.assignment) }),
+    ...(spec.caches && { caches: cachesOf(assignment) }),
     ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),
-    ...(hasOwnNetwork && spec.ports && { ports }),
-    ...(guest && spec.ports && { listeners }),
-    ...(spec.links && { links: spec.links }),
-    ...(project && { project: { ...project, internal: network === 'none' } }),
-    ...(memoryBytes === undefined ? {} : { memoryBytes }),
-    ...(cpus === undefined ? {} : { cpus }),
-    ...(pids === undefined ? {} : { pids }),
-    ...(fileSizeBytes === undefined ? {} : { fileSizeBytes }),
-    ...(diskBytes === undefined ? {} : { diskBytes }),
+  };
+}
+
+function limitsOf({ assignment: { spec }, isolationLevel }: LaunchRequest) {
+  const { guest } = runtimeFor(isolationLevel);
+  const { disk_bytes: diskBytes } = spec.resources ?? {};
+  const defaults = guest ? { memory_bytes: guest.memoryBytesDefault } : {};
+  const { memory_bytes: memoryBytes, cpus } = { ...defaults, ...spec.resources, ...spec.limits };
+  const { pids, output_bytes: outputBytes } = spec.limits ?? {};
+  // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
+  const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
+  return {
+    ...definedFields({ memoryBytes, cpus, pids, fileSizeBytes, diskBytes }),
     outputBytes: outputBytes ?? taskLimits.outputBytesDefault,
-    isService: spec.lifetime === 'service',
-    leased: spec.on_disconnect === 'exclusive',
-    ...(Number.isFinite(leaseMs) ? { leaseMs } : {}),
   };
 }
 

@@ -216,15 +216,10 @@ export class Admission {
     outbound: OutboundCause | undefined,
   ): Promise<JoinAnswer> {
     const { nodeId } = application;
-    if (this.#registry.revocations.hasNode(nodeId)) throw removedNode(nodeId);
+    this.#assertAdmissible(application, grant, outbound);
     const known = this.#registry.get(nodeId);
-    if (known?.state === 'removed') throw removedNode(nodeId);
     const { poolWorker } = grant;
     const isEphemeral = application.reach.ephemeral === true;
-    const isConsistent = known === undefined || isEphemeral === (known.isEphemeral === true);
-    if (!isConsistent || (isEphemeral ? !outbound : poolWorker)) throw wrongKindOfNode();
-    const { nodesMax = clusterLimits.nodesMax } = this.#deps;
-    if (!known && this.#registry.active().length >= nodesMax) throw clusterFull(nodesMax);
     const roles = known?.roles ?? grant.roles.filter((role) => !isEphemeral || role === 'worker');
     if (outbound) checkOutboundRoles(roles, outbound);
     const now = this.#deps.clock.wallNow();
@@ -265,6 +260,21 @@ export class Admission {
     const from = canonicalAddress(application.source) ?? '';
     const isOwn = application.addresses.includes(from);
     return { ...this.#membership(node, issued.pem), ...(isOwn && { joined_from: from }) };
+  }
+
+  #assertAdmissible(
+    { nodeId, reach }: CheckedApplication,
+    { poolWorker }: Grant,
+    outbound: OutboundCause | undefined,
+  ): void {
+    if (this.#registry.revocations.hasNode(nodeId)) throw removedNode(nodeId);
+    const known = this.#registry.get(nodeId);
+    if (known?.state === 'removed') throw removedNode(nodeId);
+    const isEphemeral = reach.ephemeral === true;
+    const isConsistent = known === undefined || isEphemeral === (known.isEphemeral === true);
+    if (!isConsistent || (isEphemeral ? !outbound : poolWorker)) throw wrongKindOfNode();
+    const { nodesMax = clusterLimits.nodesMax } = this.#deps;
+    if (!known && this.#registry.active().length >= nodesMax) throw clusterFull(nodesMax);
   }
 
   /** Returns the requested name, with a numeric suffix if it is taken. */

@@ -172,109 +172,104 @@ function lineOf(text: string, key: string): number {
   return 0;
 }
 
+/** Returns the problem with a value, or null. */
+type Validator = (text: string, isFromEnvironment: boolean) => string | null;
+
+const validators: Readonly<Record<Extract<Setting['kind'], string>, Validator>> = {
+  address: (text) =>
+    ipToBytes(text.replace(/%.+$/, '')) === undefined
+      ? 'it must be an IP address of this machine, such as 192.168.1.5'
+      : null,
+  ipv4: (text) =>
+    ipToBytes(text) && !text.includes(':')
+      ? null
+      : 'it must be an IPv4 address, such as 192.168.1.250',
+  hosts: (text) => hostsProblem(text),
+  port: (text) =>
+    /^\d{1,5}$/.test(text) && Number(text) <= 65_535 ? null : 'it must be a port, 0 to 65535',
+  'node-count': (text) =>
+    /^[1-9]\d*$/.test(text) && Number(text) <= platformLimits.linksMax / 2
+      ? null
+      : `it must be a number from 1 to ${platformLimits.linksMax / 2}`,
+  name: (text) =>
+    /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i.test(text)
+      ? null
+      : 'it must be at most 63 letters, digits and dashes',
+  domain: (text) =>
+    isPrivateDomain(text)
+      ? null
+      : 'it must be a domain under lan, home.arpa, internal or local, such as corp.internal',
+  'public-domain': (text) =>
+    isDomainName(text) && text.length <= 189 && !isPrivateDomain(text)
+      ? null
+      : 'it must be a public domain in lower case, such as home.example.org; for a private one, set `domain`',
+  origin: (text) =>
+    /^https:\/\/[\w.:[\]-]{1,260}\/?$/.test(text) && URL.canParse(text)
+      ? null
+      : 'it must be an https:// URL without a path, such as https://nas.local:7443',
+  cpus: (text) =>
+    Number(text) >= lendable.cpusMin && Number(text) <= lendable.cpusMax
+      ? null
+      : `it must be a number, ${lendable.cpusMin} to ${lendable.cpusMax}`,
+  'size-or-none': (text) => (text.trim() === '0' ? null : sizeProblem(text)),
+  size: (text) => sizeProblem(text),
+  rate: (text) => sizeProblem(text, transferBytesPerSecondMin, '500k'),
+  duration: (text) => durationProblem(text),
+  'gossip-key': (text) =>
+    isGossipKey(text)
+      ? null
+      : 'it must be 16, 24 or 32 bytes in base64; generate one with: serf keygen',
+  list: (text) =>
+    text === '' || /^[A-Za-z0-9._,-]{1,2048}$/.test(text)
+      ? null
+      : 'its items must be letters, digits, dots, dashes and underscores',
+  'secret-url': (text) =>
+    isUrl(text, ['http:', 'https:']) ? null : 'it must be an http:// or https:// URL',
+  'mail-server': (text) => mailServerProblem(text),
+  store: storeProblem,
+  's3-url': (text) =>
+    /^s3:\/\/[a-z0-9][a-z0-9.-]{1,62}(\/[\w-][\w.-]{0,99}){0,8}\/?$/.test(text)
+      ? null
+      : 'it must be s3://BUCKET or s3://BUCKET/PREFIX',
+  endpoint: (text) =>
+    isUrl(text, ['http:', 'https:']) && !/[@?#]/.test(text)
+      ? null
+      : 'it must be an http:// or https:// URL without credentials or a query',
+  'log-target': (text) =>
+    text === 'off' ||
+    text === 'otlp' ||
+    (/^(udp|tcp|tls):\/\/[\w.:[\]-]+$/.test(text) && URL.canParse(text) && !/:0+$/.test(text))
+      ? null
+      : 'it must be off, otlp, or a syslog server such as tcp://HOST:514, with udp, tcp or tls',
+  emails: (text) =>
+    text === '' || text.split(',').every((address) => emailPattern.test(address))
+      ? null
+      : 'it must be a list of e-mail addresses, such as me@example.org',
+  command: (text) =>
+    parseCommand(text) === null
+      ? 'it must be a list that starts with the absolute path of a program, followed by its arguments'
+      : null,
+  members: (text) =>
+    text === '' ||
+    text.split(',').every((entry) => /^(\*|@.{1,200})$/.test(entry) || emailPattern.test(entry))
+      ? null
+      : 'it must list e-mail addresses, groups (as @GROUP), or * for every user',
+  accounts: (text) =>
+    text === '' || /^@?[a-z_][a-z0-9._-]{0,31}(,@?[a-z_][a-z0-9._-]{0,31}){0,63}$/.test(text)
+      ? null
+      : 'it must list at most 64 names of accounts or groups (as @GROUP)',
+  text: (text) =>
+    text.length > 0 && text.length <= 1024 && !text.includes('\0')
+      ? null
+      : 'it must be a string of 1 to 1024 characters',
+};
+
 /** Returns a validation error for the value, or null if it is valid. */
 function problemOf({ kind, variable }: Setting, text: string, origin: string): string | null {
   if (typeof kind === 'object') {
     return kind.oneOf.includes(text) ? null : `it must be one of ${kind.oneOf.join(', ')}`;
   }
-  switch (kind) {
-    case 'address':
-      return ipToBytes(text.replace(/%.+$/, '')) === undefined
-        ? 'it must be an IP address of this machine, such as 192.168.1.5'
-        : null;
-    case 'ipv4':
-      return ipToBytes(text) && !text.includes(':')
-        ? null
-        : 'it must be an IPv4 address, such as 192.168.1.250';
-    case 'hosts':
-      return hostsProblem(text);
-    case 'port':
-      return /^\d{1,5}$/.test(text) && Number(text) <= 65_535
-        ? null
-        : 'it must be a port, 0 to 65535';
-    case 'node-count':
-      return /^[1-9]\d*$/.test(text) && Number(text) <= platformLimits.linksMax / 2
-        ? null
-        : `it must be a number from 1 to ${platformLimits.linksMax / 2}`;
-    case 'name':
-      return /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i.test(text)
-        ? null
-        : 'it must be at most 63 letters, digits and dashes';
-    case 'domain':
-      return isPrivateDomain(text)
-        ? null
-        : 'it must be a domain under lan, home.arpa, internal or local, such as corp.internal';
-    case 'public-domain':
-      return isDomainName(text) && text.length <= 189 && !isPrivateDomain(text)
-        ? null
-        : 'it must be a public domain in lower case, such as home.example.org; for a private one, set `domain`';
-    case 'origin':
-      return /^https:\/\/[\w.:[\]-]{1,260}\/?$/.test(text) && URL.canParse(text)
-        ? null
-        : 'it must be an https:// URL without a path, such as https://nas.local:7443';
-    case 'cpus':
-      return Number(text) >= lendable.cpusMin && Number(text) <= lendable.cpusMax
-        ? null
-        : `it must be a number, ${lendable.cpusMin} to ${lendable.cpusMax}`;
-    case 'size-or-none':
-      return text.trim() === '0' ? null : sizeProblem(text);
-    case 'size':
-      return sizeProblem(text);
-    case 'rate':
-      return sizeProblem(text, transferBytesPerSecondMin, '500k');
-    case 'duration':
-      return durationProblem(text);
-    case 'gossip-key':
-      return isGossipKey(text)
-        ? null
-        : 'it must be 16, 24 or 32 bytes in base64; generate one with: serf keygen';
-    case 'list':
-      return text === '' || /^[A-Za-z0-9._,-]{1,2048}$/.test(text)
-        ? null
-        : 'its items must be letters, digits, dots, dashes and underscores';
-    case 'secret-url':
-      return isUrl(text, ['http:', 'https:']) ? null : 'it must be an http:// or https:// URL';
-    case 'mail-server':
-      return mailServerProblem(text);
-    case 'store':
-      return storeProblem(text, origin === variable);
-    case 's3-url':
-      return /^s3:\/\/[a-z0-9][a-z0-9.-]{1,62}(\/[\w-][\w.-]{0,99}){0,8}\/?$/.test(text)
-        ? null
-        : 'it must be s3://BUCKET or s3://BUCKET/PREFIX';
-    case 'endpoint':
-      return isUrl(text, ['http:', 'https:']) && !/[@?#]/.test(text)
-        ? null
-        : 'it must be an http:// or https:// URL without credentials or a query';
-    case 'log-target':
-      return text === 'off' ||
-        text === 'otlp' ||
-        (/^(udp|tcp|tls):\/\/[\w.:[\]-]+$/.test(text) && URL.canParse(text) && !/:0+$/.test(text))
-        ? null
-        : 'it must be off, otlp, or a syslog server such as tcp://HOST:514, with udp, tcp or tls';
-    case 'emails':
-      return text === '' || text.split(',').every((address) => emailPattern.test(address))
-        ? null
-        : 'it must be a list of e-mail addresses, such as me@example.org';
-    case 'command':
-      return parseCommand(text) === null
-        ? 'it must be a list that starts with the absolute path of a program, followed by its arguments'
-        : null;
-    case 'members':
-      return text === '' ||
-        text.split(',').every((entry) => /^(\*|@.{1,200})$/.test(entry) || emailPattern.test(entry))
-        ? null
-        : 'it must list e-mail addresses, groups (as @GROUP), or * for every user';
-    case 'accounts':
-      return text === '' ||
-        /^@?[a-z_][a-z0-9._-]{0,31}(,@?[a-z_][a-z0-9._-]{0,31}){0,63}$/.test(text)
-        ? null
-        : 'it must list at most 64 names of accounts or groups (as @GROUP)';
-    case 'text':
-      return text.length > 0 && text.length <= 1024 && !text.includes('\0')
-        ? null
-        : 'it must be a string of 1 to 1024 characters';
-  }
+  return validators[kind](text, origin === variable);
 }
 
 const emailPattern = /^[^\s@,<>"\p{C}]{1,64}@[A-Za-z0-9.-]{1,190}$/u;

@@ -65,74 +65,28 @@ export async function deployCompose(
   keys: readonly string[],
   options: ComposeOptions,
 ): Promise<number> {
-  const stray = Object.keys(options).find((name) => !acceptedOptions.has(name));
-  if (stray !== undefined) {
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      `${flagName(stray)} cannot be used with a Compose file`,
-      {
-        suggestion: 'set it in the file, or in an override file; see docs/guides/compose.md',
-      },
-    );
-  }
-  const { files, directory } = findComposeFiles(flags, cli.env);
-  const override = files.length === 1 ? overrideOf(files[0] ?? '') : undefined;
-  if (override)
-    await cli.note(
-      `muster: ${basename(override)} is not applied; add it with another -f, or use -f ${directory}`,
-    );
-  const { project: name, profile: profiles, node } = options;
-  const envFiles = options.envFile?.map((path) => resolve(path));
-  const source = new LocalSource(directory, cli.env);
-  const scope = translateProject(source, { files, name, envFiles, profiles, services: keys });
-  // Besides reporting problems, this loop records in `source` every local path that the controller may
-  // need.
-  for (const draft of scope.drafts.values()) {
-    completeSpec(draft, scope, noSurroundings).report();
-    for (const bind of draft.binds) source.describe(bind.source);
-  }
-  const docker = new DockerData(cli, scope);
-  await docker.checkNetworks();
-  const { problems } = scope.project.diagnostics;
-  if (problems.length > 0) throw invalidProject(problems);
-  const { nodeDirectory, pull, copy, ignoreEdits } = options;
-  if (nodeDirectory !== undefined && (copy || !nodeDirectory.startsWith('/'))) {
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      '--node-directory needs an absolute path, and excludes --copy',
-      {
-        suggestion: 'for example: --on nas --node-directory /srv/shop',
-      },
-    );
-  }
+  const { source, scope, docker, files, directory, envFiles } = await readProject(
+    cli,
+    flags,
+    keys,
+    options,
+  );
+  const { nodeDirectory } = options;
   const mayNeedOwner =
     options.allowPrivileged || [...scope.drafts.values()].some(({ binds }) => binds.length > 0);
   const machine = mayNeedOwner ? await ownMachine(cli, scope, nodeDirectory) : undefined;
   const imageVolumes = options.skipImport ? undefined : await docker.imageVolumes();
   const base = {
     ...valueFields(cli),
-    ...(options.plan !== undefined && { plan_id: options.plan }),
+    ...optionFields(options),
     ...(imageVolumes && { image_volumes: imageVolumes }),
-    ...(options.forceRecreate && { force_recreate: true }),
     ...(machine && { origin: machine.origin }),
-    ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
-    ...(pull && { pull }),
-    ...(copy && { copy }),
-    ...(ignoreEdits && { ignore_edits: ignoreEdits }),
     directory,
     compose_files: files,
     services: keys,
     files: Object.fromEntries(source.files),
     environment: Object.fromEntries(source.variables),
     paths: Object.fromEntries(source.paths),
-    gateway: gatewayFields(options),
-    allow_privileged: options.allowPrivileged ?? false,
-    allow_untrusted: options.allowUntrusted ?? false,
-    adopt: options.adopt ?? false,
-    allow_storage_change: options.allowStorageChange ?? false,
-    ...(name !== undefined && { name }),
-    ...(node !== undefined && { node }),
-    ...(profiles && { profiles }),
     ...(envFiles && { env_files: envFiles }),
   };
   const client = await cli.client();
@@ -206,6 +160,85 @@ export async function deployCompose(
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }
+}
+
+/** Reads and translates the files. Rejects if they or the options are invalid. */
+async function readProject(
+  cli: Cli,
+  flags: readonly string[],
+  keys: readonly string[],
+  options: ComposeOptions,
+) {
+  const stray = Object.keys(options).find((name) => !acceptedOptions.has(name));
+  if (stray !== undefined) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `${flagName(stray)} cannot be used with a Compose file`,
+      {
+        suggestion: 'set it in the file, or in an override file; see docs/guides/compose.md',
+      },
+    );
+  }
+  const { files, directory } = findComposeFiles(flags, cli.env);
+  const override = files.length === 1 ? overrideOf(files[0] ?? '') : undefined;
+  if (override)
+    await cli.note(
+      `muster: ${basename(override)} is not applied; add it with another -f, or use -f ${directory}`,
+    );
+  const { project: name, profile: profiles } = options;
+  const envFiles = options.envFile?.map((path) => resolve(path));
+  const source = new LocalSource(directory, cli.env);
+  const scope = translateProject(source, { files, name, envFiles, profiles, services: keys });
+  // Besides reporting problems, this loop records in `source` every local path that the controller may
+  // need.
+  for (const draft of scope.drafts.values()) {
+    completeSpec(draft, scope, noSurroundings).report();
+    for (const bind of draft.binds) source.describe(bind.source);
+  }
+  const docker = new DockerData(cli, scope);
+  await docker.checkNetworks();
+  const { problems } = scope.project.diagnostics;
+  if (problems.length > 0) throw invalidProject(problems);
+  const { nodeDirectory, copy } = options;
+  if (nodeDirectory !== undefined && (copy || !nodeDirectory.startsWith('/'))) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      '--node-directory needs an absolute path, and excludes --copy',
+      {
+        suggestion: 'for example: --on nas --node-directory /srv/shop',
+      },
+    );
+  }
+  return { source, scope, docker, files, directory, envFiles };
+}
+
+/** The fields of the request that depend only on the command line. */
+function optionFields(options: ComposeOptions) {
+  const {
+    project: name,
+    profile: profiles,
+    node,
+    nodeDirectory,
+    pull,
+    copy,
+    ignoreEdits,
+  } = options;
+  return {
+    ...(options.plan !== undefined && { plan_id: options.plan }),
+    ...(options.forceRecreate && { force_recreate: true }),
+    ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
+    ...(pull && { pull }),
+    ...(copy && { copy }),
+    ...(ignoreEdits && { ignore_edits: ignoreEdits }),
+    gateway: gatewayFields(options),
+    allow_privileged: options.allowPrivileged ?? false,
+    allow_untrusted: options.allowUntrusted ?? false,
+    adopt: options.adopt ?? false,
+    allow_storage_change: options.allowStorageChange ?? false,
+    ...(name !== undefined && { name }),
+    ...(node !== undefined && { node }),
+    ...(profiles && { profiles }),
+  };
 }
 
 /** Describes the bind mounts as paths of this machine, if the user owns its node. */

@@ -122,16 +122,7 @@ export const readDeploy: KeyReader = (value, draft) => {
   const mode = fields.mode?.choice('replicated', 'global', 'replicated-job', 'global-job');
   if (mode?.startsWith('global')) draft.replicas = 'each';
   if (mode?.endsWith('job')) setRestart(draft, 'on-failure');
-  const { limits, reservations } = fields.resources?.fields('limits', 'reservations') ?? {};
-  const limit = limits?.fields('cpus', 'memory', 'pids');
-  setLimit(draft, 'cpus', limit?.cpus);
-  setLimit(draft, 'memory_bytes', limit?.memory);
-  setLimit(draft, 'pids', limit?.pids);
-  const reserved = reservations?.fields('cpus', 'memory', 'devices', 'generic_resources');
-  reserve(draft, 'cpus', reserved?.cpus);
-  reserve(draft, 'memory_bytes', reserved?.memory);
-  reserved?.generic_resources?.problem('not supported: reserve GPUs with devices');
-  for (const request of reserved?.devices?.items() ?? []) requestGpus(draft, request);
+  readResources(fields.resources, draft);
   if (fields.restart_policy) {
     const policy = fields.restart_policy.fields('condition', 'max_attempts', 'delay', 'window');
     const condition = policy.condition?.choice(
@@ -172,6 +163,19 @@ export const readDeploy: KeyReader = (value, draft) => {
   fields.labels?.note('labels are not stored');
   fields.endpoint_mode?.note('the name of the service resolves to the addresses of its replicas');
 };
+
+function readResources(value: Value | undefined, draft: Draft): void {
+  const { limits, reservations } = value?.fields('limits', 'reservations') ?? {};
+  const limit = limits?.fields('cpus', 'memory', 'pids');
+  setLimit(draft, 'cpus', limit?.cpus);
+  setLimit(draft, 'memory_bytes', limit?.memory);
+  setLimit(draft, 'pids', limit?.pids);
+  const reserved = reservations?.fields('cpus', 'memory', 'devices', 'generic_resources');
+  reserve(draft, 'cpus', reserved?.cpus);
+  reserve(draft, 'memory_bytes', reserved?.memory);
+  reserved?.generic_resources?.problem('not supported: reserve GPUs with devices');
+  for (const request of reserved?.devices?.items() ?? []) requestGpus(draft, request);
+}
 
 export const readHealthcheck: KeyReader = (value, { spec }) => {
   const fields = value.fields(
