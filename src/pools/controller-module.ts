@@ -31,7 +31,7 @@ export function poolsModule(
 
   async function removeEndedWorkers(): Promise<number> {
     const ended = [...nodeDirectory.allLive()].filter(
-      ({ isEphemeral, removed, stopping, session, lastContactMs }) =>
+      ({ isEphemeral, removed, contact: { stopping, session, lastContactMs } }) =>
         isEphemeral &&
         !removed &&
         ((stopping && session === null) ||

@@ -613,7 +613,7 @@ function crashedNodeNames(
 ): readonly string[] {
   if (suspectedCrashes.length === 0) return [];
   const died = suspectedCrashes.filter(({ node, boot }) => {
-    return node.registration?.boot !== boot || node.liveness(nowMs).state === 'offline';
+    return node.registration?.boot !== boot || node.contact.liveness(nowMs).state === 'offline';
   });
   return [...new Map(died.map(({ node, boot }) => [`${node.id} ${boot}`, node.name])).values()];
 }

@@ -180,7 +180,7 @@ export function mayRunElsewhere(node: Readonly<SchedulerNode>, task: PlacedTask)
 export function lossMs(node: Readonly<SchedulerNode>, task: PlacedTask, timing: Timing): number {
   const { record } = task;
   const onDisconnect = record.spec.on_disconnect ?? 'reschedule';
-  const leaseEndMs = node.leaseUntilMs + leaseExtensionMs(record.spec);
+  const leaseEndMs = node.contact.leaseUntilMs + leaseExtensionMs(record.spec);
   if (onDisconnect === 'exclusive') return leaseEndMs + timing.exclusiveMarginMs;
   if (node.removed) return Number.NEGATIVE_INFINITY;
   // A silent node has not received a cancellation, and may still reach the file server.
@@ -199,18 +199,20 @@ export function unreachableMs(
   timing: Timing,
 ): number {
   const latestMs = absenceMs(node, record, timing);
-  if (node.session !== null) return Math.min(latestMs, gossipSuspicionMs(node));
-  const isExpected = node.hasRegistered || node.isOutbound || node.gossip === 'alive';
-  return isExpected ? latestMs : Math.min(latestMs, node.lastContactMs + timing.firstContactMs);
+  if (node.contact.session !== null) return Math.min(latestMs, gossipSuspicionMs(node.contact));
+  const isExpected = node.hasRegistered || node.isOutbound || node.contact.gossip === 'alive';
+  return isExpected
+    ? latestMs
+    : Math.min(latestMs, node.contact.lastContactMs + timing.firstContactMs);
 }
 
 /** Returns the time from which a silent node counts as absent. */
 function absenceMs(node: Readonly<SchedulerNode>, record: TaskRecord, timing: Timing): number {
-  const silenceDeadlineMs = Math.min(node.leaseUntilMs, gossipLossMs(node));
-  if (node.session !== null) return silenceDeadlineMs;
-  if (node.stopping) {
-    return Math.max(node.leaseUntilMs, node.disconnectedMs + timing.stoppingMs);
+  const silenceDeadlineMs = Math.min(node.contact.leaseUntilMs, gossipLossMs(node.contact));
+  if (node.contact.session !== null) return silenceDeadlineMs;
+  if (node.contact.stopping) {
+    return Math.max(node.contact.leaseUntilMs, node.contact.disconnectedMs + timing.stoppingMs);
   }
   const replaceAfterMs = record.spec.replace_after_ms ?? Number.POSITIVE_INFINITY;
-  return Math.min(silenceDeadlineMs, node.disconnectedMs + replaceAfterMs);
+  return Math.min(silenceDeadlineMs, node.contact.disconnectedMs + replaceAfterMs);
 }

@@ -152,7 +152,7 @@ class Walk {
       return;
     }
     const nodeId = task.nodeId ?? 'a';
-    const session = cluster.dispatcher.view.node(nodeId)?.session ?? 0;
+    const session = cluster.dispatcher.view.node(nodeId)?.contact.session ?? 0;
     const attempt = Math.max(1, task.attempt - (step.kind === 'end' ? step.attemptsBack : 0));
     const ref = { task_id, attempt };
     if (step.kind === 'accept')
@@ -174,7 +174,7 @@ class Walk {
 
   #node(step: Extract<Step, { node: number }>, nodeId: string): void {
     const { cluster } = this;
-    const { session } = cluster.dispatcher.view.node(nodeId) ?? {};
+    const { session } = cluster.dispatcher.view.node(nodeId)?.contact ?? {};
     switch (step.kind) {
       case 'register':
         return this.#register(nodeId, step.keeps, step.late);
@@ -203,7 +203,7 @@ class Walk {
   #register(nodeId: string, keeps: number, late: boolean): void {
     const session = (this.#session.get(nodeId) ?? 10) + (late ? -1 : 1);
     this.#session.set(nodeId, Math.max(session, this.#session.get(nodeId) ?? 10));
-    const held = [...(this.cluster.dispatcher.view.node(nodeId)?.tasks.keys() ?? [])];
+    const held = [...(this.cluster.dispatcher.view.node(nodeId)?.allocation.tasks.keys() ?? [])];
     const kept = held.filter((_, index) => (keeps >> index) & 1);
     const attempts = kept.map((task_id) => ({
       task_id,
@@ -226,7 +226,7 @@ class Walk {
     }
     for (const node of dispatcher.view.nodes()) {
       let sum = noResources;
-      for (const taskId of node.tasks.keys()) {
+      for (const taskId of node.allocation.tasks.keys()) {
         assert.equal(placed.get(taskId), node.id, `${taskId} is held only by its node`);
         placed.delete(taskId);
         const { spec: whole } =

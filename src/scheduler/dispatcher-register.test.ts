@@ -96,7 +96,7 @@ test('messages and disconnects from an older session are ignored', () => {
   cluster.receiveFrom('a', { message_type: 'task_result', data: { ...data, result: success } }, 1);
   cluster.handle({ type: 'disconnect', nodeId: 'a', session: 1 });
   assert.equal(cluster.state(id), 'running');
-  assert.equal(cluster.dispatcher.view.node('a')?.session, 2);
+  assert.equal(cluster.dispatcher.view.node('a')?.contact.session, 2);
   assert.deepEqual(cluster.sent(), []);
 });
 
@@ -107,7 +107,7 @@ test('a late registration from an older session is ignored', () => {
   assert.equal(cluster.state(id), 'running');
   cluster.disconnect('a');
   cluster.register('a', { session: 2 });
-  assert.equal(cluster.dispatcher.view.node('a')?.session, null);
+  assert.equal(cluster.dispatcher.view.node('a')?.contact.session, null);
 });
 
 test('a message is addressed to one session and is not resent on the next', () => {

@@ -198,7 +198,7 @@ export class Dispatcher {
       // The node was removed but may still run the task. Track it as a removed node, so that an
       // `exclusive` attempt is not replaced before the node's lease expires.
       node = this.#nodes.add(at, { id, name: id, draining: true }, false);
-      node.removed = true;
+      node.contact.removed = true;
       this.#nodes.sweepBefore(at.nowMs);
     }
     this.#hold(at, node, task, null);
@@ -255,7 +255,7 @@ export class Dispatcher {
         );
       case 'asleep':
         return this.#applyEvidence(at, (node) => {
-          node.isAsleep ||= node.id === input.nodeId;
+          node.contact.isAsleep ||= node.id === input.nodeId;
         });
       case 'remembered_shares': {
         const node = this.#nodes.get(input.nodeId);
@@ -264,11 +264,12 @@ export class Dispatcher {
       }
       case 'lease_expired':
         return this.#applyEvidence(at, (node) => {
-          if (node.id === input.nodeId && !node.hasRegistered) node.leaseUntilMs = input.atMs;
+          if (node.id === input.nodeId && !node.hasRegistered)
+            node.contact.leaseUntilMs = input.atMs;
         });
       case 'beacons':
         return this.#applyEvidence(at, (node) => {
-          node.isBeaconReceived = input.nodeIds.has(node.id);
+          node.contact.isBeaconReceived = input.nodeIds.has(node.id);
         });
       case 'lookup':
         return this.#finishLookup(at, input.taskId, input.earlier);
@@ -482,7 +483,8 @@ export class Dispatcher {
     { record, account, rendezvous, demand }: ActiveTask,
     node: SchedulerNode,
   ): OutgoingMessage {
-    const { gpus, leaseMs, volumes } = node;
+    const { gpus, volumes } = node;
+    const { leaseMs } = node.contact;
     const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
     const reserved = gpus.reservations.of(record.id);
     return assignDraft(record, {
@@ -498,7 +500,8 @@ export class Dispatcher {
   }
 
   #send(node: SchedulerNode, draft: OutgoingMessage): void {
-    if (node.session !== null) this.#outbox.send({ nodeId: node.id, session: node.session, draft });
+    if (node.contact.session !== null)
+      this.#outbox.send({ nodeId: node.id, session: node.contact.session, draft });
   }
 
   #cancel(at: Moment, taskId: string, reason: string, signal: Signal): void {
@@ -533,32 +536,32 @@ export class Dispatcher {
   #remove(at: Moment, nodeId: string): void {
     const node = this.#nodes.get(nodeId);
     if (!node) return;
-    node.removed = true;
+    node.contact.removed = true;
     node.orphans.replace([]);
     node.lostOnLink.clear();
-    node.session = null;
+    node.contact.session = null;
     node.online = false;
     this.#sweep(at);
   }
 
   #register(at: Moment, nodeId: string, session: number, data: DataOf<'register'>): void {
     const node = this.#nodes.get(nodeId);
-    if (!node || node.removed || session < node.lastSession) return;
-    node.session = session;
-    node.lastSession = session;
+    if (!node || node.removed || session < node.contact.lastSession) return;
+    node.contact.session = session;
+    node.contact.lastSession = session;
     const isSameBoot = data.boot !== undefined && node.registration?.boot === data.boot;
     node.register(data, this.#timing);
     if (data.lending) this.#nodes.lend(at, node, data.lending);
     this.#nodes.markSeen(at, node);
     const reported = new Map(data.attempts.map((attempt) => [attempt.task_id, attempt]));
-    for (const taskId of [...node.tasks.keys()]) {
+    for (const taskId of [...node.allocation.tasks.keys()]) {
       const task = this.#tasks.get(taskId);
       if (!task) continue;
       if (reported.get(taskId)?.attempt !== task.record.attempt) {
         // If the daemon has not restarted and never accepted the assignment, the message was lost
         // with its previous link, so resend it.
-        if (isSameBoot && node.tasks.get(taskId) !== null && !this.#mustStop(task)) {
-          node.tasks.set(taskId, at.nowMs);
+        if (isSameBoot && node.allocation.tasks.get(taskId) !== null && !this.#mustStop(task)) {
+          node.allocation.tasks.set(taskId, at.nowMs);
           this.#send(node, this.#assignment(task, node));
           this.#resendPreemption(node, task);
         } else this.#endAttempt(at, task, 'lost', 'the node reconnected without the attempt', null);
@@ -576,7 +579,7 @@ export class Dispatcher {
         else this.#stopStale(node, attempt);
         continue;
       }
-      node.tasks.set(task.id, null);
+      node.allocation.tasks.set(task.id, null);
       node.holdGpus(task.id, task.demand, attempt.gpus ?? []);
       task.restarts = attempt.restarts ?? 0;
       // The node's report that the attempt started may have been lost when the previous connection
@@ -640,7 +643,7 @@ export class Dispatcher {
         this.#stopStale(node, ref);
         continue;
       }
-      node.tasks.set(taskId, sentMs);
+      node.allocation.tasks.set(taskId, sentMs);
       node.holdGpus(taskId, task.demand, gpus);
     }
     node.lostOnLink.clear();
@@ -704,7 +707,7 @@ export class Dispatcher {
 
   #message(at: Moment, nodeId: string, session: number, message: LinkMessage): void {
     const node = this.#nodes.get(nodeId);
-    if (!node || node.session !== session) return;
+    if (!node || node.contact.session !== session) return;
     if (node.lostOnLink.size > 0) this.#resumeLink(at, node);
     switch (message.message_type) {
       case 'heartbeat': {
@@ -712,8 +715,9 @@ export class Dispatcher {
         if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
         node.observations.decay(at.nowMs);
         this.#nodes.measured(node);
-        if (message.data.status === 'stopping') node.stopping = true;
-        if (at.nowMs - node.lastContactMs > node.silentMs) node.resumedMs = at.nowMs;
+        if (message.data.status === 'stopping') node.contact.stopping = true;
+        if (at.nowMs - node.contact.lastContactMs > node.contact.silentMs)
+          node.contact.resumedMs = at.nowMs;
         this.#nodes.markSeen(at, node);
         this.#afterContact(at, node, wasOnline);
         return this.#renewLease(node, message.message_id);
@@ -746,7 +750,7 @@ export class Dispatcher {
    * paused.
    */
   #updatePauseReasons(node: SchedulerNode): void {
-    for (const id of node.tasks.keys()) {
+    for (const id of node.allocation.tasks.keys()) {
       const task = this.#tasks.get(id);
       if (task?.record.state !== 'running') continue;
       const reason = node.pauseReason ?? task.restartNote;
@@ -757,8 +761,9 @@ export class Dispatcher {
   }
 
   #renewLease(node: SchedulerNode, messageId: string): void {
-    const draft = ackDraft(messageId, { lease_ms: node.leaseMs });
-    const { id: nodeId, session } = node;
+    const draft = ackDraft(messageId, { lease_ms: node.contact.leaseMs });
+    const { id: nodeId } = node;
+    const { session } = node.contact;
     if (session !== null) this.#outbox.sendImmediately({ nodeId, session, draft });
   }
 
@@ -770,7 +775,7 @@ export class Dispatcher {
     const task = this.#current(node.id, message.data);
     if (!task)
       return node.orphans.get(message.data) ? undefined : this.#stopStale(node, message.data);
-    node.tasks.set(task.id, null);
+    node.allocation.tasks.set(task.id, null);
     if (message.message_type !== 'task_progress') return;
     const { started_at: startedAt, readiness, message: progressText } = message.data;
     if (startedAt !== undefined) this.#started(at, task);
@@ -845,7 +850,7 @@ export class Dispatcher {
 
   #disconnect(at: Moment, nodeId: string, session: number): void {
     const node = this.#nodes.get(nodeId);
-    if (!node || node.session !== session) return;
+    if (!node || node.contact.session !== session) return;
     node.disconnect(at.nowMs);
     this.#sweep(at);
   }
@@ -870,12 +875,12 @@ export class Dispatcher {
     for (const node of this.#nodes.values()) {
       this.#nodes.observe(at, node);
       this.#sweepNode(at, node);
-      if (node.removed && node.tasks.size === 0) this.#nodes.delete(node);
+      if (node.removed && node.allocation.tasks.size === 0) this.#nodes.delete(node);
     }
   }
 
   #sweepNode(at: Moment, node: SchedulerNode): void {
-    for (const [taskId, sentMs] of node.tasks) this.#sweepTask(at, node, taskId, sentMs);
+    for (const [taskId, sentMs] of node.allocation.tasks) this.#sweepTask(at, node, taskId, sentMs);
   }
 
   /**
@@ -887,8 +892,8 @@ export class Dispatcher {
     task.isEvicted = true;
     // Do not wait for a commit. Heartbeats renew the attempt's lease even while commits fail.
     const draft = cancelDraft(task.ref, 'SIGKILL', true);
-    if (node.session !== null)
-      this.#outbox.sendImmediately({ nodeId: node.id, session: node.session, draft });
+    if (node.contact.session !== null)
+      this.#outbox.sendImmediately({ nodeId: node.id, session: node.contact.session, draft });
     const marginMs = leaseExtensionMs(task.record.spec) + this.#timing.exclusiveMarginMs;
     const expiredMs = node.trustedLeaseUntilMs + marginMs;
     if (task.record.spec.on_disconnect === 'exclusive' && at.nowMs < expiredMs) {
@@ -903,7 +908,7 @@ export class Dispatcher {
     // unresponsive link and stop the attempt when the network recovers.
     if (spec.on_disconnect === 'exclusive' || cancelReason !== null)
       this.#stopStale(node, task.ref);
-    else if (node.session !== null) {
+    else if (node.contact.session !== null) {
       node.lostOnLink.set(task.id, { attempt, sentMs, gpus: node.gpus.reservations.of(task.id) });
     }
     const reason = node.removed
@@ -929,10 +934,10 @@ export class Dispatcher {
     const unreachableAtMs = unreachableMs(node, task.record, this.#timing);
     this.#tasks.setUnreachable(task, node, unreachableAtMs <= at.nowMs);
     if (!task.isUnreachable) this.#nodes.sweepBefore(unreachableAtMs);
-    if (sentMs === null || node.session === null) return;
+    if (sentMs === null || node.contact.session === null) return;
     const resendMs = sentMs + this.#timing.resendMs;
     if (resendMs > at.nowMs) return this.#nodes.sweepBefore(resendMs);
-    node.tasks.set(taskId, at.nowMs);
+    node.allocation.tasks.set(taskId, at.nowMs);
     this.#nodes.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }

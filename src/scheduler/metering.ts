@@ -40,7 +40,7 @@ export class Metering {
     this.#sampledMs = nowMs;
     for (const node of nodes) {
       const loads = new Map(node.loads.map((load) => [load.task_id, load]));
-      for (const task of [...node.tasks.keys()].flatMap((id) => taskOf(id) ?? [])) {
+      for (const task of [...node.allocation.tasks.keys()].flatMap((id) => taskOf(id) ?? [])) {
         const load = loads.get(task.id);
         // Do not charge for the time during which the node is offline.
         if (!node.online) task.meteredMs = nowMs;
@@ -54,7 +54,8 @@ export class Metering {
       }
       if (!node.online || seconds === 0) continue;
       for (const [taskId, watts] of powerByTask(node)) {
-        const task = taskId !== null && node.tasks.has(taskId) ? taskOf(taskId) : undefined;
+        const task =
+          taskId !== null && node.allocation.tasks.has(taskId) ? taskOf(taskId) : undefined;
         this.#meter.add(task?.account ?? unassigned, node.id, { energyJoules: watts * seconds });
       }
     }

@@ -115,7 +115,7 @@ export class NodeSet {
       this.#isResized = true;
     };
     node.changed();
-    this.sweepBefore(node.leaseUntilMs);
+    this.sweepBefore(node.contact.leaseUntilMs);
     return node;
   }
 
@@ -157,24 +157,25 @@ export class NodeSet {
 
   /** Extends every node's deadlines after a controller stall. */
   extendDeadlines(ms: number): void {
-    for (const node of this.#nodes.values()) node.extendDeadlines(ms);
+    for (const node of this.#nodes.values()) node.contact.extendDeadlines(ms);
   }
 
   /** Re-evaluates a node's liveness, and records an event if its state has changed. */
   observe(at: Moment, node: SchedulerNode): void {
-    const liveness = node.liveness(at.nowMs);
+    const liveness = node.contact.liveness(at.nowMs);
     const { state, cause } = liveness;
     const wasOnline = node.online;
-    node.online = state === 'online' && node.session !== null && !node.stopping;
+    node.online = state === 'online' && node.contact.session !== null && !node.contact.stopping;
     if (node.online && !wasOnline) {
-      node.recordOnline(at.nowMs, this.#timing);
+      node.contact.recordOnline(at.nowMs, this.#timing);
       this.#onNodeOnline();
     }
-    this.sweepBefore(node.nextChangeMs(at.nowMs));
-    if (state === node.publishedState) return;
-    const { id: nodeId, name, publishedState: from } = node;
+    this.sweepBefore(node.contact.nextChangeMs(at.nowMs));
+    if (state === node.contact.publishedState) return;
+    const { id: nodeId, name } = node;
+    const from = node.contact.publishedState;
     this.#onChange({ nodeId, name, from, to: state, cause, at: at.wallMs });
-    node.markPublished(liveness);
+    node.contact.markPublished(liveness);
   }
 
   /**
@@ -189,7 +190,8 @@ export class NodeSet {
     // it may now offer more capacity.
     if (cause === null) this.#onNodeOnline();
     if (wasClosed === (cause !== null)) return;
-    const { id: nodeId, name, publishedState: from } = node;
+    const { id: nodeId, name } = node;
+    const from = node.contact.publishedState;
     const to = cause === null ? 'lent' : 'withheld';
     this.#onChange({
       nodeId,

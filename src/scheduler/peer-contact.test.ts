@@ -8,7 +8,11 @@ import type { SchedulerNode } from './scheduler-node.ts';
 function holdMs(followsOutage: boolean): number {
   // `PeerContact` reads only these fields.
   const node = (id: string) =>
-    ({ id, lastContactMs: 0, silentMs: timing.silentMs, hasRegistered: false }) as SchedulerNode;
+    ({
+      id,
+      contact: { lastContactMs: 0, silentMs: timing.silentMs },
+      hasRegistered: false,
+    }) as SchedulerNode;
   const contact = new PeerContact(timing, 'leader');
   contact.start(0, followsOutage);
   contact.record(100, node('follower'));

@@ -36,7 +36,7 @@ export class PeerContact {
   /** Records a heartbeat or registration. Returns true if `holdUntilMs` may have changed. */
   record(nowMs: number, node: Readonly<SchedulerNode>): boolean {
     if (node.id === this.#ownNodeId) return false;
-    if (nowMs - this.#lastContactMs > 2 * overdueMs(node)) this.#recoveredMs = nowMs;
+    if (nowMs - this.#lastContactMs > 2 * overdueMs(node.contact)) this.#recoveredMs = nowMs;
     this.#lastContactMs = nowMs;
     const wasAwaited = this.#isContactAwaited;
     this.#isContactAwaited = false;
@@ -53,21 +53,25 @@ export class PeerContact {
   holdUntilMs(node: Readonly<SchedulerNode>): number {
     if (node.id === this.#ownNodeId) return Number.NEGATIVE_INFINITY;
     const { isolationMs, reconnectMs } = this.#timing;
-    if (node.wasActiveAtClose) {
+    if (node.contact.wasActiveAtClose) {
       // After an outage, TCP delivers the old heartbeats of a link that the node gave up, and then its end.
-      const wasAbandoned = node.disconnectedMs - node.resumedMs < overdueMs(node);
-      return wasAbandoned ? node.resumedMs + reconnectMs : Number.NEGATIVE_INFINITY;
+      const wasAbandoned =
+        node.contact.disconnectedMs - node.contact.resumedMs < overdueMs(node.contact);
+      return wasAbandoned ? node.contact.resumedMs + reconnectMs : Number.NEGATIVE_INFINITY;
     }
-    const limitMs = node.lastContactMs + isolationMs;
-    const silentSinceMs = node.lastContactMs + (node.hasRegistered ? overdueMs(node) : 0);
+    const limitMs = node.contact.lastContactMs + isolationMs;
+    const silentSinceMs =
+      node.contact.lastContactMs + (node.hasRegistered ? overdueMs(node.contact) : 0);
     if (this.#lastContactMs <= silentSinceMs) {
       this.#isContactAwaited = true;
       return limitMs;
     }
-    if (this.#recoveredMs <= node.lastContactMs) {
+    if (this.#recoveredMs <= node.contact.lastContactMs) {
       if (node.hasRegistered) return Number.NEGATIVE_INFINITY;
       // Gossip's verdict may be from the fault that caused the election.
-      return node.lastContactMs + (this.#followsOutage ? reconnectMs : node.silentMs);
+      return (
+        node.contact.lastContactMs + (this.#followsOutage ? reconnectMs : node.contact.silentMs)
+      );
     }
     // After an outage, the nodes reconnect one by one, each at the end of its own backoff.
     return Math.min(this.#recoveredMs, limitMs) + reconnectMs;

@@ -110,7 +110,9 @@ export class Preemption {
 
   /** The tasks on the node that are being preempted or cancelled. */
   stoppingOn(node: SchedulerNode): readonly ActiveTask[] {
-    return [...node.tasks.keys()].flatMap((id) => this.#taskOf(id) ?? []).filter(isStopping);
+    return [...node.allocation.tasks.keys()]
+      .flatMap((id) => this.#taskOf(id) ?? [])
+      .filter(isStopping);
   }
 
   /**

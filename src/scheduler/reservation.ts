@@ -151,7 +151,7 @@ export class Reservation {
       return false;
     let held = noResources;
     let gpusHeld = 0;
-    for (const id of node.tasks.keys()) {
+    for (const id of node.allocation.tasks.keys()) {
       const task = this.#taskOf(id);
       if (task?.record.spec.lifetime !== 'service') continue;
       held = addResources(held, task.demand.resources);
@@ -179,7 +179,7 @@ export class Reservation {
    */
   #freeAt(node: SchedulerNode, wallMs: number): number {
     let last = wallMs;
-    for (const id of node.tasks.keys()) {
+    for (const id of node.allocation.tasks.keys()) {
       const record = this.#taskOf(id)?.record;
       if (record === undefined || record.spec.lifetime === 'service') continue;
       const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = timedSpec(record);

@@ -17,41 +17,41 @@ function node(): SchedulerNode {
 
 function connected(): SchedulerNode {
   const fresh = node();
-  fresh.session = 1;
+  fresh.contact.session = 1;
   fresh.markSeen(1000, 5000);
   return fresh;
 }
 
 test('a node that has not connected is suspect, and offline after 45 s', () => {
   const fresh = node();
-  assert.equal(fresh.liveness(1000).state, 'suspect');
-  assert.equal(fresh.nextChangeMs(1000), 1000 + reconnectMs);
-  assert.equal(fresh.liveness(1000 + reconnectMs).state, 'offline');
-  assert.equal(fresh.nextChangeMs(1000 + reconnectMs), Number.POSITIVE_INFINITY);
+  assert.equal(fresh.contact.liveness(1000).state, 'suspect');
+  assert.equal(fresh.contact.nextChangeMs(1000), 1000 + reconnectMs);
+  assert.equal(fresh.contact.liveness(1000 + reconnectMs).state, 'offline');
+  assert.equal(fresh.contact.nextChangeMs(1000 + reconnectMs), Number.POSITIVE_INFINITY);
 });
 
 test('a connected node is online, suspect when silent or disconnected, and offline after its lease', () => {
   const fresh = connected();
-  assert.equal(fresh.liveness(1000 + silentMs).state, 'online');
-  assert.equal(fresh.liveness(1001 + silentMs).state, 'suspect');
-  assert.equal(fresh.liveness(1000 + leaseMs).state, 'offline');
-  fresh.session = null;
-  assert.equal(fresh.liveness(1001).state, 'suspect');
-  assert.equal(fresh.lastContactWallMs, 5000);
+  assert.equal(fresh.contact.liveness(1000 + silentMs).state, 'online');
+  assert.equal(fresh.contact.liveness(1001 + silentMs).state, 'suspect');
+  assert.equal(fresh.contact.liveness(1000 + leaseMs).state, 'offline');
+  fresh.contact.session = null;
+  assert.equal(fresh.contact.liveness(1001).state, 'suspect');
+  assert.equal(fresh.contact.lastContactWallMs, 5000);
 });
 
 test('nextChangeMs is exactly when the liveness changes', () => {
   for (const fresh of [node(), connected()]) {
     let nowMs = 1000;
     for (let changes = 0; changes < 5; changes++) {
-      const nextMs = fresh.nextChangeMs(nowMs);
+      const nextMs = fresh.contact.nextChangeMs(nowMs);
       if (!Number.isFinite(nextMs)) break;
-      const before = fresh.liveness(nowMs).state;
-      assert.equal(fresh.liveness(nextMs - 1).state, before);
-      assert.notEqual(fresh.liveness(nextMs).state, before);
+      const before = fresh.contact.liveness(nowMs).state;
+      assert.equal(fresh.contact.liveness(nextMs - 1).state, before);
+      assert.notEqual(fresh.contact.liveness(nextMs).state, before);
       nowMs = nextMs;
     }
-    assert.equal(fresh.liveness(nowMs).state, 'offline');
+    assert.equal(fresh.contact.liveness(nowMs).state, 'offline');
   }
 });
 
@@ -99,7 +99,7 @@ test('an attempt on a node that was never seen is lost after the reconnect time'
 
 test('an attempt on a removed node is lost already, an exclusive one after its lease', () => {
   const fresh = connected();
-  fresh.removed = true;
+  fresh.contact.removed = true;
   for (const onDisconnect of ['reschedule', 'wait'] as const) {
     const record = taskOf({ on_disconnect: onDisconnect });
     assert.equal(lossMs(fresh, record, defaultTiming), Number.NEGATIVE_INFINITY);
@@ -110,11 +110,11 @@ test('an attempt on a removed node is lost already, an exclusive one after its l
 
 test('a clean shutdown extends the loss deadline past replace_after and the lease', () => {
   const fresh = connected();
-  fresh.stopping = true;
+  fresh.contact.stopping = true;
   const record = taskOf({ replace_after_ms: 1000 });
   assert.equal(lossMs(fresh, record, defaultTiming), 31_000);
-  fresh.session = null;
-  fresh.disconnectedMs = 2000;
+  fresh.contact.session = null;
+  fresh.contact.disconnectedMs = 2000;
   assert.equal(lossMs(fresh, record, defaultTiming), 302_000);
 });
 

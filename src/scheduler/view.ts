@@ -165,7 +165,7 @@ export class DispatcherView {
 
   /** The attempts that the node must kill, because it has lost trust. */
   evictedAttempts(nodeId: string): readonly AttemptRef[] {
-    const ids = [...(this.node(nodeId)?.tasks.keys() ?? [])];
+    const ids = [...(this.node(nodeId)?.allocation.tasks.keys() ?? [])];
     return ids
       .flatMap((id) => this.#state.tasks.get(id) ?? [])
       .filter(({ isEvicted }) => isEvicted)

@@ -157,7 +157,7 @@ function holders(
 ): string {
   const { taskOf, wallMs } = context;
   const tasks = nodes
-    .flatMap((node) => [...node.tasks.keys()])
+    .flatMap((node) => [...node.allocation.tasks.keys()])
     .flatMap((id) => taskOf(id) ?? [])
     .filter(({ demand }) => !ofGpus || demand.gpus !== null)
     .toSorted((a, b) => b.demand.resources.milliCpus - a.demand.resources.milliCpus);
@@ -183,7 +183,7 @@ function capacityAt(
     node.memoryFreeBytes,
   );
   let gpuCount = node.gpus.count - node.gpus.heldCount;
-  const ends = [...node.tasks.keys()]
+  const ends = [...node.allocation.tasks.keys()]
     .flatMap((id) => taskOf(id) ?? [])
     .map((task) => ({ task, at: endOf(task, wallMs) }))
     .toSorted((a, b) => a.at - b.at);

@@ -15,7 +15,8 @@ export interface Mutation {
 const dispatcher = 'src/scheduler/dispatcher.ts';
 const tasks = 'src/scheduler/active-tasks.ts';
 const executor = 'src/worker/model/executor.ts';
-const node = 'src/scheduler/scheduler-node.ts';
+const contact = 'src/scheduler/node-contact.ts';
+const allocation = 'src/scheduler/node-allocation.ts';
 const nodeSet = 'src/scheduler/node-set.ts';
 const liveness = 'src/domain/nodes/liveness.ts';
 const outbox = 'src/scheduler/outbox.ts';
@@ -38,19 +39,19 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'messages from old sessions are accepted',
     file: dispatcher,
-    from: 'if (!node || node.session !== session) return;\n    if (node.lostOnLink',
+    from: 'if (!node || node.contact.session !== session) return;\n    if (node.lostOnLink',
     to: 'if (!node) return;\n    if (node.lostOnLink',
   },
   {
     name: 'closing an old session disconnects the node',
     file: dispatcher,
-    from: 'if (!node || node.session !== session) return;\n    node.disconnect',
+    from: 'if (!node || node.contact.session !== session) return;\n    node.disconnect',
     to: 'if (!node) return;\n    node.disconnect',
   },
   {
     name: 'late registrations from old sessions are accepted',
     file: dispatcher,
-    from: 'node.lastSession = session;',
+    from: 'node.contact.lastSession = session;',
     to: '',
   },
   {
@@ -64,7 +65,7 @@ export const mutations: readonly Mutation[] = [
     name: 'results are acknowledged before they are stored',
     file: dispatcher,
     from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
-    to: 'this.#outbox.sendImmediately({ nodeId: node.id, session: node.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** Treats an assignment',
+    to: 'this.#outbox.sendImmediately({ nodeId: node.id, session: node.contact.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** Treats an assignment',
   },
   {
     name: 'assignments are sent before they are stored',
@@ -154,26 +155,26 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a graceful daemon shutdown gets no grace period',
     file: after,
-    from: 'if (node.stopping) {',
+    from: 'if (node.contact.stopping) {',
     to: 'if (false) {',
   },
   {
     name: 'a restarted controller gives nodes no time to reconnect',
-    file: node,
+    file: contact,
     from: 'this.leaseUntilMs = nowMs + timing.reconnectMs;',
     to: 'this.leaseUntilMs = nowMs;',
   },
   {
     name: 'a restarted controller counts replace_after from its start',
-    file: node,
+    file: contact,
     from: 'disconnectedMs = Number.POSITIVE_INFINITY;',
     to: 'disconnectedMs = 0;',
   },
   {
     name: 'after a restart, attempts on removed nodes are marked lost immediately',
     file: dispatcher,
-    from: 'node.removed = true;\n      this.#nodes.sweepBefore(at.nowMs);',
-    to: 'node.removed = true;\n      node.leaseUntilMs = at.nowMs - 60_000;\n      this.#nodes.sweepBefore(at.nowMs);',
+    from: 'node.contact.removed = true;\n      this.#nodes.sweepBefore(at.nowMs);',
+    to: 'node.contact.removed = true;\n      node.contact.leaseUntilMs = at.nowMs - 60_000;\n      this.#nodes.sweepBefore(at.nowMs);',
   },
   {
     name: 'a readmitted node is treated as a new node',
@@ -337,13 +338,13 @@ export const mutations: readonly Mutation[] = [
   // Resources and owners
   {
     name: 'released resources stay reserved',
-    file: node,
+    file: allocation,
     from: 'this.reserved = subtractResources(this.reserved, demand.resources);',
     to: '',
   },
   {
     name: 'assigned resources are not reserved',
-    file: node,
+    file: allocation,
     from: 'this.reserved = addResources(this.reserved, demand.resources);',
     to: '',
   },
@@ -491,8 +492,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'gossip marks a node dead during a graceful shutdown',
     file: after,
-    from: 'return Math.max(node.leaseUntilMs, node.disconnectedMs + timing.stoppingMs);',
-    to: 'return Math.min(silenceDeadlineMs, node.disconnectedMs + timing.stoppingMs);',
+    from: 'return Math.max(node.contact.leaseUntilMs, node.contact.disconnectedMs + timing.stoppingMs);',
+    to: 'return Math.min(silenceDeadlineMs, node.contact.disconnectedMs + timing.stoppingMs);',
   },
   {
     name: 'gossip verdicts trigger no sweep',

@@ -159,7 +159,7 @@ export class Referee {
       if (sight && this.#mirror.dueMs(sight, task) + lateMsMax < nowMs) {
         this.#world.fail(`${task.id} should have been marked lost on ${nodeId}`);
       }
-      if (!this.#dispatcher.view.node(nodeId)?.tasks.has(task.id)) {
+      if (!this.#dispatcher.view.node(nodeId)?.allocation.tasks.has(task.id)) {
         this.#world.fail(`${task.id} is ${task.state} on ${nodeId}, which does not hold it`);
       }
       held.set(nodeId, addResources(held.get(nodeId) ?? noResources, this.#demandOf(task)));

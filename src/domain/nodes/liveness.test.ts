@@ -13,7 +13,7 @@ const member = { id: 'a', name: 'nas', draining: false };
 /** Returns a worker with an open link, last seen at time 1000. */
 function connected(): SchedulerNode {
   const node = new SchedulerNode(member, 1000, defaultTiming, true);
-  node.session = 1;
+  node.contact.session = 1;
   node.markSeen(1000, 0);
   return node;
 }
@@ -23,7 +23,7 @@ function closed(atMs = 1000): SchedulerNode {
 }
 
 function state(node: SchedulerNode, nowMs: number): string {
-  const { state: now, cause } = livenessOf(node, nowMs);
+  const { state: now, cause } = livenessOf(node.contact, nowMs);
   return `${now}: ${cause}`;
 }
 
@@ -41,25 +41,25 @@ test('a closed link makes a node suspect, and gossip makes it offline before its
     state(node, 7700),
     'offline: gossip reports failure 6.7 s after the control link closed',
   );
-  assert.equal(gossipLossMs(node), Number.NEGATIVE_INFINITY);
+  assert.equal(gossipLossMs(node.contact), Number.NEGATIVE_INFINITY);
 });
 
 test('gossip alone does not mark a node offline while its link is active', () => {
   const node = connected();
   node.setGossipVerdict('failed');
   assert.match(state(node, 7000), /^online/);
-  assert.equal(node.nextChangeMs(7000), 7001);
+  assert.equal(node.contact.nextChangeMs(7000), 7001);
   assert.match(state(node, 7001), /^suspect/);
   assert.match(state(node, 1000 + silentMs), /^suspect/);
   assert.match(state(node, 1001 + silentMs), /^offline: .* silent for 15\.0 s, and gossip reports/);
-  assert.equal(gossipLossMs(node), 1001 + silentMs);
+  assert.equal(gossipLossMs(node.contact), 1001 + silentMs);
 });
 
 test('an isolated observer does not mark a linked node offline before its lease expires', () => {
   const node = connected();
   node.setGossipVerdict('unsure');
   assert.match(state(node, 1001 + silentMs), /^suspect/);
-  assert.equal(gossipLossMs(node), Number.POSITIVE_INFINITY);
+  assert.equal(gossipLossMs(node.contact), Number.POSITIVE_INFINITY);
   assert.match(state(node, 1000 + leaseMs), /^offline/);
 });
 
@@ -68,7 +68,7 @@ test('a node seen by gossip or beacon is suspect, not offline, when its lease ex
   node.setGossipVerdict('alive');
   assert.equal(state(node, 1000 + leaseMs), 'suspect: alive in gossip, but control link is down');
   node.setGossipVerdict('unknown');
-  node.isBeaconReceived = true;
+  node.contact.isBeaconReceived = true;
   assert.equal(state(node, 1000 + leaseMs), 'suspect: beacon received, but control link is down');
 });
 
@@ -97,7 +97,7 @@ test('timeouts scale with the heartbeat interval of the node', () => {
 
 test('a controller stall does not count as node silence', () => {
   const node = connected();
-  node.extendDeadlines(60_000);
+  node.contact.extendDeadlines(60_000);
   assert.match(state(node, 61_000 + silentMs), /^online/);
 });
 
@@ -118,23 +118,24 @@ test('every reachable transition is in the transition table', () => {
       for (const event of steps) {
         if (event.type === 'wait') nowMs += 'ms' in event ? event.ms : 0;
         if ('verdict' in event) node.setGossipVerdict(event.verdict);
-        if ('heard' in event) node.isBeaconReceived = event.heard;
+        if ('heard' in event) node.contact.isBeaconReceived = event.heard;
         if (event.type === 'open') {
-          Object.assign(node, { session: 1, stopping: false });
+          Object.assign(node.contact, { session: 1, stopping: false });
           node.markSeen(nowMs, 0);
         }
-        if (event.type === 'heard' && node.session !== null) node.markSeen(nowMs, 0);
-        if (event.type === 'stop' && node.session !== null) node.stopping = true;
-        if (event.type === 'close' && node.session !== null) {
-          Object.assign(node, { session: null, disconnectedMs: nowMs });
+        if (event.type === 'heard' && node.contact.session !== null) node.markSeen(nowMs, 0);
+        if (event.type === 'stop' && node.contact.session !== null) node.contact.stopping = true;
+        if (event.type === 'close' && node.contact.session !== null) {
+          Object.assign(node.contact, { session: null, disconnectedMs: nowMs });
         }
-        if (event.type === 'remove') node.removed = true;
-        const liveness = livenessOf(node, nowMs);
+        if (event.type === 'remove') node.contact.removed = true;
+        const liveness = livenessOf(node.contact, nowMs);
         const next = liveness.state;
         const isKnown =
-          next === node.publishedState || nodeTransitions[node.publishedState][next] !== undefined;
-        assert.ok(isKnown, `${node.publishedState} to ${next}`);
-        if (next !== node.publishedState) node.markPublished(liveness);
+          next === node.contact.publishedState ||
+          nodeTransitions[node.contact.publishedState][next] !== undefined;
+        assert.ok(isKnown, `${node.contact.publishedState} to ${next}`);
+        if (next !== node.contact.publishedState) node.contact.markPublished(liveness);
       }
     }),
     { numRuns: 2000 },

@@ -5,7 +5,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { LinkResponse } from '../../platform/link/model/messages.ts';
-import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 
 /** A node that does not respond within this time is left out. */
 const reportTimeoutMs = 3000;

@@ -17,8 +17,9 @@ import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { AttemptRef } from '../../scheduler/active-task.ts';
 import type { NodeInput } from '../../scheduler/node-input.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 import { cancelDraft } from '../../scheduler/outbox.ts';
-import type { NodeStatus, SchedulerNode } from '../../scheduler/scheduler-node.ts';
+import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
 import type { SignedState } from '../../scheduler/signed-state.ts';
 import { nodeStatus } from '../model/node-status.ts';
 
@@ -146,7 +147,7 @@ export class NodeDirectory implements LinkPeers {
     const live = this.live(nodeId);
     const known = live?.registration;
     if (!open || !live || !known?.boot || !boot || boot === known.boot) return null;
-    const silentMs = this.#deps.clock.now() - live.lastContactMs;
+    const silentMs = this.#deps.clock.now() - live.contact.lastContactMs;
     if (silentMs >= presumedDeadHeartbeats * known.heartbeat_ms) return null;
     // Report the address that the connected daemon advertises. The source address may not identify
     // it, because both daemons can connect from the same address.
@@ -156,7 +157,7 @@ export class NodeDirectory implements LinkPeers {
   register(nodeId: string, session: LinkSession, data: DataOf<'register'>): boolean {
     if (!this.#records.has(nodeId) || this.#deps.tracker().isStopped) return false;
     // Ignore a late registration from a link that a newer one has superseded.
-    if (session.id < (this.live(nodeId)?.lastSession ?? 0)) return false;
+    if (session.id < (this.live(nodeId)?.contact.lastSession ?? 0)) return false;
     this.#deps.links.add(nodeId, session);
     this.#track({ type: 'register', nodeId, session: session.id, data });
     // The acknowledgement renews the node's lease. If it came first and the link then broke, an evicted

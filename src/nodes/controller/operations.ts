@@ -23,8 +23,8 @@ import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { AuditedCommit } from '../../platform/store/controller/collection.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
-import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
 import {
   type nodes as endpoints,
   type GpuView,

@@ -10,7 +10,7 @@ import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import { feedTable, type LiveCounts, LiveFeed } from '../../platform/http/controller/live-feed.ts';
 import { SharedFeeds } from '../../platform/http/controller/shared-feeds.ts';
 import { type FrameFollower, LiveTable } from '../../platform/http/model/live-table.ts';
-import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 import { type NodeView, nodeColumns } from '../api.ts';
 import type { NodeDirectory } from '../controller/directory.ts';
 import type { NodeMetrics } from '../controller/metrics.ts';

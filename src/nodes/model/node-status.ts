@@ -4,7 +4,8 @@ import { effectiveRoles } from '../../cluster/identity/model/trust.ts';
 import type { Liveness } from '../../domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
-import type { NodeStatus, SchedulerNode } from '../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
+import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
 
 /** The capacity of a node that has not registered. */
 const noResources = { milliCpus: 0, memoryBytes: 0 };
@@ -47,7 +48,7 @@ export function nodeStatus(
     ...usageOf(live),
     machine: registration?.machine ?? null,
     ...(live?.fault && { fault: live.fault }),
-    lastSeenAt: live?.lastContactWallMs ?? null,
+    lastSeenAt: live?.contact.lastContactWallMs ?? null,
     joinedAt: record.joinedAt,
     labels: record.labels ?? {},
     price: record.price ?? null,
@@ -75,8 +76,11 @@ function stateOf(
 ): Liveness {
   if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };
   if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
-  const { state, cause } = live.liveness(nowMs);
+  const { state, cause } = live.contact.liveness(nowMs);
   // Keep the cause that was recorded when the state changed. A cause can mention an elapsed time,
   // so a fresh one would differ on every call.
-  return { state, cause: (state === live.publishedState && live.publishedCause) || cause };
+  return {
+    state,
+    cause: (state === live.contact.publishedState && live.contact.publishedCause) || cause,
+  };
 }

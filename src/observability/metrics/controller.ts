@@ -14,7 +14,7 @@ import { commands, memoryErrors } from '../../memory/model/frames.ts';
 import { requestDurationBounds } from '../../memory/model/request-stats.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
-import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { serviceCounts } from '../../services/model/replicas.ts';

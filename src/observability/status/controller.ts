@@ -13,7 +13,7 @@ import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ThisNode } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 import type { Blobs } from '../../storage/ports/blobs.ts';
 import type { Retention } from '../../tasks/controller/retention.ts';
 import type { Uploads } from '../../tasks/controller/uploads.ts';

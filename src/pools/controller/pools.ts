@@ -298,7 +298,7 @@ export class Pools implements ElasticCapacity {
     const { clock, queue } = this.#deps;
     if (clock.now() - this.#startedMs >= reconnectMs) return false;
     return [...queue.dispatcher.nodes()].some(
-      (node) => node.expectsLink && !node.hasRegistered && !node.isEphemeral,
+      (node) => node.contact.expectsLink && !node.hasRegistered && !node.isEphemeral,
     );
   }
 
@@ -307,7 +307,7 @@ export class Pools implements ElasticCapacity {
     const currentCa = this.#deps.enrolment.caFingerprint;
     const { id: nodeId, live } = this.#nodes.get(id) ?? {};
     const isEnrolled = this.#deps.enrolment.node(nodeId ?? '')?.state === 'active';
-    const link = (live?.session ?? null) === null ? 'disconnected' : 'connected';
+    const link = (live?.contact.session ?? null) === null ? 'disconnected' : 'connected';
     const nowMs = this.#deps.clock.now();
     const { joinedMs = nowMs, busyMs = nowMs } = this.#activity.get(id) ?? {};
     return {
@@ -318,7 +318,7 @@ export class Pools implements ElasticCapacity {
       ageMs: this.#deps.clock.wallNow() - createdAt,
       node: nodeId === undefined ? 'none' : isEnrolled ? link : 'removed',
       isCodeOutdated: (caFingerprint ?? currentCa) !== currentCa,
-      hasHadTask: worker.hasHadTask || live?.hasHadTask === true,
+      hasHadTask: worker.hasHadTask || live?.allocation.hasHadTask === true,
       isListed: loop?.listing?.known.has(id) ? loop.listing.listed.has(id) : null,
     };
   }

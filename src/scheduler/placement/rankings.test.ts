@@ -55,7 +55,7 @@ class TestNodes {
 
   /** Applies one random event to a node. `kind` selects the event and `amount` parameterises it. */
   happen(node: SchedulerNode, kind: number, amount: number): void {
-    const [task] = node.tasks.keys();
+    const [task] = node.allocation.tasks.keys();
     const demand = demands[amount % demands.length];
     switch (kind) {
       case 0:

@@ -80,7 +80,7 @@ export function failurePlanModule({
     const { id, name } = nodeDirectory.find(nameOrId);
     const node = dispatcher.node(id);
     const replicated = replications.list();
-    const workloads = [...(node?.tasks.keys() ?? [])]
+    const workloads = [...(node?.allocation.tasks.keys() ?? [])]
       .flatMap((taskId) => dispatcher.task(taskId) ?? [])
       // A task that is being cancelled gets no replacement.
       .filter(({ cancelReason }) => cancelReason === null)

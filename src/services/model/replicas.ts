@@ -204,7 +204,8 @@ export function serviceNodes({ id, owner }: ServiceRecord, tasks: DispatcherView
     spreadTargets(spec) {
       const eligible = openNodesFor(spec, owner, tasks);
       const [replica] = tasks.tasksInGroup(id);
-      return { eligible, next: replica ? place(eligible, replica.demand) : null };
+      const next = replica ? place(eligible, replica.demand) : null;
+      return { eligible, next: next && { id: next.id, stableAtMs: next.contact.stableAtMs } };
     },
   };
 }

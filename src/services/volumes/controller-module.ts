@@ -15,7 +15,7 @@ import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { AccountOf } from '../../scheduler/active-tasks.ts';
-import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 import type { Admission } from '../../tasks/admission/admission.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
@@ -204,10 +204,12 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
 /** The list and remove operations for caches. Caches on removed nodes are omitted. */
 function cacheOperations({ volumes, nodeDirectory, queue, links, access }: VolumeDeps) {
   const viewOf = (cache: CacheRecord, node: NodeStatus): VolumeView => {
-    const users = [...(nodeDirectory.live(cache.nodeId)?.tasks.keys() ?? [])].filter((id) => {
-      const { spec, owner } = queue.dispatcher.task(id) ?? {};
-      return owner === cache.owner && spec?.caches?.includes(cache.name);
-    });
+    const users = [...(nodeDirectory.live(cache.nodeId)?.allocation.tasks.keys() ?? [])].filter(
+      (id) => {
+        const { spec, owner } = queue.dispatcher.task(id) ?? {};
+        return owner === cache.owner && spec?.caches?.includes(cache.name);
+      },
+    );
     return {
       // Strip the suffix that distinguishes accounts with the same name.
       name: `${cache.account.replace(/\/\d+$/, '')}/${cache.name}@${node.name}`,

@@ -223,7 +223,7 @@ export class Checkpoints {
     const { dispatcher } = this.#deps;
     const task = dispatcher.task(taskId);
     const node = dispatcher.node(nodeId);
-    const isCurrent = task?.attempt === attempt && node?.tasks.has(taskId) === true;
+    const isCurrent = task?.attempt === attempt && node?.allocation.tasks.has(taskId) === true;
     if (isCurrent && task.spec.checkpoint && isTrustedFor(node, task.spec)) return task;
     throw new MusterError('NOT_FOUND', 'the attempt is no longer current', {
       details: `attempt ${attempt} of task ${taskId}`,

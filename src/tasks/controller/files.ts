@@ -134,7 +134,7 @@ export class FileOperations {
   #mayRead({ principal }: AuthenticatedCaller, sha256: string): boolean {
     if (principal.kind !== 'node' || !principal.isUntrusted) return true;
     const { dispatcher } = this.#deps;
-    return [...(dispatcher.node(principal.nodeId)?.tasks.keys() ?? [])]
+    return [...(dispatcher.node(principal.nodeId)?.allocation.tasks.keys() ?? [])]
       .flatMap((id) => dispatcher.task(id)?.spec ?? [])
       .some(
         (spec) =>
@@ -173,7 +173,7 @@ export class FileOperations {
   ): Promise<BlobAdded> {
     const { uploads, access, identities, dispatcher } = this.#deps;
     const task = dispatcher.task(taskId);
-    if (task === undefined || !dispatcher.node(node.nodeId)?.tasks.has(taskId)) {
+    if (task === undefined || !dispatcher.node(node.nodeId)?.allocation.tasks.has(taskId)) {
       throw new MusterError(
         'CONFLICT',
         'a node can store files only for a task that it is running',

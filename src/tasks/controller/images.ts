@@ -11,7 +11,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';

@@ -423,7 +423,7 @@ export class Queue implements NodeTracker {
 
   /** The number of attempts on the node that may not run on an untrusted node. */
   countRequiringTrust(nodeId: string): number {
-    const ids = [...(this.dispatcher.node(nodeId)?.tasks.keys() ?? [])];
+    const ids = [...(this.dispatcher.node(nodeId)?.allocation.tasks.keys() ?? [])];
     const specs = ids.flatMap((id) => this.dispatcher.task(id)?.spec ?? []);
     return specs.filter((spec) => trustNeedOf(spec) !== null).length;
   }
@@ -598,7 +598,9 @@ export class Queue implements NodeTracker {
   }
 
   #checkNodeCount(spec: TaskSpec, owner: string, needed: number): void {
-    const workers = [...this.dispatcher.nodes()].filter((it) => it.expectsLink && !it.removed);
+    const workers = [...this.dispatcher.nodes()].filter(
+      (it) => it.contact.expectsLink && !it.removed,
+    );
     const excluded = explainExcluded(workers, this.dispatcher.demandFor(spec, owner));
     const available = workers.length - excluded.length;
     if (available < needed) throw tooFewNodes(needed, available, excluded);

@@ -45,7 +45,11 @@ export class Pipelines {
   async fetch({ task_id: id, attempt, offset }: DataOf<'task_inputs_request'>, nodeId: string) {
     const { dispatcher, uploads } = this.#deps;
     const [task, node] = [dispatcher.task(id), dispatcher.node(nodeId)];
-    if (task?.attempt !== attempt || !node?.tasks.has(id) || !isTrustedFor(node, task.spec))
+    if (
+      task?.attempt !== attempt ||
+      !node?.allocation.tasks.has(id) ||
+      !isTrustedFor(node, task.spec)
+    )
       throw new MusterError('NOT_FOUND', 'the attempt is no longer current');
     const all = await this.#resolve(task.spec);
     const inputs = firstPage(all.slice(offset));

@@ -16,7 +16,7 @@ import type { Call } from '../../../platform/controller/module.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, Collection } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
-import type { NodeStatus } from '../../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../../scheduler/node-status.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
 import { observabilityLimits } from '../../limits.ts';
 import type { AlertRuleView, alerts as endpoints, SilenceView } from '../api.ts';

@@ -2,7 +2,7 @@
 import { type BackupState, needsAttention } from '../../../controllers/backups/model/status.ts';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import { printable } from '../../../lib/printable.ts';
-import type { NodeStatus } from '../../../scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../../scheduler/node-status.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
 import type { AlertRuleName } from './rules.ts';
 

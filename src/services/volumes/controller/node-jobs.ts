@@ -52,7 +52,7 @@ export class NodeJobs {
     // A service may be stopped for this job, so do not wait for the connection to time out.
     const check = () => {
       const node = this.#nodes.live(nodeId);
-      if (node && gossipSuspicionMs(node) <= this.#clock.now()) silent.abort();
+      if (node && gossipSuspicionMs(node.contact) <= this.#clock.now()) silent.abort();
       else cancelCheck = this.#clock.after(nodeCheckMs, check);
     };
     let cancelCheck = this.#clock.after(nodeCheckMs, check);

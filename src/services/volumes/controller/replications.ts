@@ -588,7 +588,7 @@ export class VolumeReplications {
     const unleased = this.#replicasOf({ services }).filter(
       (it) => it.record.spec.on_disconnect !== 'exclusive',
     );
-    await this.#update(id, { isFenced: unleased.length === 0, leaseMs: from.leaseMs });
+    await this.#update(id, { isFenced: unleased.length === 0, leaseMs: from.contact.leaseMs });
     for (const task of unleased.filter((it) => it.record.cancelReason === null))
       await this.#deps.queue
         .cancel(task.id, 'replaced by a replica with a lease, for automatic failover')
@@ -633,8 +633,8 @@ export class VolumeReplications {
       // The scheduler does not know how long a previous leader's lease was, and assumes a longer one.
       const scheduledMs =
         from?.hasRegistered === false && record.leaseMs
-          ? from.lastContactMs + record.leaseMs
-          : from?.leaseUntilMs;
+          ? from.contact.lastContactMs + record.leaseMs
+          : from?.contact.leaseUntilMs;
       // The scheduler forgets a removed node only after the leases of its attempts have expired.
       const untilMs = Math.max(scheduledMs ?? 0, this.#startedMs + (record.leaseMs ?? 0));
       const hasExpired = clock.now() >= untilMs + defaultTiming.exclusiveMarginMs;
@@ -924,12 +924,15 @@ export class VolumeReplications {
     const { moved, names, record } = this.#planPromotion(id);
     using _ = this.#leases.revoke(id);
     const from = this.#node(fromId);
-    const [wasOnline, contactMs] = [mode !== 'automatic' && from?.online, from?.lastContactWallMs];
+    const [wasOnline, contactMs] = [
+      mode !== 'automatic' && from?.online,
+      from?.contact.lastContactWallMs,
+    ];
     const assertStillAway = () => {
       if (
         mode !== 'complete' &&
         !wasOnline &&
-        (from?.online || from?.lastContactWallMs !== contactMs)
+        (from?.online || from?.contact.lastContactWallMs !== contactMs)
       )
         throw new MusterError('CONFLICT', 'the node has returned, so the failover was cancelled');
     };

@@ -1,7 +1,7 @@
 /** Checks that a node could take over an application, and has it fetch the images. */
 import { overlaps } from '../../../domain/nodes/shares.ts';
-import { inputOfImage } from '../../../domain/tasks/spec.ts';
 import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
+import { inputOfImage } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
@@ -42,7 +42,7 @@ export function obstaclesTo(
         0,
       ) > node.capacity[kind],
   );
-  const others = [...(tasks.node(fromId)?.tasks.keys() ?? [])].flatMap((id) => {
+  const others = [...(tasks.node(fromId)?.allocation.tasks.keys() ?? [])].flatMap((id) => {
     const { spec, group } = tasks.task(id) ?? {};
     if (spec?.lifetime !== 'service' || services.some((one) => one.id === group?.id)) return [];
     const shared = hostMountsOf(spec).find(({ source, writable }) =>

@@ -41,7 +41,7 @@ export class WriterLeases {
       if (id === fromId || id === toId || !links.maySend(id, 'writer_leases')) return false;
       return (
         node?.online &&
-        node.gossip === 'alive' &&
+        node.contact.gossip === 'alive' &&
         !node.isEphemeral &&
         node.registration?.writer_leases !== undefined
       );
@@ -105,7 +105,7 @@ export class WriterLeases {
       if (!from?.online || !current.has(from.id) || this.#revoked.has(record.id)) return;
       await this.#deps.update(record.id, {
         witnessIds: this.#witnessesOf(record),
-        leaseMs: from.leaseMs,
+        leaseMs: from.contact.leaseMs,
       });
     });
     await Promise.all(updates);
@@ -136,7 +136,7 @@ export class WriterLeases {
       });
     if (!witnessIds)
       throw refusal('it has not confirmed the lease that pauses replicated services');
-    let renewedMs = from?.lastContactMs ?? clock.now();
+    let renewedMs = from?.contact.lastContactMs ?? clock.now();
     for (const witnessId of witnessIds) {
       const witness = this.#node(witnessId)?.name ?? 'a removed node';
       if (!(await this.#send(witnessId)?.isSaved))
