@@ -2,8 +2,8 @@
 import type { Command, CommanderError } from 'commander';
 import { shellWords } from '../lib/command-text.ts';
 import { errorMeanings, MusterError } from '../lib/errors.ts';
-import { replacementForLegacyCommand } from '../lib/legacy-names.ts';
 import { printable } from '../lib/printable.ts';
+import { replacementForLegacyCommand } from '../lib/retire-cluster-names.ts';
 import { mostSimilar } from '../lib/suggestions.ts';
 import { aliases } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';

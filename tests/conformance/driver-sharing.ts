@@ -149,8 +149,8 @@ export function sharingTests(subject: DriverSubject): void {
       const rotated = await run('echo "$status"; : >/dev/shm/end', { secrets: { status: 'new' } });
       assert.equal(rotated.stdout, 'new\n');
       for (const { directory } of [first, rotated]) {
-        const { secretsFolder = '/' } = (await recordOf(directory)).sharedSandbox ?? {};
-        await until('the secrets are deleted', () => !existsSync(secretsFolder));
+        const { secretsDirectory = '/' } = (await recordOf(directory)).sharedSandbox ?? {};
+        await until('the secrets are deleted', () => !existsSync(secretsDirectory));
       }
     },
   );

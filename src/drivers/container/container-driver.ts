@@ -382,7 +382,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
       );
     const removed = this.#removeWithRetry(record);
     if (state !== null) await removed;
-    await removeSecrets(record.secretsFolder);
+    await removeSecrets(record.secretsDirectory);
     await this.#options.volumes.close(record.volumes ?? [], directory);
     // Give all work files to root, whichever user the container ran as. This is safe because no
     // other user had files in this directory.
@@ -542,7 +542,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const plain = isMainCommand
       ? await commandBesideWithRetry(pid, this.#options.clock)
       : requested;
-    const args = record.secretsFolder === undefined ? plain : withSecretVariables(plain);
+    const args = record.secretsDirectory === undefined ? plain : withSecretVariables(plain);
     const { program } = this.#host.engine ?? noEngine();
     const tty = mode === 'terminal' ? ['--tty'] : [];
     return {

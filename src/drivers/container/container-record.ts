@@ -21,7 +21,7 @@ export interface ContainerRecord
     | 'outputBytes'
     | 'isService'
     | 'memoryBytes'
-    | 'secretsFolder'
+    | 'secretsDirectory'
     | 'stopSignal'
     | 'imageCheck'
   > {

@@ -37,7 +37,7 @@ function textOf(
       exposesPrivateFiles: false,
     },
     deviceGroups: [44],
-    secretsFolder: '/s',
+    secretsDirectory: '/s',
   } as const;
   return createArguments({ ...launch, ...overrides }, place, { Entrypoint: ['/start'] }).join(' ');
 }

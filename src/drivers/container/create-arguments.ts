@@ -32,7 +32,7 @@ interface ContainerSetup {
   /** See `continueContainer`. Its image may lack the settings of the original, or have outdated ones. */
   readonly kept?: { readonly layer: string; readonly image: string } | undefined;
   /** See `writeSecrets`. */
-  readonly secretsFolder?: string;
+  readonly secretsDirectory?: string;
 }
 
 /**
@@ -60,7 +60,7 @@ export function createArguments(
     networkName,
     mounts,
     deviceGroups,
-    secretsFolder,
+    secretsDirectory,
     kept,
     cpusWithoutQuota,
   }: ContainerSetup,
@@ -80,9 +80,9 @@ export function createArguments(
     : fullCommand;
   const [program = '', ...args] =
     hasSecretVariables && !launch.terminal ? withSecretVariables(fullCommand) : initCommand;
-  const secret = (file: string, target: string) => [`${secretsFolder}/${file}`, target] as const;
+  const secret = (file: string, target: string) => [`${secretsDirectory}/${file}`, target] as const;
   const readOnly =
-    secretsFolder === undefined
+    secretsDirectory === undefined
       ? []
       : [secret(secretFiles.files, secretsMountPath), secret(secretFiles.variables, variablesFile)];
   const { directory, network } = launch;

@@ -51,7 +51,7 @@ export class ContainerCreator {
       ContainerRecord,
       | 'name'
       | 'layer'
-      | 'secretsFolder'
+      | 'secretsDirectory'
       | 'volumes'
       | 'writable'
       | 'stopSignal'
@@ -83,7 +83,7 @@ export class ContainerCreator {
       await directories.close(volumeNames, directory);
       throw error;
     }
-    const secretsFolder = secrets && (await writeSecrets(launch, 'image', undefined));
+    const secretsDirectory = secrets && (await writeSecrets(launch, 'image', undefined));
     let writable: readonly string[];
     let kept: { readonly layer: string; readonly image: string } | undefined;
     try {
@@ -111,7 +111,7 @@ export class ContainerCreator {
           await labelMounts(
             launch,
             volumeNames.map((it) => directories.filesOf(it)),
-            secretsFolder,
+            secretsDirectory,
           );
         const place = {
           name,
@@ -124,7 +124,7 @@ export class ContainerCreator {
           mounts,
           kept,
           deviceGroups: groupsOf(launch.devices),
-          ...(secretsFolder !== undefined && { secretsFolder }),
+          ...(secretsDirectory !== undefined && { secretsDirectory }),
         };
         await engine.request(createArguments(launch, place, config));
         return mounts.writable;
@@ -145,7 +145,7 @@ export class ContainerCreator {
         );
     } catch (error) {
       await directories.close(volumeNames, directory);
-      await removeSecrets(secretsFolder);
+      await removeSecrets(secretsDirectory);
       throw error;
     }
     return {
@@ -157,7 +157,7 @@ export class ContainerCreator {
       imageCheck,
       ...(workdir && { workdir }),
       ...(!isForMachine({ architecture }, process.arch) && { madeFor: architecture }),
-      ...(secretsFolder !== undefined && { secretsFolder }),
+      ...(secretsDirectory !== undefined && { secretsDirectory }),
     };
   }
 }

@@ -17,7 +17,7 @@ const isUsable = async (path: string) =>
 export async function labelMounts(
   { directory, container, mounts = {}, mountOptions = {}, gpuBinds = [] }: Launch,
   volumePaths: readonly string[],
-  secretsFolder: string | undefined,
+  secretsDirectory: string | undefined,
 ): Promise<void> {
   if (container?.privileged || container?.security_opt?.some((it) => /^label.disable/.test(it)))
     return;
@@ -30,7 +30,7 @@ export async function labelMounts(
   const loaders = gpuBinds
     .map((it) => it.source)
     .filter((it) => /^loader-\w{64}$/.test(basename(it)));
-  const paths = [directory, ...loaders, ...(secretsFolder ? [secretsFolder] : [])];
+  const paths = [directory, ...loaders, ...(secretsDirectory ? [secretsDirectory] : [])];
   // New files inherit the label, and chcon changes a directory after its contents.
   for (const path of volumePaths) if (!(await isUsable(path))) paths.push(path);
   const context = 'system_u:object_r:container_file_t:s0';

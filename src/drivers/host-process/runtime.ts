@@ -42,7 +42,7 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
     traits: hostProcessTraits,
     secretFormat: 'shell',
     test: () => testCommands(context),
-    async prepare({ visibleDirectory, secretsFolder }, launch) {
+    async prepare({ visibleDirectory, secretsDirectory }, launch) {
       const work = join(visibleDirectory, 'work');
       const user = host.uids ? sandboxUser : currentUnixAccount().username;
       const wrappers = wrappersOf(host, launch);
@@ -56,7 +56,7 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
           temporary: join(visibleDirectory, 'tmp'),
         }),
         wrapper: wrappers.flat(),
-        secretsFile: secretsFolder && join(secretsFolder, secretFiles.variables),
+        secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
         record: innermost === undefined ? {} : { wrapper: basename(innermost) },
       };
     },

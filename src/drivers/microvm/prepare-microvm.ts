@@ -45,7 +45,7 @@ const noImage = { config: {}, accounts: { users: [], groups: [] }, root: undefin
 /** @param image Undefined for a test boot, which runs no command. */
 export async function prepareMicrovm(
   machine: Pick<Guest, 'qemu' | 'busybox' | 'usesKvm'> & { readonly bootDirectory: string },
-  { volumes, runner, uid, secretsFolder }: Place,
+  { volumes, runner, uid, secretsDirectory }: Place,
   launch: Launch,
   image: ContainerImage | undefined,
 ): Promise<PreparedMicrovm> {
@@ -90,7 +90,7 @@ export async function prepareMicrovm(
   await writeFiles(guest, uid);
   const own = (path: string) => join(launch.directory, path);
   const secrets = (name: string, target: string) =>
-    secretsFolder === undefined ? [] : [bind(join(secretsFolder, name), target)];
+    secretsDirectory === undefined ? [] : [bind(join(secretsDirectory, name), target)];
   return {
     launch: {
       ...launch,

@@ -26,7 +26,7 @@ export interface MountRequest {
   readonly uid: number;
   /** The host id of root in the container. */
   readonly rootId: number;
-  readonly secretsFolder: string | undefined;
+  readonly secretsDirectory: string | undefined;
 }
 
 /** Collects the mounts that root attaches to the bundle, and those that runc makes in the container. */
@@ -53,7 +53,7 @@ export class ContainerMounts {
 
 /** Initialises the launch's volumes, and returns all mounts apart from the network files. */
 export async function prepareMounts(request: MountRequest): Promise<ContainerMounts> {
-  const { volumes, programs, launch, image, user, uid, rootId, secretsFolder } = request;
+  const { volumes, programs, launch, image, user, uid, rootId, secretsDirectory } = request;
   const { directory, container: options = {} } = launch;
   const mounts = new ContainerMounts();
   const writable = { isMapped: true, isReadOnly: false };
@@ -97,8 +97,8 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
     const place = { base: dirname(source), path: basename(source) };
     mounts.attached({ ...place, isMapped: false, isReadOnly: true }, target);
   }
-  if (secretsFolder !== undefined) {
-    const source = { base: secretsFolder, path: secretFiles.files };
+  if (secretsDirectory !== undefined) {
+    const source = { base: secretsDirectory, path: secretFiles.files };
     mounts.attached({ ...source, isMapped: false, isReadOnly: true }, secretsMountPath);
   }
   const taken = () => [

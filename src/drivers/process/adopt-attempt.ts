@@ -23,9 +23,9 @@ interface AdoptionDeps extends Pick<AttemptEndingDeps, 'host' | 'pool' | 'volume
 export async function clearUnknown(
   { host, pool, volumes }: AdoptionDeps,
   directory: string,
-  secretsFolder: string | undefined,
+  secretsDirectory: string | undefined,
 ): Promise<void> {
-  await removeSecrets(secretsFolder);
+  await removeSecrets(secretsDirectory);
   await volumes.close([], directory);
   const uid = uidOfDirectory(host, directory);
   if (uid !== undefined) {

@@ -92,7 +92,7 @@ export async function endAttempt(
       const notTidied = logFailure('cache eviction failed');
       deps.inBackground(deps.volumes.evictCaches(clock.wallNow()).catch(notTidied));
     }
-    await removeSecrets(attempt.facts.record.secretsFolder).catch(
+    await removeSecrets(attempt.facts.record.secretsDirectory).catch(
       logFailure('failed to remove secrets'),
     );
     const released = slot === undefined ? undefined : deps.pool.releaseSlot(slot, runner);
@@ -109,7 +109,7 @@ export async function endAttempt(
 async function detachSandbox({ host }: AttemptEndingDeps, { facts: { record, runner } }: Attempt) {
   if (!record.sharedSandbox) return;
   const directory = sandboxDirectoryOf(host, record.runner);
-  if (!runner?.sandbox) await releaseSandbox(directory, record.sharedSandbox.secretsFolder);
+  if (!runner?.sandbox) await releaseSandbox(directory, record.sharedSandbox.secretsDirectory);
   else if (record.sharedSandbox.hasTrees) MountStage.withdraw(directory);
 }
 

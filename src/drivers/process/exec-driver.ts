@@ -611,7 +611,7 @@ export class ExecDriver implements Driver, RuntimeImages {
       const deps = { ...this.#parts.ending, events: this.#parts.events };
       const found = await findAttempt(this.#parts.host, directory, this.#clock);
       if (!found?.entry) {
-        await clearUnknown(deps, directory, found?.record.secretsFolder);
+        await clearUnknown(deps, directory, found?.record.secretsDirectory);
         return 'unknown';
       }
       const attempt = adoptFound(deps, key, directory, found);

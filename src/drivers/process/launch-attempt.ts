@@ -88,7 +88,7 @@ export async function prepareAttempt(
   await runner.leaveSandbox();
   let group: AttemptGroup | undefined;
   let stdin: StdinStream | undefined;
-  let secretsFolder: string | undefined;
+  let secretsDirectory: string | undefined;
   let output: ReturnType<OutputPipes['open']> | undefined;
   let invocation: Invocation | undefined;
   const limited = runtime.withOverhead?.(launch, cgroups !== undefined) ?? launch;
@@ -102,16 +102,16 @@ export async function prepareAttempt(
     output = outputs?.open(directory, runner);
     const secretsOwner = runtime.traits.hasOwnUsers ? undefined : uid;
     if (launch.secrets)
-      secretsFolder = await writeSecrets(launch, runtime.secretFormat, secretsOwner);
+      secretsDirectory = await writeSecrets(launch, runtime.secretFormat, secretsOwner);
     const name = directoryName(host, directory);
     const visibleDirectory = join(host.visibleDirectory, name);
-    const place = { volumes, runner, uid, group, name, visibleDirectory, secretsFolder };
+    const place = { volumes, runner, uid, group, name, visibleDirectory, secretsDirectory };
     const base = await recordOf(deps, launch, runner, group !== undefined, output?.name);
     invocation = await runtime.prepare(place, launch);
     const record = {
       ...base,
       ...invocation.record,
-      ...(secretsFolder === undefined ? {} : { secretsFolder }),
+      ...(secretsDirectory === undefined ? {} : { secretsDirectory }),
     };
     const rlimits = await processLimits(host, limited, group !== undefined, uid);
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
@@ -126,7 +126,7 @@ export async function prepareAttempt(
     if (output) await outputs?.finish(output.name, directory);
     host.cpuPins.release(attemptName(launch.key));
     await group?.remove();
-    await removeSecrets(secretsFolder).catch(() => undefined);
+    await removeSecrets(secretsDirectory).catch(() => undefined);
     await unmountWork(directory).catch(() => undefined);
     if (uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;
@@ -157,13 +157,22 @@ export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runne
   const group = limits && cgroups?.create(groupName, limits, uid);
   undo.defer(() => group?.remove());
   await openDirectory(directory, uid, { hasPipes: true, hasTemporary: true });
-  const secretsFolder = launch.secrets && (await writeSecrets(launch, 'shell', uid));
-  const release = () => releaseSandbox(directory, secretsFolder);
+  const secretsDirectory = launch.secrets && (await writeSecrets(launch, 'shell', uid));
+  const release = () => releaseSandbox(directory, secretsDirectory);
   undo.defer(release);
   const workSource = launch.trees && MountStage.create(directory, uid ?? 0).addPropagating();
   const name = directoryName(host, directory);
   const visibleDirectory = join(host.visibleDirectory, name);
-  const place = { volumes, runner, uid, group, name, visibleDirectory, secretsFolder, workSource };
+  const place = {
+    volumes,
+    runner,
+    uid,
+    group,
+    name,
+    visibleDirectory,
+    secretsDirectory,
+    workSource,
+  };
   const { name: pipes, ready } = outputs.open(directory, runner);
   try {
     const record = { stdin: false, leased: false, sharedSandbox: { groupName } };
@@ -176,7 +185,7 @@ export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runne
     });
     writeScript(host, runner, 'item', sharing.itemScript(launch, record));
     await ready;
-    const sandbox = { key, pipes, group, groupName, secretsFolder, release };
+    const sandbox = { key, pipes, group, groupName, secretsDirectory, release };
     await new Promise<void>((ended) => {
       runner.execute(
         { ...jobOf(host, launch, runner), sandbox },
@@ -199,7 +208,7 @@ export async function prepareItem(
 ): Promise<PreparedAttempt> {
   const { host, outputs, runtime } = deps;
   const { directory } = launch;
-  const { group, groupName, pipes, secretsFolder } = sandbox;
+  const { group, groupName, pipes, secretsDirectory } = sandbox;
   const hasTrees = launch.trees !== undefined;
   assertNotLaunched(directory);
   const output = outputs?.open(directory, runner);
@@ -209,7 +218,7 @@ export async function prepareItem(
     const usageBefore = group?.usage();
     const record = {
       ...(await recordOf(deps, launch, runner, group !== undefined, pipes)),
-      sharedSandbox: { groupName, hasTrees, secretsFolder, usageBefore },
+      sharedSandbox: { groupName, hasTrees, secretsDirectory, usageBefore },
     };
     writeScript(host, runner, 'item', runtime.sharing?.itemScript(launch, record) ?? 'exit 126');
     await output?.ready;

@@ -51,7 +51,7 @@ export interface LaunchRecord {
    */
   readonly pipes?: string;
   /** The directory that holds the attempt's secrets until it ends. Absent: it has none. */
-  readonly secretsFolder?: string;
+  readonly secretsDirectory?: string;
   /** Mount path → volume name. */
   readonly volumes?: Readonly<Record<string, string>>;
   /** See `ContainerLayers`. */
@@ -68,7 +68,7 @@ export interface LaunchRecord {
     readonly usageBefore?: GroupUsage | undefined;
     readonly hasTrees?: boolean;
     /** Unlike an attempt's own secrets, these exist until the sandbox ends. */
-    readonly secretsFolder?: string | undefined;
+    readonly secretsDirectory?: string | undefined;
   };
   /** Launch time in ms since boot, if available. */
   readonly uptimeMs?: number;

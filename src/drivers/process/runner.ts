@@ -2,8 +2,7 @@
 
 import type { ChildProcess } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
-import { getPriority, setPriority } from 'node:os';
-import { uptime } from 'node:os';
+import { getPriority, setPriority, uptime } from 'node:os';
 import type { Readable, Writable } from 'node:stream';
 import type { AttemptGroup, UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -50,7 +49,7 @@ export interface SharedSandbox {
   readonly pipes: string;
   readonly group: AttemptGroup | undefined;
   readonly groupName: string;
-  readonly secretsFolder: string | undefined;
+  readonly secretsDirectory: string | undefined;
   /** Removes its secrets and mounts. */
   release(): Promise<void>;
 }

@@ -93,7 +93,7 @@ export interface Place {
   readonly name: string;
   /** The attempt directory as the runner sees it. */
   readonly visibleDirectory: string;
-  readonly secretsFolder: string | undefined;
+  readonly secretsDirectory: string | undefined;
   /** The directory to mount at /work. Default: `work/` in the attempt directory. */
   readonly workSource?: string | undefined;
 }

@@ -50,9 +50,9 @@ export async function resetSandboxDirectory(host: ExecHost, { identity }: Runner
 }
 
 /** Removes what a sandbox has outside its directory. Idempotent. */
-export async function releaseSandbox(directory: string, secretsFolder: string | undefined) {
+export async function releaseSandbox(directory: string, secretsDirectory: string | undefined) {
   MountStage.remove(directory);
-  await removeSecrets(secretsFolder);
+  await removeSecrets(secretsDirectory);
 }
 
 async function moveEntries(from: Directory, to: Directory): Promise<void> {

@@ -29,7 +29,7 @@ export interface SandboxContents {
 
 export async function invokeSandbox(
   host: ExecHost,
-  { runner, group, visibleDirectory, secretsFolder, workSource }: Place,
+  { runner, group, visibleDirectory, secretsDirectory, workSource }: Place,
   launch: Launch,
   { image, binds, user, itemRunner }: SandboxContents,
 ): Promise<Omit<Invocation, 'record'>> {
@@ -68,7 +68,7 @@ export async function invokeSandbox(
     hostsFile: launch.links && join(visibleDirectory, 'hosts'),
     newNetwork: launch.network === 'none' && runner.network === 'host',
     devices: await openDevices(host, launch, visibleDirectory),
-    readOnlyMounts: shownDirectories(secretsFolder),
+    readOnlyMounts: shownDirectories(secretsDirectory),
     binds: visibleBinds(host, [...gpuBinds, ...binds]),
     supportsTmpfsSize: sandbox.supportsTmpfsSize,
     memoryBytes: launch.memoryBytes,
@@ -158,7 +158,7 @@ function visibleBinds(host: ExecHost, binds: SandboxSettings['binds']): SandboxS
 }
 
 /** Returns additional directories to expose in the sandbox, keyed by sandbox path. */
-function shownDirectories(secretsFolder: string | undefined): Readonly<Record<string, string>> {
-  if (secretsFolder === undefined) return {};
-  return { [secretsMountPath]: join(secretsFolder, secretFiles.files) };
+function shownDirectories(secretsDirectory: string | undefined): Readonly<Record<string, string>> {
+  if (secretsDirectory === undefined) return {};
+  return { [secretsMountPath]: join(secretsDirectory, secretFiles.files) };
 }

@@ -60,7 +60,7 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
       return support;
     },
     async prepare(place, launch) {
-      const { volumes, runner, uid, name, secretsFolder } = place;
+      const { volumes, runner, uid, name, secretsDirectory } = place;
       const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
       const image = await prepareImage(host, launch, name, uid, {
         volumes: await seedVolumes(volumes, launch, mounter),
@@ -69,7 +69,7 @@ export function bubblewrapRuntime(context: RuntimeContext): Runtime {
       const { binds, writable } = await prepareBindMounts(volumes, launch, mounter);
       return {
         ...(await invokeSandbox(host, place, launch, { image, binds })),
-        secretsFile: secretsFolder && join(secretsFolder, secretFiles.variables),
+        secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
         record: {
           ...(writable.length > 0 && { writable }),
           ...(image?.workdirCopy && { workdirCopy: image.workdirCopy }),

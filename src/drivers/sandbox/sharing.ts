@@ -86,8 +86,8 @@ export function bubblewrapSharing(host: ExecHost, works: () => boolean): Sandbox
         bind(stdout, inside.stdout, false),
         bind(stderr, inside.stderr, false),
       ];
-      if (place.secretsFolder !== undefined) {
-        const source = join(place.secretsFolder, secretFiles.variables);
+      if (place.secretsDirectory !== undefined) {
+        const source = join(place.secretsDirectory, secretFiles.variables);
         binds.push({ source, target: inside.secrets, isReadOnly: true });
       }
       const command = [inside.shell, inside.script, launch.network === 'host' ? 'host' : 'private'];

@@ -10,10 +10,10 @@ import Fastify, {
 import { hasRole } from '../../domain/roles.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { replacementForLegacyPath } from '../../lib/legacy-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { requestIdHeader } from '../../lib/request-context.ts';
+import { replacementForLegacyPath } from '../../lib/retire-cluster-names.ts';
 import { platformLimits } from '../limits.ts';
 import { type Caller, requireScope, requireSignedIn } from './api/caller.ts';
 import { requireAccess } from './api/handlers.ts';
