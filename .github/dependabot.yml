@@ -10,7 +10,7 @@ updates:
     commit-message:
       prefix: deps
     groups:
-      # An update of Bun also needs new hashes in src/install/runtimes.ts.
+      # An update of Bun also needs new hashes in src/cluster/install/runtimes.ts.
       bun:
         patterns: ['@oven/*']
       minor:

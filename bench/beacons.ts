@@ -1,12 +1,12 @@
 /** Benchmark of beacon processing. */
-import { Beacon } from '../src/cluster/discovery/model/beacon.ts';
+import { Beacon } from '../src/cluster/membership/discovery/model/beacon.ts';
 import {
   clusterKey,
   TestNode,
   testBeaconOptions,
   testKey,
-} from '../src/cluster/discovery/testing/beacons.ts';
-import { createBeaconCrypto } from '../src/cluster/gossip/cipher.ts';
+} from '../src/cluster/membership/discovery/testing.ts';
+import { createBeaconCrypto } from '../src/cluster/membership/gossip/cipher.ts';
 import type { Address } from '../src/lib/ip-address.ts';
 
 const size = 254;

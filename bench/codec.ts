@@ -1,12 +1,25 @@
 /** Benchmark of the gossip packet codec. */
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from 'node:crypto';
-import { createNonceSource, makeAesGcmKey } from '../src/cluster/gossip/cipher.ts';
-import { serfTypes, userEvent } from '../src/cluster/gossip/model/serf/messages.ts';
-import { KeyRing } from '../src/cluster/gossip/model/wire/key-ring.ts';
-import { ack, alive, messageTypes, ping } from '../src/cluster/gossip/model/wire/messages.ts';
-import { joinMessages, makePacket, openPacket } from '../src/cluster/gossip/model/wire/packet.ts';
-import type { WireSettings } from '../src/cluster/gossip/model/wire/settings.ts';
-import { decode, encodeMessage, type WireType } from '../src/cluster/gossip/model/wire/struct.ts';
+import { createNonceSource, makeAesGcmKey } from '../src/cluster/membership/gossip/cipher.ts';
+import { serfTypes, userEvent } from '../src/cluster/membership/gossip/model/serf/messages.ts';
+import { KeyRing } from '../src/cluster/membership/gossip/model/wire/key-ring.ts';
+import {
+  ack,
+  alive,
+  messageTypes,
+  ping,
+} from '../src/cluster/membership/gossip/model/wire/messages.ts';
+import {
+  joinMessages,
+  makePacket,
+  openPacket,
+} from '../src/cluster/membership/gossip/model/wire/packet.ts';
+import type { WireSettings } from '../src/cluster/membership/gossip/model/wire/settings.ts';
+import {
+  decode,
+  encodeMessage,
+  type WireType,
+} from '../src/cluster/membership/gossip/model/wire/struct.ts';
 import { concatBytes } from '../src/lib/bytes.ts';
 
 const meta = new Uint8Array(40).fill(120);

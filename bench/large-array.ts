@@ -4,7 +4,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { processKeysOf } from '../src/cluster/identity/process-keys.ts';
+import { processKeysOf } from '../src/cluster/membership/identity/process-keys.ts';
 import type { JoinAnswer } from '../src/domain/cluster/join-messages.ts';
 import type { NoopWorker } from './noop-worker.ts';
 import { type BenchNode, residentMegabytes, startNode } from './support/node.ts';

@@ -3,10 +3,10 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { readCluster } from '../src/cluster/enrolment/controller/create-cluster.ts';
-import { p256KeyPem } from '../src/cluster/pki/testing/certificates.ts';
-import { AuthorityStore } from '../src/cluster/pki/x509/authority-store.ts';
-import { createCertificateRequest } from '../src/cluster/pki/x509/certificate-request.ts';
+import { readCluster } from '../src/cluster/membership/enrolment/controller/create-cluster.ts';
+import { p256KeyPem } from '../src/cluster/membership/pki/testing/certificates.ts';
+import { AuthorityStore } from '../src/cluster/membership/pki/x509/authority-store.ts';
+import { createCertificateRequest } from '../src/cluster/membership/pki/x509/certificate-request.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
 import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
 import type {

@@ -1,7 +1,7 @@
 /** Benchmark of gossip membership at scale, in simulation. */
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
-import type { MemberChange } from '../src/cluster/gossip/model/serf/serf-types.ts';
+import type { MemberChange } from '../src/cluster/membership/gossip/model/serf/serf-types.ts';
 import { profiles, pushPullIntervalMs } from '../src/domain/cluster/gossip-profile.ts';
 import { MembershipNetwork } from '../tests/sim/membership-network.ts';
 import { type Series, svgPlot } from './support/svg-plot.ts';

@@ -3,15 +3,15 @@
  * client and executor, but completes every attempt immediately instead of calling a driver.
  */
 
+import { defaultPolicy } from '../src/core/scheduler/placement/node-policy.ts';
+import { Executor } from '../src/core/worker/model/executor.ts';
+import { linkProtocol } from '../src/daemon/link-messages.ts';
 import type { TlsCredentials } from '../src/domain/cluster/credentials.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
 import { createSystemRandom } from '../src/lib/system/random.ts';
-import { linkProtocol } from '../src/link-messages.ts';
 import { LinkEnvelope } from '../src/platform/link/model/line-codec.ts';
 import { LinkClient } from '../src/platform/link/node.ts';
 import { createTlsDialer } from '../src/platform/link/tls/connection.ts';
-import { defaultPolicy } from '../src/scheduler/placement/node-policy.ts';
-import { Executor } from '../src/worker/model/executor.ts';
 
 /** The first IPC message from the benchmark. */
 export interface NoopWorker {

@@ -1,13 +1,18 @@
 /** Benchmark of the scheduler. */
 
+import { hypercorePolicy, policyOf, rule } from '../src/core/policy/testing.ts';
+import { Dispatcher } from '../src/core/scheduler/dispatcher.ts';
+import type { ClusterPolicy } from '../src/core/scheduler/placement/task-policy.ts';
+import {
+  message,
+  newRecord,
+  registration,
+  success,
+} from '../src/core/scheduler/testing/cluster.ts';
 import type { TaskSpec } from '../src/domain/tasks/spec.ts';
 import { defaultTiming } from '../src/domain/tasks/timing.ts';
 import { makeTaskId } from '../src/lib/ids.ts';
 import type { OutgoingMessage } from '../src/platform/link/model/messages.ts';
-import { hypercorePolicy, policyOf, rule } from '../src/policy/testing/policies.ts';
-import { Dispatcher } from '../src/scheduler/dispatcher.ts';
-import type { ClusterPolicy } from '../src/scheduler/placement/task-policy.ts';
-import { message, newRecord, registration, success } from '../src/scheduler/testing/cluster.ts';
 
 const waitingMax = 100_000;
 /** Number of tasks that each node runs concurrently. */

@@ -1,6 +1,6 @@
 /** Benchmark of making and verifying a receipt. */
-import { verifiedEnvelope } from '../src/tasks/receipts/controller/signature.ts';
-import { signedTask, signingNode } from '../src/tasks/receipts/testing/signed-task.ts';
+import { verifiedEnvelope } from '../src/core/tasks/receipts/controller/signature.ts';
+import { signedTask, signingNode } from '../src/core/tasks/receipts/testing.ts';
 
 const rounds = 5000;
 

@@ -8,8 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { freePort, isPortTaken } from '../src/drivers/network/free-port.ts';
-import { testCertificates } from '../src/gateway/testing/gateways.ts';
+import { testCertificates } from '../src/apps/gateway/testing/gateways.ts';
 import {
   commands,
   decodeErrorPayload,
@@ -21,7 +20,8 @@ import {
   leases,
   readHeader,
   viewOf,
-} from '../src/memory/model/frames.ts';
+} from '../src/apps/memory/model/frames.ts';
+import { freePort, isPortTaken } from '../src/execution/network/free-port.ts';
 import { ensurePackages } from '../tests/setup/prepare.js';
 import { type BenchNode, cpuMilliseconds, startNode } from './support/node.ts';
 import { record } from './support/results.ts';

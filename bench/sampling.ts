@@ -1,10 +1,10 @@
 /** Benchmark of node metrics collection. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { HostProbe } from '../src/core/nodes/inventory/probes/host-probe.ts';
+import { MachineGpus } from '../src/core/nodes/inventory/probes/machine-gpus.ts';
 import { KernelFiles } from '../src/lib/linux/kernel-files.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
-import { HostProbe } from '../src/nodes/inventory/probes/host-probe.ts';
-import { MachineGpus } from '../src/nodes/inventory/probes/machine-gpus.ts';
 import { cpuMilliseconds, startNode, writtenBytes } from './support/node.ts';
 
 const samples = 2000;

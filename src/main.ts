@@ -18,8 +18,8 @@ if (isSubprocess(firstArgument)) {
     root: () => import('./daemon/drop-privileges.ts'),
     commands: () => import('./daemon/commands.ts'),
     openHandover: async (...args) =>
-      (await import('./storage/handover-client.ts')).openHandover(...args),
-    config: () => import('./daemon/config.ts'),
+      (await import('./core/task-files/handover-client.ts')).openHandover(...args),
+    config: () => import('./platform/config/read-config.ts'),
   });
   const exitCode = await runCommandLine(process.argv.slice(2), environment);
   // oxlint-disable-next-line eslint/no-restricted-properties -- a command may leave handles open

@@ -14,8 +14,8 @@ import { constants, copyFile, mkdir, mkdtemp, readdir, rm, writeFile } from 'nod
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { hashOf } from '../src/install/signed-file.ts';
-import { publicKeyOf, readSigningKey } from '../src/install/signing-keys.ts';
+import { hashOf } from '../src/cluster/install/signed-file.ts';
+import { publicKeyOf, readSigningKey } from '../src/cluster/install/signing-keys.ts';
 import { MusterError } from '../src/lib/errors.ts';
 import { platforms } from '../src/lib/executable.ts';
 import { artefacts, includedFiles } from './release/artefacts.ts';

@@ -1,7 +1,7 @@
 /** A SQLite store that commits through a journal in three etcd members on this machine. */
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
-import { EtcdMember, memberNameOf } from '../../src/controllers/etcd-member.ts';
+import { EtcdMember, memberNameOf } from '../../src/core/high-availability/etcd-member.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { EtcdJournal } from '../../src/platform/store/journal/etcd-journal.ts';
 import { JournalReplica } from '../../src/platform/store/journal/journal-replica.ts';

@@ -3,7 +3,7 @@
  * address to join. The first line of output is `ready`, and each further line is `EVENT MEMBER`.
  */
 import { createInterface } from 'node:readline';
-import { startNode } from '../../src/cluster/gossip/testing/serf-agent.ts';
+import { startNode } from '../../src/cluster/membership/gossip/testing.ts';
 
 const [name = '', host = ''] = process.argv.slice(2);
 let isReady = false;

@@ -1,16 +1,16 @@
 /** The process that runs all workers of the `large-cluster` benchmark. Their attempts never end. */
 import { hash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { canonicalText } from '../../src/cluster/identity/model/restricted-nodes.ts';
+import { canonicalText } from '../../src/cluster/membership/identity/model/restricted-nodes.ts';
+import { defaultPolicy } from '../../src/core/scheduler/placement/node-policy.ts';
+import { registration } from '../../src/core/scheduler/testing/cluster.ts';
+import { Executor } from '../../src/core/worker/model/executor.ts';
+import { linkProtocol } from '../../src/daemon/link-messages.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
-import { linkProtocol } from '../../src/link-messages.ts';
 import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
 import { LinkClient } from '../../src/platform/link/node.ts';
 import { createTlsDialer } from '../../src/platform/link/tls/connection.ts';
-import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
-import { registration } from '../../src/scheduler/testing/cluster.ts';
-import { Executor } from '../../src/worker/model/executor.ts';
 
 /** The first IPC message. The process replies to every later one with its status. */
 export interface LightweightWorkers {

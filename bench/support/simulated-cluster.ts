@@ -1,7 +1,7 @@
 /** Runs a controller with a cluster of simulated nodes in a child process. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
+import { audit } from '../../src/cluster/membership/enrolment/testing.ts';
 import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
 import type { Gpu } from '../../src/domain/nodes/inventory.ts';
 import type { DataOf, LinkMessage } from '../../src/platform/link/model/messages.ts';

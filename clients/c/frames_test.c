@@ -1,5 +1,5 @@
 /* Checks each call's request frame and response decoding against the shared fixtures. Needs no cluster.
- *   cc frames_test.c -o frames_test && ./frames_test ../../src/memory/model/fixtures/frames.json */
+ *   cc frames_test.c -o frames_test && ./frames_test ../../src/apps/memory/model/fixtures/frames.json */
 #define MUSTER_IMPLEMENTATION
 #include "muster.h"
 #include <sys/wait.h>

@@ -19,7 +19,7 @@ import (
 )
 
 func goldenFrames(t *testing.T) map[string][]byte {
-	text, err := os.ReadFile("../../src/memory/model/fixtures/frames.json")
+	text, err := os.ReadFile("../../src/apps/memory/model/fixtures/frames.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import type {
   TableUpdate,
 } from '../../src/client/client.ts';
 import { TableMirror } from '../../src/client/table-mirror.ts';
-import type { NodeListQuery } from '../../src/nodes/inventory/model/node-list.ts';
+import type { NodeListQuery } from '../../src/core/nodes/inventory/model/node-list.ts';
 import { type ApiError, isSignedOut, lostSince, probeStreamError, request } from './api.ts';
 import { useLive } from './live.ts';
 

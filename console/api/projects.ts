@@ -1,4 +1,6 @@
 /** Plans, deploys and removes Compose projects. */
+
+import { serviceLimits } from '../../src/apps/services/limits.ts';
 import type {
   InputOf,
   OutputOf,
@@ -11,7 +13,6 @@ import { deleteProject, deleteUnusedCopies } from '../../src/client/projects.ts'
 import { splitWords } from '../../src/lib/command-text.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { pick } from '../../src/lib/pick.ts';
-import { serviceLimits } from '../../src/services/limits.ts';
 import { changedSettings, type GatewayForm } from '../model/gateway-form.ts';
 import { call, request, unwrapForm } from './api.ts';
 import { upload } from './files.ts';

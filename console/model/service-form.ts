@@ -1,7 +1,8 @@
 /** Converts the form that deploys a service to a task spec. */
+
+import { withPublishedPorts } from '../../src/apps/services/model/publish-option.ts';
 import type { TaskSpec } from '../../src/client/client.ts';
 import { parseMount, parseVolume } from '../../src/domain/tasks/mount-options.ts';
-import { withPublishedPorts } from '../../src/services/model/publish-option.ts';
 import { portsOf } from './service-ports.ts';
 import { emptyForm, parseField, type SpecResult, specOf } from './task-form.ts';
 

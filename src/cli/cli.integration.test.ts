@@ -4,8 +4,8 @@ import { execFile } from 'node:child_process';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { musterCommand } from '../../tests/support/muster-program.ts';
-import { type Respond, sendData, sendError, startTestNode } from '../client/testing/fake-node.ts';
-import { runCli, runCliToCompletion } from './testing/run-cli.ts';
+import { type Respond, sendData, sendError, startTestNode } from '../client/testing.ts';
+import { runCli, runCliToCompletion } from './testing.ts';
 
 async function setup(t: TestContext, respond: Respond) {
   const node = await startTestNode(respond);

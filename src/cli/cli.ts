@@ -1,12 +1,12 @@
 /** The `Cli` object that every command handler receives. */
 import { join, resolve } from 'node:path';
-import type { OutputOf, Route } from '../api.ts';
+import type { OutputOf, Route } from '../client/api.ts';
 import type { ConnectOptions } from '../client/connect.ts';
 import type { MusterClient } from '../client/muster-client.ts';
 import type { Arguments } from '../client/request-builder.ts';
-import type { DaemonCode } from '../daemon/cli/daemon-code.ts';
 import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
 import { errorText, MusterError } from '../lib/errors.ts';
+import type { DaemonCode } from './daemon/daemon-code.ts';
 import type { CliContext, Environment, RemoteCaller } from './environment.ts';
 import { Output, type Paint, painter } from './output.ts';
 import type { View } from './render/column.ts';

@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { musterCommand } from '../../tests/support/muster-program.ts';
 import { until } from '../../tests/support/until.ts';
-import { sendData, startTestNode } from '../client/testing/fake-node.ts';
+import { sendData, startTestNode } from '../client/testing.ts';
 import { shellWords } from '../lib/command-text.ts';
 import { candidatesFor } from './completion.ts';
 import { buildProgram } from './program.ts';

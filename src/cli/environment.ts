@@ -7,7 +7,7 @@ import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isatty } from 'node:tty';
 import { promisify } from 'node:util';
-import type { DaemonCode } from '../daemon/cli/daemon-code.ts';
+import type { DaemonCode } from './daemon/daemon-code.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 

@@ -19,7 +19,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster mcp --read-only', 'do not let the assistant make changes'],
   ])
     .option('--read-only', 'offer only read-only tools')
-    .action(run(async () => (await import('../mcp/cli.ts')).serveMcp));
+    .action(run(async () => (await import('./mcp.ts')).serveMcp));
 
   leaf(program, 'version', 'show the version', [
     ['muster version', 'the Muster and Bun versions'],

@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import type { Command } from 'commander';
 import { aliases, expandAlias } from './aliases.ts';
 import { findCommand, listedCommands } from './command.ts';
-import { runCliToCompletion } from './testing/run-cli.ts';
 import { buildProgram, files } from './program.ts';
+import { runCliToCompletion } from './testing.ts';
 
 const run = () => async () => {};
 

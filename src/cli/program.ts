@@ -1,4 +1,4 @@
-/** Builds the command tree from the features' command definitions, which are loaded on demand. */
+/** Builds the command tree from the resources' command definitions, which are loaded on demand. */
 import { type Command, Help } from 'commander';
 import { groupedCommands } from './aliases.ts';
 import { addGlobalOptions, findCommand, group, MusterCommand, type Run } from './command.ts';
@@ -9,37 +9,37 @@ interface CommandModule {
 
 /** The modules that define commands, each with the names that it defines. */
 export const files: readonly (readonly [commands: string, load: () => Promise<CommandModule>])[] = [
-  ['run plan', () => import('../tasks/cli/run-commands.ts')],
-  ['map schedules arrays', () => import('../tasks/arrays/cli/commands.ts')],
-  ['tasks ps show why wait stop fetch', () => import('../tasks/cli/commands.ts')],
-  ['rerun receipt', () => import('../tasks/receipts/cli/commands.ts')],
-  ['deploy projects services', () => import('../services/cli/commands.ts')],
-  ['apply export', () => import('../configuration/cli/commands.ts')],
-  ['secrets volumes certificates', () => import('../services/cli/storage-commands.ts')],
-  ['mem', () => import('../memory/cli/commands.ts')],
-  ['exec cp forward ssh shell', () => import('../tasks/terminals/cli/commands.ts')],
+  ['run plan', () => import('./tasks/run-commands.ts')],
+  ['map schedules arrays', () => import('./arrays/commands.ts')],
+  ['tasks ps show why wait stop fetch', () => import('./tasks/commands.ts')],
+  ['rerun receipt', () => import('./receipts/commands.ts')],
+  ['deploy projects services', () => import('./services/commands.ts')],
+  ['apply export', () => import('./apply/commands.ts')],
+  ['secrets volumes certificates', () => import('./volumes/commands.ts')],
+  ['mem', () => import('./memory/commands.ts')],
+  ['exec cp forward ssh shell', () => import('./terminals/commands.ts')],
   [
     'status network events logs doctor backup restore store config',
-    () => import('../cluster/cli/commands.ts'),
+    () => import('./cluster/commands.ts'),
   ],
-  ['nodes', () => import('../nodes/cli/commands.ts')],
-  ['pools', () => import('../pools/cli/commands.ts')],
-  ['df prune', () => import('../observability/disks/cli/commands.ts')],
-  ['usage', () => import('../tasks/usage/cli.ts')],
-  ['policy', () => import('../policy/cli/commands.ts')],
-  ['controllers promote', () => import('../controllers/cli/commands.ts')],
-  ['auto-backup recovery-key', () => import('../controllers/backups/cli/commands.ts')],
-  ['top gpus', () => import('../nodes/inventory/cli/commands.ts')],
-  ['alerts', () => import('../observability/alerts/cli/commands.ts')],
-  ['keys signin-link audit users sessions', () => import('../accounts/cli/commands.ts')],
-  ['ca', () => import('../cluster/pki/cli/commands.ts')],
-  ['login logout clusters', () => import('../accounts/cli/login-commands.ts')],
+  ['nodes', () => import('./nodes/commands.ts')],
+  ['pools', () => import('./pools/commands.ts')],
+  ['df prune', () => import('./disks/commands.ts')],
+  ['usage', () => import('./cluster/usage.ts')],
+  ['policy', () => import('./policy/commands.ts')],
+  ['controllers promote', () => import('./controllers/commands.ts')],
+  ['auto-backup recovery-key', () => import('./backups/commands.ts')],
+  ['top gpus', () => import('./inventory/commands.ts')],
+  ['alerts', () => import('./alerts/commands.ts')],
+  ['keys signin-link audit users sessions', () => import('./accounts/commands.ts')],
+  ['ca', () => import('./ca/commands.ts')],
+  ['login logout clusters', () => import('./accounts/login-commands.ts')],
   [
     'setup up join down restart leave upgrade signing-key uninstall lab daemon',
-    () => import('../daemon/cli/commands.ts'),
+    () => import('./daemon/commands.ts'),
   ],
-  ['lend shares', () => import('../nodes/lending/cli/commands.ts')],
-  ['slurm', () => import('../compat/slurm/cli/commands.ts')],
+  ['lend shares', () => import('./lending/commands.ts')],
+  ['slurm', () => import('./slurm/commands.ts')],
   ['completion mcp version', () => import('./help-commands.ts')],
   ['admin system', async () => ({ define: defineGroups })],
 ];

@@ -1,8 +1,8 @@
 /** Interactive prompts, and reading of passwords, secrets and files. */
 import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { serviceLimits } from '../apps/services/limits.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { serviceLimits } from '../services/limits.ts';
 import type { Cli } from './cli.ts';
 
 /** Whether the command is interactive, so that it can prompt the user. */

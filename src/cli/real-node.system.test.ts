@@ -25,15 +25,15 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { musterCommand } from '../../tests/support/muster-program.ts';
 import { smallDiskSkipReason } from '../../tests/support/small-disk.ts';
 import { until } from '../../tests/support/until.ts';
+import type { TaskView } from '../core/tasks/api/tasks.ts';
 import { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
-import type { TaskView } from '../tasks/api/tasks.ts';
 import {
   type CliOptions,
   cliEnvironment,
   runCli,
   runCliToCompletion,
   startCli,
-} from './testing/run-cli.ts';
+} from './testing.ts';
 
 let directory = '';
 let home = '';

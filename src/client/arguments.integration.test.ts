@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect } from './connect.ts';
 import { buildApiRequest } from './request-builder.ts';
-import { sendData, startTestNode } from './testing/fake-node.ts';
+import { sendData, startTestNode } from './testing.ts';
 
 test('waitTask without a timeout waits until the task has ended', async (t) => {
   const states = ['queued', 'running', 'failed'];

@@ -6,38 +6,40 @@
  *     for await (const event of client.followLog(task.id)) …
  */
 
-export type { AuditView } from '../accounts/api/audit.ts';
-export type { CreatedKeyView, KeyView } from '../accounts/api/keys.ts';
-export type { IdentityView, SessionView, SigninLinkView } from '../accounts/api/sessions.ts';
-export type { UserView } from '../accounts/api/users.ts';
-export type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
+export type { ProjectPlanView, ProjectView } from '../apps/compose/api.ts';
+export type { AccessLogEntryView } from '../apps/gateway/api.ts';
+export type { MemoryAccessView, MemoryNodeView, NodeMemoryView } from '../apps/memory/api.ts';
+export type { SecretView } from '../apps/secrets/api.ts';
+export type { ServiceView } from '../apps/services/api.ts';
+export type { GrantView } from '../apps/services/grants/api.ts';
+export type { VolumeView } from '../apps/volumes/api.ts';
+export type { AuditView } from '../cluster/accounts/api/audit.ts';
+export type { CreatedKeyView, KeyView } from '../cluster/accounts/api/keys.ts';
+export type {
+  IdentityView,
+  SessionView,
+  SigninLinkView,
+} from '../cluster/accounts/api/sessions.ts';
+export type { UserView } from '../cluster/accounts/api/users.ts';
+export type { EventView } from '../cluster/events/api.ts';
+export type { ExecutableView } from '../cluster/install/api.ts';
 export type {
   DiscoveredNodeView,
   DiscoveryView,
   NetworkInterfaceView,
   NetworkView,
   UnknownPeerView,
-} from '../cluster/discovery/api.ts';
+} from '../cluster/membership/discovery/api.ts';
 export type {
   ActiveJoinCodeView,
   ControllerView,
   JoinCodeView,
   JoinRequestView,
-} from '../cluster/enrolment/api.ts';
-export type { MemberView } from '../cluster/gossip/api.ts';
-export type { CaView } from '../cluster/pki/api.ts';
-export type { ControllerStateView, ControllersView } from '../controllers/api.ts';
-export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
-export type { LendingChange } from '../domain/nodes/lending-change.ts';
-export type { LendingRules } from '../domain/nodes/lending-rules.ts';
-export type { ApiRole } from '../domain/roles.ts';
-export type { FileRef, TaskSpec } from '../domain/tasks/spec.ts';
-export type { EventView } from '../events/api.ts';
-export type { AccessLogEntryView } from '../gateway/api.ts';
-export type { ExecutableView } from '../install/api.ts';
-export { type ErrorCode, MusterError } from '../lib/errors.ts';
-export type { LogLineView } from '../lib/log-line.ts';
-export type { MemoryAccessView, MemoryNodeView, NodeMemoryView } from '../memory/api.ts';
+} from '../cluster/membership/enrolment/api.ts';
+export type { MemberView } from '../cluster/membership/gossip/api.ts';
+export type { CaView } from '../cluster/membership/pki/api.ts';
+export type { ControllerStateView, ControllersView } from '../core/high-availability/api.ts';
+export type { BackupView, LeaveView, ShutdownView } from '../core/nodes/api/local-node.ts';
 export type {
   GpuView,
   HistoryView,
@@ -46,14 +48,40 @@ export type {
   NodeDetailView,
   NodeMetricsView,
   NodeView,
-} from '../nodes/api.ts';
+} from '../core/nodes/api/nodes.ts';
 export type {
   InventoryGpuView,
   InventoryNodeView,
   ListedGpuView,
   ListedNodeView,
   NodeListTotals,
-} from '../nodes/inventory/api.ts';
+} from '../core/nodes/inventory/api.ts';
+export type { PolicyTestView, PolicyView } from '../core/policy/api.ts';
+export type { PoolView } from '../core/pools/api.ts';
+export type {
+  FailureEventView,
+  LogEventView,
+  OutputStreamName,
+  StateEventView,
+} from '../core/tasks/api/logs.ts';
+export type {
+  AttemptView,
+  ExplanationView,
+  LiveTaskTotals,
+  LiveTaskView,
+  TaskView,
+} from '../core/tasks/api/tasks.ts';
+export type { JobArrayResultView, JobArrayView } from '../core/tasks/arrays/api.ts';
+export type { GraphNodeView, GraphView, UsageSampleView } from '../core/tasks/insights/api.ts';
+export type { ComparisonView, ReceiptView } from '../core/tasks/receipts/api.ts';
+export type { ScheduleView } from '../core/tasks/schedules/api.ts';
+export type { UsageReportView } from '../core/tasks/usage/api.ts';
+export type { LendingChange } from '../domain/nodes/lending-change.ts';
+export type { LendingRules } from '../domain/nodes/lending-rules.ts';
+export type { ApiRole } from '../domain/roles.ts';
+export type { FileRef, TaskSpec } from '../domain/tasks/spec.ts';
+export { type ErrorCode, MusterError } from '../lib/errors.ts';
+export type { LogLineView } from '../lib/log-line.ts';
 export type {
   AlertChannelView,
   AlertRuleView,
@@ -73,31 +101,7 @@ export type {
   TableSnapshot,
   TableUpdate,
 } from '../platform/http/model/live-table.ts';
-export type { PolicyTestView, PolicyView } from '../policy/api.ts';
-export type { PoolView } from '../pools/api.ts';
-export type { ServiceView } from '../services/api.ts';
-export type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
-export type { GrantView } from '../services/grants/api.ts';
-export type { SecretView } from '../services/secrets/api.ts';
-export type { VolumeView } from '../services/volumes/api.ts';
-export type {
-  FailureEventView,
-  LogEventView,
-  OutputStreamName,
-  StateEventView,
-} from '../tasks/api/logs.ts';
-export type {
-  AttemptView,
-  ExplanationView,
-  LiveTaskTotals,
-  LiveTaskView,
-  TaskView,
-} from '../tasks/api/tasks.ts';
-export type { JobArrayResultView, JobArrayView } from '../tasks/arrays/api.ts';
-export type { GraphNodeView, GraphView, UsageSampleView } from '../tasks/insights/api.ts';
-export type { ComparisonView, ReceiptView } from '../tasks/receipts/api.ts';
-export type { ScheduleView } from '../tasks/schedules/api.ts';
-export type { UsageReportView } from '../tasks/usage/api.ts';
+export type { InputOf, ItemOf, ListRoute, OutputOf, Route } from './api.ts';
 export { type ConnectOptions, connect } from './connect.ts';
 export { describeFile, type OnBytes, saveOutput, uploadFile } from './files.ts';
 export type { FollowedEvent, FollowOptions, NodeLogQuery } from './follow.ts';

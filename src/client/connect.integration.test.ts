@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import * as x509 from '@peculiar/x509';
-import { formatApiKey } from '../accounts/model/api-key.ts';
+import { formatApiKey } from '../cluster/accounts/model/api-key.ts';
 import { MusterError } from '../lib/errors.ts';
 import { connect, serverOrigin } from './connect.ts';
 

@@ -5,7 +5,7 @@
 
 import { accessSync, constants, existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
-import { parseApiKey } from '../accounts/model/api-key.ts';
+import { parseApiKey } from '../cluster/accounts/model/api-key.ts';
 import { defaultHttpsPort } from '../domain/cluster/join-code.ts';
 import {
   groupSocketPath,

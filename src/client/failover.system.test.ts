@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import { shouldRetryHeader } from '../platform/http/model/failover.ts';
 import { connect } from './connect.ts';
-import { sendData, sendError, startTestNode } from './testing/fake-node.ts';
+import { sendData, sendError, startTestNode } from './testing.ts';
 
 /** Starts a node whose leader is lost during the first request. */
 async function setUp(context: TestContext) {

@@ -8,14 +8,14 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
+import { openOutput } from '../core/task-files/confined/file-content.ts';
+import type { ProducedFile } from '../core/task-files/ports/work-files.ts';
+import { streamOf } from '../core/task-files/read-descriptors.ts';
 import { MusterError } from '../lib/errors.ts';
-import { openOutput } from '../storage/confined/file-content.ts';
-import type { ProducedFile } from '../storage/ports/work-files.ts';
-import { streamOf } from '../storage/read-descriptors.ts';
 import { connect } from './connect.ts';
 import { describeFile, saveOutput, saveOutputs, uploadFile } from './files.ts';
 import { HttpFailure } from './http-connections.ts';
-import { sendData, startTestNode } from './testing/fake-node.ts';
+import { sendData, startTestNode } from './testing.ts';
 
 const opens = (text: string) => async () => Readable.from(text ? [Buffer.from(text)] : []);
 const sha256 = (text: string) => createHash('sha256').update(text).digest('hex');

@@ -1,7 +1,7 @@
 /** Follows the live list of nodes and GPUs over server-sent events. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { NodeView } from '../nodes/api.ts';
-import type { LiveGpuView } from '../nodes/inventory/api.ts';
+import type { NodeView } from '../core/nodes/api/nodes.ts';
+import type { LiveGpuView } from '../core/nodes/inventory/api.ts';
 import type {
   LiveListEvent,
   TableSnapshot,

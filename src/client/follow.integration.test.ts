@@ -6,13 +6,7 @@ import * as fc from '../../tests/support/properties.ts';
 import type { MusterError } from '../lib/errors.ts';
 import { connect } from './connect.ts';
 import type { FollowedEvent, FollowOptions } from './follow.ts';
-import {
-  type Respond,
-  type SeenRequest,
-  sendError,
-  sendEvent,
-  startTestNode,
-} from './testing/fake-node.ts';
+import { type Respond, type SeenRequest, sendError, sendEvent, startTestNode } from './testing.ts';
 
 type Script = (connection: number, response: ServerResponse, seen: SeenRequest) => void;
 

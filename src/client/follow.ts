@@ -1,13 +1,14 @@
 /** Follows task output and node logs over server-sent events, resuming after a reconnect. */
-import { MusterError } from '../lib/errors.ts';
-import type { LogLineView } from '../lib/log-line.ts';
+
 import type {
   FailureEventView,
   LogEventView,
   OutputStreamName,
   StateEventView,
-} from '../tasks/api/logs.ts';
-import type { TaskView } from '../tasks/api/tasks.ts';
+} from '../core/tasks/api/logs.ts';
+import type { TaskView } from '../core/tasks/api/tasks.ts';
+import { MusterError } from '../lib/errors.ts';
+import type { LogLineView } from '../lib/log-line.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { type SseEvent } from './sse.ts';
 import { apiPath, type Transport } from './transport.ts';

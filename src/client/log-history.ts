@@ -1,6 +1,7 @@
 /** Reads the output of many attempts as one sequence of lines, ordered by time. */
+
+import type { OutputStreamName } from '../core/tasks/api/logs.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
-import type { OutputStreamName } from '../tasks/api/logs.ts';
 import type { FollowedEvent } from './follow.ts';
 import type { MusterClient } from './muster-client.ts';
 

@@ -1,9 +1,7 @@
 /** A client for the binary remote memory protocol, over one TLS connection to a node. */
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
-import { readPeerCertificate } from '../domain/cluster/certificates.ts';
-import { type ErrorCode, MusterError, toMusterError } from '../lib/errors.ts';
-import type { MemoryAccessView } from '../memory/api.ts';
+import type { MemoryAccessView } from '../apps/memory/api.ts';
 import {
   commands,
   decodeErrorPayload,
@@ -15,7 +13,9 @@ import {
   payloadBytesMax,
   readHeader,
   viewOf,
-} from '../memory/model/frames.ts';
+} from '../apps/memory/model/frames.ts';
+import { readPeerCertificate } from '../domain/cluster/certificates.ts';
+import { type ErrorCode, MusterError, toMusterError } from '../lib/errors.ts';
 import { networkFailure } from './errors.ts';
 
 const connectMs = 10_000;

@@ -8,13 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { MusterError } from '../lib/errors.ts';
 import { connect } from './connect.ts';
 import type { MusterClient } from './muster-client.ts';
-import {
-  type Respond,
-  sendData,
-  sendError,
-  startTestNode,
-  type TestNode,
-} from './testing/fake-node.ts';
+import { type Respond, sendData, sendError, startTestNode, type TestNode } from './testing.ts';
 
 async function setup(
   t: TestContext,

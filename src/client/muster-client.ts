@@ -4,20 +4,20 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
-import type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
-import type { BackupView } from '../daemon/api.ts';
+import type { MemoryAccessView } from '../apps/memory/api.ts';
+import type { EventView } from '../cluster/events/api.ts';
+import type { BackupView } from '../core/nodes/api/local-node.ts';
+import { handoverHeader, type OpenHandover } from '../core/task-files/model/handover.ts';
+import type { TaskView } from '../core/tasks/api/tasks.ts';
+import type { JobArrayView } from '../core/tasks/arrays/api.ts';
+import type { RetryChanges } from '../core/tasks/model/retry-changes.ts';
 import type { TaskSpec } from '../domain/tasks/spec.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
-import type { EventView } from '../events/api.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Platform } from '../lib/executable.ts';
 import type { LogLineView } from '../lib/log-line.ts';
-import type { MemoryAccessView } from '../memory/api.ts';
 import { failoverMsMax } from '../platform/http/model/failover.ts';
-import { handoverHeader, type OpenHandover } from '../storage/model/handover.ts';
-import type { TaskView } from '../tasks/api/tasks.ts';
-import type { JobArrayView } from '../tasks/arrays/api.ts';
-import type { RetryChanges } from '../tasks/model/retry-changes.ts';
+import type { InputOf, ItemOf, ListRoute, OutputOf, Route } from './api.ts';
 import {
   type FollowedEvent,
   type FollowOptions,

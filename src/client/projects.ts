@@ -1,5 +1,5 @@
 /** The operations on Compose projects that take several requests. The CLI and the console share them. */
-import type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
+import type { ProjectPlanView, ProjectView } from '../apps/compose/api.ts';
 import type { MusterClient } from './muster-client.ts';
 import { stoppingReplicas, untilReplicasExit } from './services.ts';
 

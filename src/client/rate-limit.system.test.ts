@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { rateLimitedHeader } from '../platform/http/model/rate-limit.ts';
 import { connect } from './connect.ts';
-import { sendData, sendError, startTestNode } from './testing/fake-node.ts';
+import { sendData, sendError, startTestNode } from './testing.ts';
 
 /** Starts a node that rejects the first request with 429 and these headers. */
 async function setUp(context: TestContext, headers: Readonly<Record<string, string>>) {

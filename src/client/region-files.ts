@@ -1,7 +1,7 @@
 /** Transfers task input and output files to and from remote memory regions. */
 import { Readable } from 'node:stream';
+import type { MemoryAccessView } from '../apps/memory/api.ts';
 import { MusterError } from '../lib/errors.ts';
-import type { MemoryAccessView } from '../memory/api.ts';
 import { RemoteMemory } from './remote-memory.ts';
 
 /** Lease on output regions, so that they are freed if no client collects them. */

@@ -8,7 +8,7 @@ import { finished } from 'node:stream/promises';
 import { type TestContext, test } from 'node:test';
 import { createServer } from 'node:tls';
 import { until } from '../../tests/support/until.ts';
-import { testCertificates } from '../gateway/testing/gateways.ts';
+import { testCertificates } from '../apps/gateway/testing/gateways.ts';
 import {
   commands,
   encodeFrame,
@@ -16,11 +16,11 @@ import {
   headerBytes,
   readHeader,
   viewOf,
-} from '../memory/model/frames.ts';
+} from '../apps/memory/model/frames.ts';
 import { regionFiles } from './region-files.ts';
 import { RemoteMemory } from './remote-memory.ts';
 
-const fixture = new URL('../memory/model/fixtures/frames.json', import.meta.url);
+const fixture = new URL('../apps/memory/model/fixtures/frames.json', import.meta.url);
 const golden: readonly { readonly name: string; readonly bytes: string }[] = JSON.parse(
   readFileSync(fixture, 'utf8'),
 );

@@ -2,9 +2,8 @@
  * The remote memory API of the client: locates regions, pools connections to nodes and retries
  * requests.
  */
-import { backoffMs } from '../lib/backoff.ts';
-import { MusterError } from '../lib/errors.ts';
-import type { MemoryAccessView, MemoryNodeView } from '../memory/api.ts';
+
+import type { MemoryAccessView, MemoryNodeView } from '../apps/memory/api.ts';
 import {
   commands,
   decodeAllocation,
@@ -25,8 +24,10 @@ import {
   rights,
   sameLease,
   viewOf,
-} from '../memory/model/frames.ts';
-import { bufferedBytesMax } from '../memory/model/session-framing.ts';
+} from '../apps/memory/model/frames.ts';
+import { bufferedBytesMax } from '../apps/memory/model/session-framing.ts';
+import { backoffMs } from '../lib/backoff.ts';
+import { MusterError } from '../lib/errors.ts';
 import type { MemoryClient, MemoryClientResponse } from './memory-client.ts';
 
 /** Size of one read or write request. Up to `chunksMax` requests are in flight. */

@@ -1,6 +1,7 @@
 /** Builds an HTTP request from an API route and its input. */
-import type { InputOf, Route } from '../api.ts';
+
 import { MusterError } from '../lib/errors.ts';
+import type { InputOf, Route } from './api.ts';
 
 /** Allows optional properties to be set explicitly to undefined. */
 export type AllowUndefined<Input> = {

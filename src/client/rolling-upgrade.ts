@@ -5,11 +5,12 @@
  * The followers come first, because a controller can apply the commits of an older leader, but not
  * necessarily those of a newer one. The leader hands over before its own upgrade. Workers come last.
  */
-import type { ControllerStateView, ControllersView } from '../controllers/api.ts';
+
+import type { UpgradeStatus } from '../cluster/install/model/link-messages.ts';
+import type { ControllerStateView, ControllersView } from '../core/high-availability/api.ts';
+import type { NodeView } from '../core/nodes/api/nodes.ts';
 import { majorityOf } from '../domain/cluster/controller-set.ts';
-import type { UpgradeStatus } from '../install/model/link-messages.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import type { NodeView } from '../nodes/api.ts';
 import type { MusterClient } from './muster-client.ts';
 
 type Api = Pick<MusterClient, 'request'>;

@@ -1,7 +1,7 @@
 /** The operations that stop or remove a service and then wait for its replicas to exit. */
 
+import type { ServiceView } from '../apps/services/api.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
-import type { ServiceView } from '../services/api.ts';
 import type { MusterClient } from './muster-client.ts';
 
 type Client = Pick<MusterClient, 'request'>;

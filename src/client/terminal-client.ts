@@ -1,13 +1,13 @@
 /** Opens terminals and runs commands in attempts and on nodes over a WebSocket. */
 import type { WebSocket } from 'ws';
-import { MusterError } from '../lib/errors.ts';
-import { FrameDecoder, type OutputChunk } from '../lib/output-frames.ts';
 import {
   errorOfControl,
   messagesOf,
   parseControl,
   type TerminalEnd,
-} from '../tasks/terminals/model/control.ts';
+} from '../core/terminals/model/control.ts';
+import { MusterError } from '../lib/errors.ts';
+import { FrameDecoder, type OutputChunk } from '../lib/output-frames.ts';
 import { apiPath, type Transport } from './transport.ts';
 import { keepAlive, waitUntilOpen } from './websocket.ts';
 

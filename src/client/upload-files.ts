@@ -4,12 +4,12 @@
  */
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { inBatches, writeBlobBatch } from '../core/task-files/model/blob-batch.ts';
+import { handoverBytesMin, type OpenHandover } from '../core/task-files/model/handover.ts';
 import { isRegularFile, noContent } from '../domain/tasks/file-tree.ts';
 import type { TreeEntry } from '../domain/tasks/spec.ts';
 import { MusterError } from '../lib/errors.ts';
 import { forEachConcurrently } from '../lib/slots.ts';
-import { inBatches, writeBlobBatch } from '../storage/model/blob-batch.ts';
-import { handoverBytesMin, type OpenHandover } from '../storage/model/handover.ts';
 import {
   changed,
   hashFile,

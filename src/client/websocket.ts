@@ -3,9 +3,9 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
-import { CookieRedactor } from '../gateway/model/cookie-redactor.ts';
+import { CookieRedactor } from '../apps/gateway/model/cookie-redactor.ts';
+import { connectedMessage, endOfBytes, messagesOf } from '../core/terminals/model/control.ts';
 import { MusterError } from '../lib/errors.ts';
-import { connectedMessage, endOfBytes, messagesOf } from '../tasks/terminals/model/control.ts';
 import { readBodyText } from './http-connections.ts';
 import { apiPath, type Transport } from './transport.ts';
 

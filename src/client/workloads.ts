@@ -1,10 +1,10 @@
 /** Resolves a name to the task, job array, service or project that has it. */
 import { setTimeout as delay } from 'node:timers/promises';
+import type { ProjectView } from '../apps/compose/api.ts';
+import type { ServiceView } from '../apps/services/api.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
 import { MusterError } from '../lib/errors.ts';
 import { isArrayId, isTaskId } from '../lib/ids.ts';
-import type { ServiceView } from '../services/api.ts';
-import type { ProjectView } from '../services/compose/api.ts';
 import type { MusterClient } from './muster-client.ts';
 
 /** The `name` of a task is any reference that the task commands accept, including that of a job array. */

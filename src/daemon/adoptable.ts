@@ -12,8 +12,8 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { join } from 'node:path';
+import { lendingFileName, parseRules } from '../core/nodes/lending/rules-file.ts';
 import { MusterError, succeeds } from '../lib/errors.ts';
-import { lendingFileName, parseRules } from '../nodes/lending/rules-file.ts';
 import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { loadConfig, textOf } from '../platform/config/model/config.ts';
 import { withSetting } from '../platform/config/model/edit.ts';

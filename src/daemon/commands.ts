@@ -7,18 +7,21 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
-import type { DiscoveryView } from '../cluster/discovery/api.ts';
-import { assertNotJoined, readMembershipStatus } from '../cluster/identity/membership-file.ts';
-import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
+import { hostSigninFacts } from '../cluster/accounts/pam/pam-accounts.ts';
+import type { DiscoveryView } from '../cluster/membership/discovery/api.ts';
+import {
+  assertNotJoined,
+  readMembershipStatus,
+} from '../cluster/membership/identity/membership-file.ts';
+import { readMachineIds } from '../cluster/membership/identity/read-machine-ids.ts';
 import {
   type RestoredBackup,
   restoreBackup as restore,
   restoreExtracted,
   stateProblem,
-} from '../controllers/backups/backup.ts';
-import { checkEtcd } from '../controllers/etcd-program.ts';
-import { isPortTaken } from '../drivers/network/free-port.ts';
+} from '../core/high-availability/backups/backup.ts';
+import { checkEtcd } from '../core/high-availability/etcd-program.ts';
+import { isPortTaken } from '../execution/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
 import { toMusterError } from '../lib/errors.ts';
 import { portableSystem } from '../lib/operating-system.ts';
@@ -35,18 +38,18 @@ import {
 import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import { withSetting } from '../platform/config/model/edit.ts';
+import { ownHome, readArguments, readConfig } from '../platform/config/read-config.ts';
 import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
-import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
+import { isPostgresUrl } from '../platform/store/model.ts';
 import { removeUnusedCopies } from '../privileged/startup/public-program.ts';
-import { ownHome, readArguments, readConfig } from './config.ts';
 import type { MigratedStore, StoreMigration } from './model/store-migration.ts';
 import { createNodeDeps } from './node-deps.ts';
 import type { scanOperations } from './scan/protocol.ts';
 
-export { pinKey, readPinnedKey } from '../install/pinned-key.ts';
-export { hashOf as hashOfFile, verifyExecutable } from '../install/signed-file.ts';
-export { localBuildPublicKey } from '../install/signing-keys.ts';
-export { needsBindfs } from '../nodes/lending/needs-bindfs.ts';
+export { pinKey, readPinnedKey } from '../cluster/install/pinned-key.ts';
+export { hashOf as hashOfFile, verifyExecutable } from '../cluster/install/signed-file.ts';
+export { localBuildPublicKey } from '../cluster/install/signing-keys.ts';
+export { needsBindfs } from '../core/nodes/lending/needs-bindfs.ts';
 export { withApproval } from '../privileged/approve-rules.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 
@@ -99,12 +102,15 @@ export async function recordConsent(
  * more.
  */
 export async function removeState(home: string): Promise<void> {
-  const { removeWithLeftovers } = await import('../drivers/container/leftovers.ts');
+  const { removeWithLeftovers } = await import('../execution/runtimes/engine/leftovers.ts');
   await removeWithLeftovers(home, process.env, () => removeData(home));
   await removeUnusedCopies();
 }
 
-/** Restores a backup into an empty data directory. See `restoreBackup` in controllers/backups/backup.ts. */
+/**
+ * Restores a backup into an empty data directory. See `restoreBackup` in
+ * core/high-availability/backups/backup.ts.
+ */
 export async function restoreBackup(
   directory: string,
   home: string,
@@ -123,7 +129,7 @@ export async function restoreArchive(
   home: string,
   isForced = false,
 ): Promise<RestoredBackup> {
-  const { extractArchive } = await import('../controllers/backups/archive-file.ts');
+  const { extractArchive } = await import('../core/high-availability/backups/archive-file.ts');
   return await restoreExtracted(
     home,
     (directory) => extractArchive(path, recoveryKey, directory),
@@ -217,7 +223,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
   return await examineMachine(machine, tools);
 }
 
+export { readProvider, saveProvider } from '../core/pools/provider-files.ts';
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
-export { readProvider, saveProvider } from '../pools/provider-files.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

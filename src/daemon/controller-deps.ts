@@ -1,25 +1,35 @@
 /** Creates the real adapters for the controller modules. */
 
 import { join, resolve } from 'node:path';
-import { hostRoles } from '../accounts/controller/host-signins.ts';
-import { oidcProviderOf } from '../accounts/oidc-provider.ts';
-import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
-import { dialBack } from '../cluster/enrolment/dial-back.ts';
-import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
-import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
-import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
-import { ArchiveDirectory, sizeSetting } from '../controllers/backups/archive-directory.ts';
-import { createArchiver } from '../controllers/backups/archiver.ts';
-import { secretsDirectory } from '../controllers/backups/backup.ts';
-import type { BackupSettings } from '../controllers/backups/controller.ts';
-import type { SettingsSource } from '../controllers/cluster-settings.ts';
-import type { ControllerRole } from '../controllers/role.ts';
+import { acmeIssuerOf } from '../apps/gateway/acme-issuer.ts';
+import { lookUpHost } from '../apps/gateway/mdns-lookup.ts';
+import { MdnsResponder } from '../apps/gateway/mdns-responder.ts';
+import { RelayServer } from '../apps/gateway/relay-server.ts';
+import { stateFileIn } from '../apps/recovery/state-file.ts';
+import { openSecretBox } from '../apps/secrets/secret-box.ts';
+import { hostRoles } from '../cluster/accounts/controller/host-signins.ts';
+import { oidcProviderOf } from '../cluster/accounts/oidc-provider.ts';
+import { ScryptPasswords } from '../cluster/accounts/scrypt-passwords.ts';
+import { ExecutableBuildCache, runningSigner } from '../cluster/install/executables.ts';
+import { dialBack } from '../cluster/membership/enrolment/dial-back.ts';
+import { controllerAddressOf } from '../cluster/membership/identity/node/membership.ts';
+import { AuthorityStore } from '../cluster/membership/pki/x509/authority-store.ts';
+import { isPermittedAddress } from '../cluster/membership/pki/x509/name-constraints.ts';
+import {
+  ArchiveDirectory,
+  sizeSetting,
+} from '../core/high-availability/backups/archive-directory.ts';
+import { createArchiver } from '../core/high-availability/backups/archiver.ts';
+import { secretsDirectory } from '../core/high-availability/backups/backup.ts';
+import type { BackupSettings } from '../core/high-availability/backups/controller.ts';
+import type { SettingsSource } from '../core/high-availability/cluster-settings.ts';
+import type { ControllerRole } from '../core/high-availability/role.ts';
+import { HandoverServer } from '../core/task-files/handover-server.ts';
+import { Bucket, bucketOptions } from '../core/task-files/s3/bucket.ts';
+import { S3Blobs, type S3BlobsDeps } from '../core/task-files/s3/s3-blobs.ts';
+import { fileRetentionPolicy } from '../core/tasks/controller/retention.ts';
 import type { JoinAnswer } from '../domain/cluster/join-messages.ts';
-import { acmeIssuerOf } from '../gateway/acme-issuer.ts';
-import { lookUpHost } from '../gateway/mdns-lookup.ts';
-import { MdnsResponder } from '../gateway/mdns-responder.ts';
-import { RelayServer } from '../gateway/relay-server.ts';
-import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
+import { commandProcesses } from '../interfaces/web/command-process/command-line.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { errorText } from '../lib/errors.ts';
@@ -32,13 +42,6 @@ import { isNodeAt } from '../platform/link/tls/connection.ts';
 import { TlsListener } from '../platform/link/tls/listener.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
-import { stateFileIn } from '../services/recovery/state-file.ts';
-import { openSecretBox } from '../services/secrets/secret-box.ts';
-import { HandoverServer } from '../storage/handover-server.ts';
-import { Bucket, bucketOptions } from '../storage/s3/bucket.ts';
-import { S3Blobs, type S3BlobsDeps } from '../storage/s3/s3-blobs.ts';
-import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
-import { commandProcesses } from '../web/command-process/command-line.ts';
 import type { ControllerDeps } from './controller/controller.ts';
 import type { Host } from './host.ts';
 

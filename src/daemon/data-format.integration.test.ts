@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { lstatSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { runCli } from '../cli/testing/run-cli.ts';
-import { openIdentity } from '../cluster/identity/identity-directory.ts';
+import { runCli } from '../cli/testing.ts';
+import { openIdentity } from '../cluster/membership/identity/identity-directory.ts';
 import { formatFileName } from '../lib/system/data-format.ts';
 import { temporaryDirectory } from '../platform/store/testing/sqlite-store.ts';
 

@@ -7,7 +7,7 @@
 import { readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { socketGroupId } from '../drivers/unix-accounts.ts';
+import { socketGroupId } from '../execution/unix-accounts.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { forbidTerminalInjection } from '../lib/linux/restrict-syscalls.ts';
@@ -24,6 +24,7 @@ import {
 } from '../lib/system/unprivileged-command.ts';
 import { exportSettings } from '../observability/export/model/export-settings.ts';
 import { type Config, redirectsToConsole, textOf } from '../platform/config/model/config.ts';
+import { ownHome, readArguments, readConfig } from '../platform/config/read-config.ts';
 import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
 import {
   assertNotPlanted,
@@ -32,7 +33,6 @@ import {
 } from '../privileged/startup/data-directory.ts';
 import { publicProgram } from '../privileged/startup/public-program.ts';
 import { replacePrivilegedProcess } from '../privileged/startup/supervisor.ts';
-import { ownHome, readArguments, readConfig } from './config.ts';
 import type { Host } from './host.ts';
 
 /**

@@ -6,19 +6,21 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
-import type { HostAccounts } from '../accounts/ports.ts';
-import { RegistryClient } from '../drivers/images/cache/registry-client.ts';
-import { registryProcesses } from '../drivers/images/registry-process.ts';
-import type { OfferVirtualIp } from '../gateway/ports.ts';
-import { remoteUpgradeObstacle, runUpgradeStep } from '../install/remote-upgrade.ts';
+import type { OfferVirtualIp } from '../apps/gateway/ports.ts';
+import type { HostAccounts } from '../cluster/accounts/ports.ts';
+import { remoteUpgradeObstacle, runUpgradeStep } from '../cluster/install/remote-upgrade.ts';
+import type { ApprovedLendingRules } from '../core/nodes/inventory/ports.ts';
+import { runSuspendCommand } from '../core/sleep/suspend.ts';
+import { RegistryClient } from '../execution/images/cache/registry-client.ts';
+import { registryProcesses } from '../execution/images/registry-process.ts';
 import { MusterError } from '../lib/errors.ts';
+import { limitWriteCache } from '../lib/linux/write-cache.ts';
 import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
-import type { ApprovedLendingRules } from '../nodes/inventory/ports.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
 import {
   type Config,
@@ -27,16 +29,14 @@ import {
   listOf,
   loadConfig,
   textOf,
+  writeCacheBytesOf,
 } from '../platform/config/model/config.ts';
-import { limitWriteCache } from '../lib/linux/write-cache.ts';
-import { writeCacheBytesOf } from '../platform/config/model/config.ts';
+import { type DaemonArguments, readConfig } from '../platform/config/read-config.ts';
 import { readSecretSetting, type SecretFileSetting } from '../platform/config/secret-file.ts';
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import { offerSocket } from '../privileged/socket-handover.ts';
 import type { Workloads } from '../privileged/workloads.ts';
-import { runSuspendCommand } from '../sleep/suspend.ts';
-import { type DaemonArguments, readConfig } from './config.ts';
 
 export interface Host {
   /** Whether there is a privileged process. */
@@ -143,7 +143,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
 
 async function localHost(home: string, args: DaemonArguments): Promise<Host> {
   const { configPath } = args;
-  const { readMachineIds } = await import('../cluster/identity/read-machine-ids.ts');
+  const { readMachineIds } = await import('../cluster/membership/identity/read-machine-ids.ts');
   const clock = createSystemClock();
   const configFile = await readConfigFile(home, configPath);
   const flags = portableSystem === null ? args.flags : portableFlags(args, configFile);
@@ -162,7 +162,7 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
     lost: Promise.withResolvers<void>().promise,
     async reclaimPorts(ports) {
       if (portableSystem !== null) return [];
-      const { reclaimPorts } = await import('../drivers/network/reclaim-ports.ts');
+      const { reclaimPorts } = await import('../execution/network/reclaim-ports.ts');
       return await reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock);
     },
     readSecretSetting: (name) => readSecretSetting(config, name),
@@ -204,6 +204,6 @@ function portableFlags(
 }
 
 async function pamAccounts(config: Config, log: Log): Promise<HostAccounts> {
-  const { PamAccounts } = await import('../accounts/pam/pam-accounts.ts');
+  const { PamAccounts } = await import('../cluster/accounts/pam/pam-accounts.ts');
   return new PamAccounts({ service: textOf(config, 'pam.service') }, createSystemClock(), log);
 }

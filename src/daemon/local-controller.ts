@@ -7,14 +7,17 @@ import type { X509Certificate } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
-import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
-import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
-import type { ClusterContext } from '../cluster/node/context.ts';
-import type { PromotionRequest, PromotionView } from '../controllers/api.ts';
-import { leaderTag } from '../controllers/model/leader-tag.ts';
-import type { ControllerRequirements } from '../controllers/model/link-messages.ts';
-import type { ControllerRole } from '../controllers/role.ts';
-import type { SlowDiskGuard } from '../controllers/slow-disk.ts';
+import { relayProtocol } from '../apps/gateway/model/relay.ts';
+import { readAuthorityFiles } from '../cluster/membership/identity/authority-files.ts';
+import { controllerAddressOf } from '../cluster/membership/identity/node/membership.ts';
+import type { ClusterContext } from '../cluster/membership/node.ts';
+import type { PromotionRequest, PromotionView } from '../core/high-availability/api.ts';
+import { leaderTag } from '../core/high-availability/model/leader-tag.ts';
+import type { ControllerRequirements } from '../core/high-availability/model/link-messages.ts';
+import type { ControllerRole } from '../core/high-availability/role.ts';
+import type { SlowDiskGuard } from '../core/high-availability/slow-disk.ts';
+import type { BackupView } from '../core/nodes/api/local-node.ts';
+import { FileBlobs } from '../core/task-files/blob-store.ts';
 import {
   type ControllerSet,
   controllerSetOf,
@@ -24,7 +27,6 @@ import {
   withControllerSet,
 } from '../domain/cluster/controller-set.ts';
 import type { ControllerAddress } from '../domain/cluster/join-messages.ts';
-import { relayProtocol } from '../gateway/model/relay.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Platform } from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
@@ -35,8 +37,6 @@ import { leaderLeaseMs, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions, ServedApp } from '../platform/http/server.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
-import { FileBlobs } from '../storage/blob-store.ts';
-import type { BackupView } from './api.ts';
 import type { Controller } from './controller/controller.ts';
 import type { OpenControllerDeps } from './controller-deps.ts';
 import type { Host } from './host.ts';
@@ -160,7 +160,7 @@ export class LocalController {
     const { home, context } = this.#deps;
     if (!this.#store) throw notController();
     if (!this.#controller) throw backupNeedsLeader();
-    const { createBackup } = await import('../controllers/backups/backup.ts');
+    const { createBackup } = await import('../core/high-availability/backups/backup.ts');
     const target = resolve(directory);
     const { text: bucket } = (this.#controllerDeps ?? context).config['files.s3'];
     const warnings =
@@ -177,12 +177,12 @@ export class LocalController {
   /** Checks that this node can become a controller, and returns the addresses that it would use. */
   async check(leader: ControllerRequirements): Promise<ControllerAddress> {
     const { home, context, storePath } = this.#deps;
-    const { checkMatchesLeader } = await import('../controllers/requirements.ts');
+    const { checkMatchesLeader } = await import('../core/high-availability/requirements.ts');
     const machine = { home, nodeId: context.identity.nodeId, clock: context.clock };
     await checkMatchesLeader(machine, storePath === null, leader);
     if (storePath === null) await this.#checkDatabase();
     await this.#chooseLinkPort();
-    const { checkPorts } = await import('../drivers/network/free-port.ts');
+    const { checkPorts } = await import('../execution/network/free-port.ts');
     await checkPorts(textOf(context.config, 'bind'), [context.ports.link]);
     return controllerAddressOf(context);
   }
@@ -208,7 +208,7 @@ export class LocalController {
     const { discovery, gossip } = later().node.modules;
     if (membership.node.roles.includes('controller')) throw this.#failure ?? stillStarting();
     const { assertNoController, chooseBackup, installBackup } = await import(
-      '../controllers/backups/promotion.ts'
+      '../core/high-availability/backups/promotion.ts'
     );
     if (!request.force)
       await assertNoController(discovery.controllers(), context.credentials().caPem);
@@ -224,7 +224,7 @@ export class LocalController {
     };
     if (storePath === null) throw needsSqlite();
     await this.#chooseLinkPort();
-    const { checkPorts } = await import('../drivers/network/free-port.ts');
+    const { checkPorts } = await import('../execution/network/free-port.ts');
     await checkPorts(textOf(config, 'bind'), [ports.link]);
     if (request.dry_run) return { ...plan, is_promoted: false };
     const recoveryKey = request.recovery_key ?? '';
@@ -265,7 +265,9 @@ export class LocalController {
 
   async #checkDatabase(): Promise<void> {
     const store = await this.#deps.openStore();
-    const { readCluster } = await import('../cluster/enrolment/controller/create-cluster.ts');
+    const { readCluster } = await import(
+      '../cluster/membership/enrolment/controller/create-cluster.ts'
+    );
     try {
       if ((await readCluster(store))?.id === this.#deps.context.membership().cluster.id) return;
     } finally {
@@ -306,10 +308,10 @@ export class LocalController {
   async #takeUpRole(): Promise<void> {
     const { home, context, later } = this.#deps;
     const { config } = context;
-    const { ControllerRole } = await import('../controllers/role.ts');
+    const { ControllerRole } = await import('../core/high-availability/role.ts');
     // Load the controller's code now, so that a failover does not wait for it.
     await importController();
-    const { SlowDiskGuard } = await import('../controllers/slow-disk.ts');
+    const { SlowDiskGuard } = await import('../core/high-availability/slow-disk.ts');
     const diskGuard = (this.#diskGuard ??= new SlowDiskGuard({
       ...{ home, clock: context.clock, log: context.log },
       isConfigured: config['controllers.write_cache_max'].text !== null,
@@ -341,7 +343,7 @@ export class LocalController {
       knownSet: () => this.#knownSet(),
       adoptSet: (set) => this.#adoptSet(set),
       openExecutable: async (platform) => {
-        const { openOwnExecutable } = await import('../install/executables.ts');
+        const { openOwnExecutable } = await import('../cluster/install/executables.ts');
         return await openOwnExecutable({ home, clock: context.clock, env: process.env }, platform);
       },
       openController: (epoch) => this.#openController(epoch),
@@ -369,14 +371,14 @@ export class LocalController {
       const damage = toMusterError(error);
       if (damage.reason?.code !== 'store_damaged') throw error;
       if (await this.#discardStore(damage)) return await this.#deps.openStore();
-      throw (await import('../controllers/damaged-store.ts')).damagedVoterError(damage);
+      throw (await import('../core/high-availability/damaged-store.ts')).damagedVoterError(damage);
     }
   }
 
   /** Stops the role and sets the store aside. Resolves with false if no other controller can replace it. */
   async #discardStore({ details }: MusterError): Promise<boolean> {
     const { home, context, storePath } = this.#deps;
-    const { isReplaceable, setAside } = await import('../controllers/damaged-store.ts');
+    const { isReplaceable, setAside } = await import('../core/high-availability/damaged-store.ts');
     if (storePath === null || !isReplaceable(home, this.#knownSet().controllers.length))
       return false;
     await this.#stopRole();
@@ -406,7 +408,7 @@ export class LocalController {
     await this.#stopRole();
     const isSuperseded = this.#servedSet?.generation !== this.#knownSet().generation;
     const asideName = isSuperseded ? `superseded-${context.clock.wallNow()}` : null;
-    const { retireController } = await import('../controllers/retire.ts');
+    const { retireController } = await import('../core/high-availability/retire.ts');
     await retireController(home, storePath, asideName);
     context.log.warn('this node is no longer a controller', {
       ...(asideName && { former_state: asideName }),

@@ -8,7 +8,7 @@ import { assertDataFormat } from '../lib/system/data-format.ts';
 import { forceExitAfterShutdown, stopOnSignals } from '../lib/system/shutdown.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
 import { isEphemeral, textOf } from '../platform/config/model/config.ts';
-import { type DaemonArguments, ownHome, readArguments } from './config.ts';
+import { type DaemonArguments, ownHome, readArguments } from '../platform/config/read-config.ts';
 import { type Host, openHost } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { notifyReady } from './notify-ready.ts';

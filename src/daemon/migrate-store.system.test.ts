@@ -12,9 +12,9 @@ import {
   type TestPostgres,
 } from '../../tests/support/postgres.ts';
 import { until } from '../../tests/support/until.ts';
-import { runCli, startCli } from '../cli/testing/run-cli.ts';
+import { runCli, startCli } from '../cli/testing.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { parsePostgresUrl } from '../platform/store/model/postgres-url.ts';
+import { parsePostgresUrl } from '../platform/store/model.ts';
 import { createPostgresStore } from '../platform/store/postgres/store.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
 import { put } from '../platform/store/testing/records.ts';

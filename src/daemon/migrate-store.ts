@@ -7,9 +7,13 @@ import { once } from 'node:events';
 import { rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
-import { type CopyJob, copyStore, notAController } from '../controllers/store-migration/copy.ts';
-import type { StoreCopyProtocol } from '../controllers/store-migration/main.ts';
+import { readMachineIds } from '../cluster/membership/identity/read-machine-ids.ts';
+import {
+  type CopyJob,
+  copyStore,
+  notAController,
+} from '../core/high-availability/store-migration/copy.ts';
+import type { StoreCopyProtocol } from '../core/high-availability/store-migration/main.ts';
 import { MusterError } from '../lib/errors.ts';
 import { channelTo } from '../lib/rpc/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -24,11 +28,7 @@ import { withSetting } from '../platform/config/model/edit.ts';
 import { readSecretSetting } from '../platform/config/secret-file.ts';
 import type { ContentsSummary } from '../platform/store/contents.ts';
 import { storePath } from '../platform/store/data-directory.ts';
-import {
-  describeAddress,
-  isPostgresUrl,
-  parsePostgresUrl,
-} from '../platform/store/model/postgres-url.ts';
+import { describeAddress, isPostgresUrl, parsePostgresUrl } from '../platform/store/model.ts';
 import { publicProgram } from '../privileged/startup/public-program.ts';
 import type { MigratedStore, StoreMigration } from './model/store-migration.ts';
 

@@ -1,13 +1,18 @@
 /** Creates the real adapters that every node needs. */
 
-import { LanSockets } from '../cluster/discovery/lan-sockets.ts';
-import { createBeaconCrypto, createKeyRing, createNonceSource } from '../cluster/gossip/cipher.ts';
-import { snapshotPath, TextSnapshot } from '../cluster/gossip/snapshot-file.ts';
-import { nextStartTime } from '../cluster/identity/identity-directory.ts';
-import { probeController } from '../cluster/identity/local-identity.ts';
-import type { ClusterDeps } from '../cluster/node/context.ts';
-import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
-import { freePort } from '../drivers/network/free-port.ts';
+import { LanSockets } from '../cluster/membership/discovery/lan-sockets.ts';
+import {
+  createBeaconCrypto,
+  createKeyRing,
+  createNonceSource,
+} from '../cluster/membership/gossip/cipher.ts';
+import { snapshotPath, TextSnapshot } from '../cluster/membership/gossip/snapshot-file.ts';
+import { nextStartTime } from '../cluster/membership/identity/identity-directory.ts';
+import { probeController } from '../cluster/membership/identity/local-identity.ts';
+import type { ClusterDeps } from '../cluster/membership/node.ts';
+import { createCertificateRequest } from '../cluster/membership/pki/x509/certificate-request.ts';
+import { localAddressesOf } from '../core/nodes/inventory/probes/host-probe.ts';
+import { freePort } from '../execution/network/free-port.ts';
 import { splitHostPort } from '../lib/ip-address.ts';
 import { proxyUrlFor } from '../lib/net/proxy.ts';
 import { resolveEndpoints } from '../lib/net/resolve-endpoint.ts';
@@ -15,7 +20,6 @@ import { TcpStreams } from '../lib/net/tcp-streams.ts';
 import { UdpSocket } from '../lib/net/udp-socket.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
-import { localAddressesOf } from '../nodes/inventory/probes/host-probe.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { HttpsJoinClient } from '../platform/link/controller-client.ts';
 
@@ -44,7 +48,7 @@ export function createNodeDeps(home: string, config: Config): ClusterDeps {
     freePort,
     resolve: resolveEndpoints,
     listenForDialBack: async (at, token) =>
-      (await import('../cluster/enrolment/dial-back.ts')).listenForDialBack(at, token),
+      (await import('../cluster/membership/enrolment/dial-back.ts')).listenForDialBack(at, token),
     makeRequest: createCertificateRequest,
     joinClient(address) {
       const to = splitHostPort(address);

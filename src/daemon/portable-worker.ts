@@ -1,19 +1,19 @@
 /** Creates the adapters in which a worker on Windows or macOS differs from one on Linux. */
 
+import { MachineGpus } from '../core/nodes/inventory/probes/machine-gpus.ts';
+import { PortableProbe } from '../core/nodes/inventory/probes/portable-probe.ts';
+import { portableSensors } from '../core/nodes/inventory/probes/portable-sensors.ts';
+import { FileAttemptDirectories } from '../core/task-files/attempt-directories.ts';
+import { workDirectoriesStep } from '../core/task-files/launch-step.ts';
+import { pathStorage, startInDaemon } from '../core/task-files/path-directory.ts';
+import { ProcessWorkFiles } from '../core/task-files/work-files.ts';
 import { defaultTiming } from '../domain/tasks/timing.ts';
-import { withLaunchSteps } from '../drivers/launch-steps.ts';
-import { PortableDriver } from '../drivers/portable/portable-driver.ts';
+import { withLaunchSteps } from '../execution/launch-steps.ts';
+import { PortableDriver } from '../execution/runtimes/portable/portable-driver.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { needsLinux, type PortableSystem, withSlashes } from '../lib/operating-system.ts';
 import type { Clock } from '../lib/ports/clock.ts';
-import { MachineGpus } from '../nodes/inventory/probes/machine-gpus.ts';
-import { PortableProbe } from '../nodes/inventory/probes/portable-probe.ts';
-import { portableSensors } from '../nodes/inventory/probes/portable-sensors.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
-import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
-import { workDirectoriesStep } from '../storage/launch-step.ts';
-import { pathStorage, startInDaemon } from '../storage/path-directory.ts';
-import { ProcessWorkFiles } from '../storage/work-files.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
 
 export function portableAdapters(

@@ -4,24 +4,30 @@
  */
 
 import { join } from 'node:path';
-import { forgetMembership } from '../cluster/identity/membership-file.ts';
-import { controllerAddressOf, saveControllerAddress } from '../cluster/identity/node/membership.ts';
-import { peerProtocols } from '../controllers/model/peer-protocols.ts';
-import { groupSocketOf } from '../drivers/unix-accounts.ts';
-import { relayProtocol } from '../gateway/model/relay.ts';
+import { relayProtocol } from '../apps/gateway/model/relay.ts';
+import { forgetMembership } from '../cluster/membership/identity/membership-file.ts';
+import {
+  controllerAddressOf,
+  saveControllerAddress,
+} from '../cluster/membership/identity/node/membership.ts';
+import { peerProtocols } from '../core/high-availability/model/peer-protocols.ts';
+import {
+  MetricsArchive,
+  metricsRetentionModule,
+} from '../core/nodes/controller/metrics-archive.ts';
+import { blobProtocol } from '../core/task-files/model/link-messages.ts';
+import { groupSocketOf } from '../execution/unix-accounts.ts';
+import { consoleDirectory } from '../interfaces/web/console-files.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { addressText, splitHostPort } from '../lib/ip-address.ts';
 import { startInOrder } from '../lib/lifecycle.ts';
 import { version } from '../lib/version.ts';
-import { MetricsArchive, metricsRetentionModule } from '../nodes/controller/metrics-archive.ts';
 import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions } from '../platform/http/server.ts';
 import type { OwnController } from '../platform/link/ports.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
 import { WebSocketAcceptor } from '../platform/link/websocket-channel.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import { blobProtocol } from '../storage/model/link-messages.ts';
-import { consoleDirectory } from '../web/console-files.ts';
 import type { Controller } from './controller/controller.ts';
 import { LocalController, type LocalControllerDeps } from './local-controller.ts';
 import type { ControllerHandle } from './node/modules.ts';
@@ -61,7 +67,7 @@ export class RunningNode {
       controller: () => local.controller && handleOf(local.controller),
       async certifyProvisionally(requestPem) {
         if (!context.membership().node.roles.includes('controller')) return null;
-        const { issueProvisional } = await import('../cluster/pki/x509/provisional.ts');
+        const { issueProvisional } = await import('../cluster/membership/pki/x509/provisional.ts');
         return await issueProvisional(home, context.membership(), requestPem, context.clock);
       },
       workerDeps: async () =>
@@ -80,7 +86,7 @@ export class RunningNode {
       downloadExecutable: (nodeId, platform) => local.downloadExecutable(nodeId, platform),
       promote: (request) => local.promote(request),
       fetchProvedSet: async (claimant) =>
-        (await import('../controllers/set-proof.ts')).fetchProvedSet(context, claimant),
+        (await import('../core/high-availability/set-proof.ts')).fetchProvedSet(context, claimant),
       checkRestart: async () => (await import('./drop-privileges.ts')).checkRestart(deps.host),
       stopDaemon: () => void this.stop(),
       started: this.#started.promise,
@@ -219,7 +225,9 @@ export class RunningNode {
     const { home, context } = this.#deps;
     const port = context.config['ports.hypercore'].text;
     if (port === null) return;
-    const { openPlaintextServer } = await import('../compat/hypercore/plaintext-server.ts');
+    const { openPlaintextServer } = await import(
+      '../interfaces/compat/hypercore/plaintext-server.ts'
+    );
     this.#hypercoreServer = await openPlaintextServer(Number(port), nodeSocketPath(home));
   }
 

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { garageSkipReason, startGarage } from '../../tests/support/garage.ts';
-import { runCli } from '../cli/testing/run-cli.ts';
+import { runCli } from '../cli/testing.ts';
 
 /** A loopback address unique to this test process, so that the default ports are free. */
 const bind = `127.56.${(process.pid >> 8) % 256}.${process.pid % 256}`;

@@ -2,14 +2,14 @@
 import { chmod, mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { selfTestOf } from '../core/worker/node/local-replicas.ts';
 import type { SelfTest } from '../domain/runtimes/self-test.ts';
-import { findEngine } from '../drivers/container/engine.ts';
+import { findEngine } from '../execution/runtimes/engine/engine.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { userEnvironment } from '../lib/system/programs.ts';
 import { removeTree } from '../lib/system/remove-tree.ts';
 import { loadConfig } from '../platform/config/model/config.ts';
 import { createWorkloads } from '../privileged/workloads.ts';
-import { selfTestOf } from '../worker/node/local-replicas.ts';
 
 /** Starts a driver in a temporary directory. It boots no microVM, and creates no network in an engine. */
 export async function runSelfTest(): Promise<SelfTest> {

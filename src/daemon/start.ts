@@ -8,14 +8,14 @@ import {
   assertNoClusterCa,
   assertNoRunningClone,
   resolveLocalIdentity,
-} from '../cluster/identity/local-identity.ts';
-import { readMembership, saveMembership } from '../cluster/identity/membership-file.ts';
-import { createMembershipState } from '../cluster/identity/node/membership.ts';
-import type { ClusterContext, ClusterDeps } from '../cluster/node/context.ts';
-import { assertNoInterruptedRestore } from '../controllers/backups/backup.ts';
+} from '../cluster/membership/identity/local-identity.ts';
+import { readMembership, saveMembership } from '../cluster/membership/identity/membership-file.ts';
+import { createMembershipState } from '../cluster/membership/identity/node/membership.ts';
+import type { ClusterContext, ClusterDeps } from '../cluster/membership/node.ts';
+import { assertNoInterruptedRestore } from '../core/high-availability/backups/backup.ts';
 import type { NodeIdentity } from '../domain/cluster/credentials.ts';
 import type { JoinAnswer } from '../domain/cluster/join-messages.ts';
-import { checkPorts } from '../drivers/network/free-port.ts';
+import { checkPorts } from '../execution/network/free-port.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import { portableSystem } from '../lib/operating-system.ts';
@@ -32,6 +32,7 @@ import {
   outboundCauseOf,
   textOf,
 } from '../platform/config/model/config.ts';
+import type { DaemonArguments } from '../platform/config/read-config.ts';
 import {
   type ControllerStore,
   freeSpaceForStartup,
@@ -39,8 +40,7 @@ import {
   openStore,
   storePath,
 } from '../platform/store/data-directory.ts';
-import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
-import type { DaemonArguments } from './config.ts';
+import { isPostgresUrl } from '../platform/store/model.ts';
 import type { Host } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { createNodeDeps } from './node-deps.ts';
@@ -84,7 +84,10 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     );
     const readStored = () => readMembership(home, identity);
     const stored = isJoining
-      ? await (await import('../cluster/enrolment/node.ts')).assertNotJoined(readStored(), wallNow)
+      ? await (await import('../cluster/membership/enrolment/node.ts')).assertNotJoined(
+          readStored(),
+          wallNow,
+        )
       : await readStored();
     if (isEphemeral(config) && (stored || join === null)) throw notNewWorker(config);
     const isController = stored?.node.roles.includes('controller') ?? join === null;
@@ -160,9 +163,9 @@ async function createOrJoinCluster(
   let membership: JoinAnswer;
   if (store) {
     const { createCluster, clusterOptionsFromConfig: wantedCluster } = await import(
-      '../cluster/enrolment/controller/create-cluster.ts'
+      '../cluster/membership/enrolment/controller/create-cluster.ts'
     );
-    const { AuthorityStore } = await import('../cluster/pki/x509/authority-store.ts');
+    const { AuthorityStore } = await import('../cluster/membership/pki/x509/authority-store.ts');
     const authorities = new AuthorityStore(home, machine.clock, machine.localAddresses.domain);
     // Acquire the leader lease first, because a PostgreSQL store accepts commits only from its holder.
     const lease = 'lease' in store ? store.lease : null;
@@ -176,7 +179,7 @@ async function createOrJoinCluster(
       await lease?.release();
     }
   } else {
-    const { joinCluster } = await import('../cluster/enrolment/node.ts');
+    const { joinCluster } = await import('../cluster/membership/enrolment/node.ts');
     membership = await joinCluster(machine, identity, join ?? '', (digits, cluster) => {
       // Also log the digits, because the log is the only output of a node in a container.
       const approval = { digits, cluster };

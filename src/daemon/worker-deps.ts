@@ -2,27 +2,38 @@
 
 import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { workerArchives } from '../controllers/backups/archive-directory.ts';
+import { createConsoleRedirect } from '../apps/gateway/console-redirect.ts';
+import { gatewayFilesIn } from '../apps/gateway/gateway-files.ts';
+import { acceptRelay } from '../apps/gateway/relay-client.ts';
+import { serviceKeysIn } from '../apps/gateway/service-keys.ts';
+import { replicaFilesIn } from '../apps/recovery/replica-files.ts';
+import { stateFileIn } from '../apps/recovery/state-file.ts';
+import { writerLeaseAdapters } from '../apps/volumes/lease-adapters.ts';
+import { workerArchives } from '../core/high-availability/backups/archive-directory.ts';
+import { isTermux } from '../core/nodes/inventory/model/platform-detection.ts';
+import { HostProbe } from '../core/nodes/inventory/probes/host-probe.ts';
+import { MachineGpus } from '../core/nodes/inventory/probes/machine-gpus.ts';
+import { withSelfTests } from '../core/nodes/inventory/probes/tested-gpus.ts';
+import { withMountCheck } from '../core/nodes/lending/mounted-shares.ts';
+import { JsonLendingFile } from '../core/nodes/lending/rules-file.ts';
+import { InputPresence } from '../core/nodes/lending/user-activity.ts';
+import { localProviders } from '../core/pools/local-providers.ts';
+import { wake, wakeInterfaces } from '../core/sleep/machine.ts';
+import { BlobPeers } from '../core/task-files/blob-peers.ts';
+import { FileBlobs } from '../core/task-files/blob-store.ts';
+import { logReader } from '../core/task-files/follow-file.ts';
+import { ProcessWorkFiles } from '../core/task-files/work-files.ts';
+import { imageIdsIn } from '../core/tasks/receipts/image-ids.ts';
+import { listenForTicket } from '../core/terminals/ticket-listener.ts';
 import { defaultTiming } from '../domain/tasks/timing.ts';
-import { ImageCache } from '../drivers/images/cache/image-cache.ts';
-import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
-import { openNetworkAccess } from '../drivers/network/network-access.ts';
-import { createConsoleRedirect } from '../gateway/console-redirect.ts';
-import { gatewayFilesIn } from '../gateway/gateway-files.ts';
-import { acceptRelay } from '../gateway/relay-client.ts';
-import { serviceKeysIn } from '../gateway/service-keys.ts';
+import { ImageCache } from '../execution/images/cache/image-cache.ts';
+import { LoopbackPorts } from '../execution/network/loopback-ports.ts';
+import { openNetworkAccess } from '../execution/network/network-access.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { portableSystem } from '../lib/operating-system.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
-import { isTermux } from '../nodes/inventory/model/platform-detection.ts';
-import { HostProbe } from '../nodes/inventory/probes/host-probe.ts';
-import { MachineGpus } from '../nodes/inventory/probes/machine-gpus.ts';
-import { withSelfTests } from '../nodes/inventory/probes/tested-gpus.ts';
-import { withMountCheck } from '../nodes/lending/mounted-shares.ts';
-import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
-import { InputPresence } from '../nodes/lending/user-activity.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import {
   listOf,
@@ -34,17 +45,6 @@ import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import type { OwnController } from '../platform/link/ports.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext } from '../platform/node/context.ts';
-import { localProviders } from '../pools/local-providers.ts';
-import { stateFileIn } from '../services/recovery/state-file.ts';
-import { replicaFilesIn } from '../services/replica-files.ts';
-import { writerLeaseAdapters } from '../services/volumes/lease-adapters.ts';
-import { wake, wakeInterfaces } from '../sleep/machine.ts';
-import { BlobPeers } from '../storage/blob-peers.ts';
-import { FileBlobs } from '../storage/blob-store.ts';
-import { logReader } from '../storage/follow-file.ts';
-import { ProcessWorkFiles } from '../storage/work-files.ts';
-import { imageIdsIn } from '../tasks/receipts/image-ids.ts';
-import { listenForTicket } from '../tasks/terminals/ticket-listener.ts';
 import type { Host } from './host.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
 import type { WorkerAdapters } from './node/worker-modules.ts';
@@ -127,7 +127,7 @@ export async function createWorkerDeps(
         hasSeveralControllers: () => context.membership().controllers.length > 1,
       }),
     async queryTimeServer(server, signal) {
-      const { queryTimeServer } = await import('../nodes/inventory/probes/sntp-client.ts');
+      const { queryTimeServer } = await import('../core/nodes/inventory/probes/sntp-client.ts');
       return queryTimeServer({ host: server }, { clock, random, signal });
     },
     capacity: () => ({ cpus: usableCpus(), memoryBytes: usableMemoryBytes() }),

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
-import { parseScript, scriptArguments } from '../tasks/arrays/model/placeholders.ts';
+import { parseScript, scriptArguments } from '../core/tasks/arrays/model/placeholders.ts';
 import { commandText, shellWords, splitWords } from './command-text.ts';
 
 test('a command is shown as it was typed', () => {

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { runtimeFlags, subprocessArguments } from './subprocess.ts';
 
 test('subprocess arguments are correct both from source and in the standalone executable', () => {
-  const module = 'file:///home/my%20name/muster/src/accounts/pam/helper.ts';
+  const module = 'file:///home/my%20name/muster/src/cluster/accounts/pam/helper.ts';
   const entry = '/home/my name/muster/src/main.ts';
   assert.deepEqual(subprocessArguments('__accounts', module), [
     ...runtimeFlags,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { ManualClock } from '../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../cluster/membership/enrolment/testing.ts';
 import { TransferCap } from './transfer-cap.ts';
 
 test('transfers share the cap, and a small one does not wait for a large one', async () => {

@@ -1,8 +1,8 @@
 /** Tests how Ajv is configured and how its errors become violations. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { apiResources } from '../api.ts';
-import { linkProtocol } from '../link-messages.ts';
+import { apiResources } from '../client/api.ts';
+import { linkProtocol } from '../daemon/link-messages.ts';
 import { closed, refTo } from '../platform/http/api/endpoint.ts';
 import { Type } from './schema.ts';
 import { findViolation } from './validate.ts';

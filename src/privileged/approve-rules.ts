@@ -1,18 +1,18 @@
 /** Writes root's record of the lending rules. Only the CLI and the start of a node run this code. */
 import { join } from 'node:path';
+import {
+  changedProjects,
+  changedShares,
+  type OwnerChange,
+} from '../core/nodes/lending/model/approval.ts';
+import { parseRules } from '../core/nodes/lending/rules-file.ts';
+import { HostDirectories } from '../core/nodes/lending/shared-directories.ts';
 import { changedRules } from '../domain/nodes/lending-change.ts';
 import { type LendingRules, unrestrictedLending } from '../domain/nodes/lending-rules.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { findProgram, runProgram } from '../lib/system/programs.ts';
 import { isDivided } from '../lib/system/service-users.ts';
-import {
-  changedProjects,
-  changedShares,
-  type OwnerChange,
-} from '../nodes/lending/model/approval.ts';
-import { parseRules } from '../nodes/lending/rules-file.ts';
-import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { approvedRulesFile } from './approved-rules.ts';
 import { runDirectory } from './paths.ts';
 

@@ -4,10 +4,10 @@
  */
 
 import { join } from 'node:path';
+import { defaultRules } from '../core/nodes/lending/model/default-rules.ts';
+import { JsonLendingFile, lendingFileName, parseRules } from '../core/nodes/lending/rules-file.ts';
 import type { LendingRules } from '../domain/nodes/lending-rules.ts';
 import { Directory } from '../lib/linux/directory.ts';
-import { defaultRules } from '../nodes/lending/model/default-rules.ts';
-import { JsonLendingFile, lendingFileName, parseRules } from '../nodes/lending/rules-file.ts';
 import type { Config } from '../platform/config/model/config.ts';
 import { runDirectory } from './paths.ts';
 

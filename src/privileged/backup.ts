@@ -7,16 +7,20 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { assertEmpty, finishBackup, isDaemonState } from '../controllers/backups/backup.ts';
-import type { BackupView } from '../daemon/api.ts';
+import {
+  assertEmpty,
+  finishBackup,
+  isDaemonState,
+} from '../core/high-availability/backups/backup.ts';
+import type { BackupView } from '../core/nodes/api/local-node.ts';
+import { corrections } from '../core/nodes/lending/model/approval.ts';
+import { JsonLendingFile } from '../core/nodes/lending/rules-file.ts';
 import { unrestrictedLending } from '../domain/nodes/lending-rules.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
-import { corrections } from '../nodes/lending/model/approval.ts';
-import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
 import { approvedRulesFile } from './approved-rules.ts';
 

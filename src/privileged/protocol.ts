@@ -5,8 +5,17 @@
  * request, and server/owner-rules.ts is the second.
  */
 
-import type { HostAuthResult } from '../accounts/ports.ts';
-import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
+import type { HostAuthResult } from '../cluster/accounts/ports.ts';
+import type { MachineIds } from '../cluster/membership/identity/model/machine-ids.ts';
+import type { SharedPath } from '../core/nodes/inventory/ports.ts';
+import { evictionPressures } from '../core/task-files/model/trees.ts';
+import type {
+  ExitSummary,
+  FileProcessFacts,
+  RetainedAttempt,
+  UnfinishedAttempt,
+} from '../core/task-files/ports/attempt-directories.ts';
+import type { DiskEntry } from '../core/task-files/ports/disk-usage.ts';
 import type { LendingRules } from '../domain/nodes/lending-rules.ts';
 import { BuildOptions } from '../domain/runtimes/build-options.ts';
 import { ContainerOptions } from '../domain/runtimes/container-options.ts';
@@ -17,32 +26,23 @@ import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-networ
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
-import { Digest } from '../drivers/images/model/documents.ts';
-import { shareSocketPattern } from '../drivers/mounts/model/paths.ts';
+import { Digest } from '../execution/images/model/documents.ts';
+import { shareSocketPattern } from '../execution/mounts/model.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
   DriverExit,
   DriverLoad,
   Launch,
-} from '../drivers/ports.ts';
-import type { PtyExit } from '../drivers/pty/ports.ts';
-import { VolumeJob, WriterGuard } from '../drivers/volumes/model/jobs.ts';
+} from '../execution/ports.ts';
+import type { PtyExit } from '../execution/pty/ports.ts';
+import { VolumeJob, WriterGuard } from '../execution/volumes/model/jobs.ts';
 import type { LogFields, LogLevel } from '../lib/ports/log.ts';
 import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
 import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
-import type { SharedPath } from '../nodes/inventory/ports.ts';
 import type { ConfigSources } from '../platform/config/model/config.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
 import type { HeldImage } from '../platform/link/ports.ts';
-import { evictionPressures } from '../storage/model/trees.ts';
-import type {
-  ExitSummary,
-  FileProcessFacts,
-  RetainedAttempt,
-  UnfinishedAttempt,
-} from '../storage/ports/attempt-directories.ts';
-import type { DiskEntry } from '../storage/ports/disk-usage.ts';
 
 const fields = <const Fields extends Record<string, TSchema>>(properties: Fields) =>
   Type.Object(properties, { additionalProperties: false });

@@ -1,8 +1,8 @@
 /** Creates the launcher of the gateway and the memory servers from the owner's settings. */
 
 import { defaultLentFraction } from '../domain/memory/lending.ts';
-import { findCgroups } from '../drivers/process/daemon-cgroups.ts';
-import { directoryDigest } from '../drivers/process/uid-range.ts';
+import { findCgroups } from '../execution/exec-driver/host/daemon-cgroups.ts';
+import { directoryDigest } from '../execution/exec-driver/host/uid-range.ts';
 import { usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { parseSize } from '../lib/size.ts';
 import { firstUnprivilegedPort } from '../lib/system/unprivileged-command.ts';

@@ -5,17 +5,24 @@
 
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
+import type { SharedDirectories } from '../core/nodes/inventory/ports.ts';
+import { HostDirectories } from '../core/nodes/lending/shared-directories.ts';
+import { FileAttemptDirectories } from '../core/task-files/attempt-directories.ts';
+import { measureDirectories } from '../core/task-files/disk-usage.ts';
+import { workDirectoriesStep } from '../core/task-files/launch-step.ts';
+import type { AttemptDirectories } from '../core/task-files/ports/attempt-directories.ts';
+import type { DiskUsage } from '../core/task-files/ports/disk-usage.ts';
+import { highestLevel } from '../core/worker/model/isolation-settings.ts';
 import { isAtLeast } from '../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
-import { ContainerDriver } from '../drivers/container/container-driver.ts';
-import { routedDriver, routedImages } from '../drivers/container/routed-driver.ts';
-import { gpuStep } from '../drivers/gpu/launch-step.ts';
-import { withLaunchSteps } from '../drivers/launch-steps.ts';
-import { remoteMountsStep } from '../drivers/mounts/remote-mounts.ts';
-import { ShareServers } from '../drivers/mounts/share-server.ts';
-import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
-import { projectNetworksStep } from '../drivers/network/projects/launch-step.ts';
-import { ProjectRecords } from '../drivers/network/projects/records.ts';
+import { ExecDriver } from '../execution/exec-driver/exec-driver.ts';
+import { gpuStep } from '../execution/gpu/launch-step.ts';
+import { withLaunchSteps } from '../execution/launch-steps.ts';
+import { remoteMountsStep } from '../execution/mounts/remote-mounts.ts';
+import { ShareServers } from '../execution/mounts/share-server.ts';
+import { AttemptNetworks } from '../execution/network/network-namespaces.ts';
+import { projectNetworksStep } from '../execution/network/projects/launch-step.ts';
+import { ProjectRecords } from '../execution/network/projects/records.ts';
 import type {
   Housekeeping,
   RuntimeImages,
@@ -25,23 +32,16 @@ import type {
   TestGpu,
   VolumeJobs,
   WorkerDriver,
-} from '../drivers/ports.ts';
-import { ExecDriver } from '../drivers/process/exec-driver.ts';
-import { VolumeDirectories } from '../drivers/process/volumes.ts';
-import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
-import { HostTerminals } from '../drivers/pty/host-terminals.ts';
-import { SandboxedVolumeJobs } from '../drivers/volumes/volume-jobs.ts';
+} from '../execution/ports.ts';
+import { HelperPtys, loginCommand } from '../execution/pty/helper-pty.ts';
+import { HostTerminals } from '../execution/pty/host-terminals.ts';
+import { ContainerDriver } from '../execution/runtimes/engine/container-driver.ts';
+import { routedDriver, routedImages } from '../execution/runtimes/engine/routed-driver.ts';
+import { SandboxedVolumeJobs } from '../execution/volumes/volume-jobs.ts';
+import { VolumeDirectories } from '../execution/volumes/volumes.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
-import type { SharedDirectories } from '../nodes/inventory/ports.ts';
-import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
-import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
-import { measureDirectories } from '../storage/disk-usage.ts';
-import { workDirectoriesStep } from '../storage/launch-step.ts';
-import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
-import type { DiskUsage } from '../storage/ports/disk-usage.ts';
-import { highestLevel } from '../worker/model/isolation-settings.ts';
 import { runDirectory } from './paths.ts';
 
 export interface Workloads {

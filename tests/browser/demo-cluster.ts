@@ -1,10 +1,10 @@
 /** A small cluster for the README's screenshot and the layout tests. Its nodes are simulated. */
 import assert from 'node:assert/strict';
-import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
+import { audit } from '../../src/cluster/membership/enrolment/testing.ts';
+import { features } from '../../src/core/scheduler/placement/demand.ts';
 import { testCluster } from '../../src/daemon/testing/cluster.ts';
 import { TestWorker } from '../../src/daemon/testing/worker.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
-import { features } from '../../src/scheduler/placement/demand.ts';
 
 const gibibyte = 2 ** 30;
 

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
+import { audit } from '../../src/cluster/membership/enrolment/testing.ts';
+import { spareNode } from '../../src/core/nodes/inventory/testing/spare-node.ts';
 import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
 import { TestWorker } from '../../src/daemon/testing/worker.ts';
-import { spareNode } from '../../src/nodes/inventory/testing/spare-node.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 

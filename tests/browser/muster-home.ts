@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { TerminalCommand } from '../../src/drivers/pty/ports.ts';
+import type { TerminalCommand } from '../../src/execution/pty/ports.ts';
 import { canRunInProcess, runCliInProcess } from '../support/command-line.ts';
 import { musterCommand } from '../support/muster-program.ts';
 import { timeoutMs } from '../support/until.ts';

@@ -1,7 +1,7 @@
 /** Browser tests for the Policies page. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { rule } from '../../src/policy/testing/policies.ts';
+import { rule } from '../../src/core/policy/testing.ts';
 import { openConsole } from './test-browser.ts';
 
 const { muster, page, pageErrors } = await openConsole('127.0.6.43');

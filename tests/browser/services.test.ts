@@ -6,7 +6,7 @@ import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { testCertificates } from '../../src/gateway/testing/gateways.ts';
+import { testCertificates } from '../../src/apps/gateway/testing/gateways.ts';
 import { until } from '../support/until.ts';
 import { openConsole } from './test-browser.ts';
 

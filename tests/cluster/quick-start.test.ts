@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
-import { runCli } from '../../src/cli/testing/run-cli.ts';
+import { runCli } from '../../src/cli/testing.ts';
 import { until } from '../support/until.ts';
 
 type NodeName = 'first' | 'second';

@@ -13,7 +13,7 @@ import { rustEnvironment } from '../support/rust-environment.ts';
 const execute = promisify(execFile);
 const repository = join(import.meta.dirname, '../..');
 const clients = join(repository, 'clients');
-const frames = join(repository, 'src/memory/model/fixtures/frames.json');
+const frames = join(repository, 'src/apps/memory/model/fixtures/frames.json');
 
 test('the Python client passes its unit tests', async () => {
   const tests = ['-B', '-m', 'unittest', 'discover', 'tests'];

@@ -9,8 +9,8 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import test from 'node:test';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
-import type { Launch } from '../../src/drivers/ports.ts';
-import { stdinCompleteFile } from '../../src/drivers/process/stdin-stream.ts';
+import { stdinCompleteFile } from '../../src/execution/exec-driver/stdin-stream.ts';
+import type { Launch } from '../../src/execution/ports.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { until } from '../support/until.ts';
 import {

@@ -8,8 +8,8 @@
  * - Other events: `{"ready": isolationLevels}`, `{"started": taskId}`, `{"exited": taskId}`
  */
 import { createInterface } from 'node:readline';
-import type { Launch } from '../../src/drivers/ports.ts';
-import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { ExecDriver } from '../../src/execution/exec-driver/exec-driver.ts';
+import type { Launch } from '../../src/execution/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 
 const emit = (event: unknown) => process.stdout.write(`${JSON.stringify(event)}\n`);

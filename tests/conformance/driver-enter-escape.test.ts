@@ -5,7 +5,7 @@ import { createReadStream } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
-import { runCommand } from '../../src/drivers/pty/run-command.ts';
+import { runCommand } from '../../src/execution/pty/run-command.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { timeoutMs, until } from '../support/until.ts';
 import { execDriverWithoutOci } from './driver-exec.ts';

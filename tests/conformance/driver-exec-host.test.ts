@@ -16,7 +16,7 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import test, { type TestContext } from 'node:test';
-import { ExecDriver, type ExecDriverOptions } from '../../src/drivers/process/exec-driver.ts';
+import { ExecDriver, type ExecDriverOptions } from '../../src/execution/exec-driver/exec-driver.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
 import { journalLinesOf, journalPathOf, recordOf } from './driver-exec.ts';

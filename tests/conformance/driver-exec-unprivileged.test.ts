@@ -19,14 +19,14 @@ const runs = [
   },
   {
     more: [],
-    files: ['images/confinement', 'process/volumes', 'volumes/volume-jobs'].map(
-      (name) => `../../src/drivers/${name}.system.test.ts`,
+    files: ['images/confinement', 'volumes/volumes', 'volumes/volume-jobs'].map(
+      (name) => `../../src/execution/${name}.system.test.ts`,
     ),
   },
   { more: [], files: ['driver-exec-host.test.ts', 'driver-many.test.ts', 'worker.test.ts'] },
   {
     more: [],
-    files: ['../../src/drivers/network/loopback-ports.system.test.ts'],
+    files: ['../../src/execution/network/loopback-ports.system.test.ts'],
   },
 ];
 

@@ -2,9 +2,12 @@
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
-import { type LaunchRecord, launchRecordFile } from '../../src/drivers/process/launch-record.ts';
-import { journalOf } from '../../src/drivers/process/runner-homes.ts';
+import { ExecDriver } from '../../src/execution/exec-driver/exec-driver.ts';
+import {
+  type LaunchRecord,
+  launchRecordFile,
+} from '../../src/execution/exec-driver/launch/launch-record.ts';
+import { journalOf } from '../../src/execution/exec-driver/runner/runner-homes.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import type { DriverSubject } from './driver-world.ts';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { type TestContext, test } from 'node:test';
-import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
+import { ExecDriver } from '../../src/execution/exec-driver/exec-driver.ts';
 import { toMusterError } from '../../src/lib/errors.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSmallDisk, smallDiskSkipReason } from '../support/small-disk.ts';

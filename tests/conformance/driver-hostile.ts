@@ -12,13 +12,13 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
+import { FileAttemptDirectories } from '../../src/core/task-files/attempt-directories.ts';
+import { logReader } from '../../src/core/task-files/follow-file.ts';
+import { ProcessWorkFiles } from '../../src/core/task-files/work-files.ts';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import { driverLimits } from '../../src/domain/runtimes/limits.ts';
-import type { Launch } from '../../src/drivers/ports.ts';
+import type { Launch } from '../../src/execution/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
-import { logReader } from '../../src/storage/follow-file.ts';
-import { ProcessWorkFiles } from '../../src/storage/work-files.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,

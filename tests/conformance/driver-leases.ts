@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
-import type { Launch } from '../../src/drivers/ports.ts';
+import type { Launch } from '../../src/execution/ports.ts';
 import { type DriverSubject, launchAt, needsLevel, sharedWorld } from './driver-world.ts';
 
 /** Registers the lease tests at one isolation level. */

@@ -5,7 +5,7 @@ import { chmod, chown, mkdir, mkdtemp, readdir, rm, symlink } from 'node:fs/prom
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
-import type { Launch } from '../../src/drivers/ports.ts';
+import type { Launch } from '../../src/execution/ports.ts';
 import { until } from '../support/until.ts';
 import { execDriver } from './driver-exec.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';

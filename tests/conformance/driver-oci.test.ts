@@ -6,7 +6,7 @@ import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
-import type { Launch } from '../../src/drivers/ports.ts';
+import type { Launch } from '../../src/execution/ports.ts';
 import { processUid, readProcessStat } from '../../src/lib/system/process-table.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { until } from '../support/until.ts';

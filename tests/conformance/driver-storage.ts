@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { uploadsDirectory } from '../../src/domain/tasks/mount-points.ts';
-import type { Launch } from '../../src/drivers/ports.ts';
+import type { Launch } from '../../src/execution/ports.ts';
 import { until } from '../support/until.ts';
 import type { DriverWorld } from './driver-world.ts';
 

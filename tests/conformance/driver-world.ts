@@ -17,7 +17,7 @@ import type {
   DriverExit,
   Launch,
   RuntimeImages,
-} from '../../src/drivers/ports.ts';
+} from '../../src/execution/ports.ts';
 import { listPids } from '../../src/lib/system/process-table.ts';
 import { timeoutMs, until } from '../support/until.ts';
 

@@ -5,12 +5,14 @@ import { once } from 'node:events';
 import { connect as connectPlain } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
+import type { NodeDirectory } from '../../src/core/nodes/controller/directory.ts';
+import { createScheduler } from '../../src/core/scheduler/testing/scheduler.ts';
+import type { Queue } from '../../src/core/tasks/controller/queue.ts';
+import { linkProtocol } from '../../src/daemon/link-messages.ts';
 import type { TlsCredentials } from '../../src/domain/cluster/credentials.ts';
 import { taskLimits } from '../../src/domain/tasks/limits.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
-import { linkProtocol } from '../../src/link-messages.ts';
-import type { NodeDirectory } from '../../src/nodes/controller/directory.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { handle } from '../../src/platform/link/api.ts';
 import type { Links } from '../../src/platform/link/controller/links.ts';
@@ -25,8 +27,6 @@ import { LinkClient, type LinkClientHandlers } from '../../src/platform/link/nod
 import { createTlsDialer } from '../../src/platform/link/tls/connection.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createMemoryStore } from '../../src/platform/store/testing/memory-store.ts';
-import { createScheduler } from '../../src/scheduler/testing/scheduler.ts';
-import type { Queue } from '../../src/tasks/controller/queue.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
 

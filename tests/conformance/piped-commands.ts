@@ -1,9 +1,9 @@
 /** Checks of a command that runs with pipes in an attempt, which every runtime must pass. */
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
-import type { AttemptKey, Driver } from '../../src/drivers/ports.ts';
-import { HelperPtys } from '../../src/drivers/pty/helper-pty.ts';
-import { HostTerminals } from '../../src/drivers/pty/host-terminals.ts';
+import type { AttemptKey, Driver } from '../../src/execution/ports.ts';
+import { HelperPtys } from '../../src/execution/pty/helper-pty.ts';
+import { HostTerminals } from '../../src/execution/pty/host-terminals.ts';
 import { FrameDecoder } from '../../src/lib/output-frames.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 

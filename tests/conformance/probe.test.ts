@@ -5,12 +5,12 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, tmpdir, totalmem } from 'node:os';
 import { after, before, test } from 'node:test';
+import { HostProbe } from '../../src/core/nodes/inventory/probes/host-probe.ts';
+import { MachineGpus } from '../../src/core/nodes/inventory/probes/machine-gpus.ts';
+import { linkProtocol } from '../../src/daemon/link-messages.ts';
 import type { SystemMetrics } from '../../src/domain/nodes/inventory.ts';
 import { KernelFiles } from '../../src/lib/linux/kernel-files.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { linkProtocol } from '../../src/link-messages.ts';
-import { HostProbe } from '../../src/nodes/inventory/probes/host-probe.ts';
-import { MachineGpus } from '../../src/nodes/inventory/probes/machine-gpus.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
 
 const clock = createSystemClock();

@@ -2,8 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import { finished } from 'node:stream/promises';
 import type { TestContext } from 'node:test';
-import { HelperPtys } from '../../src/drivers/pty/helper-pty.ts';
-import type { Pty, PtyExit, TerminalCommand, TerminalSize } from '../../src/drivers/pty/ports.ts';
+import { HelperPtys } from '../../src/execution/pty/helper-pty.ts';
+import type { Pty, PtyExit, TerminalCommand, TerminalSize } from '../../src/execution/pty/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { timeoutMs } from '../support/until.ts';
 

@@ -1,7 +1,7 @@
 /** The implementations of `SharedStore` under test. */
 import { after } from 'node:test';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { parsePostgresUrl } from '../../src/platform/store/model/postgres-url.ts';
+import { parsePostgresUrl } from '../../src/platform/store/model.ts';
 import type { SharedStore } from '../../src/platform/store/ports.ts';
 import { createPostgresStore } from '../../src/platform/store/postgres/store.ts';
 import { FaultyProxy } from '../support/faulty-proxy.ts';

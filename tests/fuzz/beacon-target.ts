@@ -1,14 +1,17 @@
 /** Fuzz target for beacon datagrams: the decoder and the beacon state machine. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { Beacon } from '../../src/cluster/discovery/model/beacon.ts';
+import { Beacon } from '../../src/cluster/membership/discovery/model/beacon.ts';
 import {
   type BeaconCrypto,
   type BeaconSigner,
   encodeBeacon,
   openBeacon,
-} from '../../src/cluster/discovery/model/codec.ts';
-import type { BeaconMessage, BeaconRecord } from '../../src/cluster/discovery/model/messages.ts';
+} from '../../src/cluster/membership/discovery/model/codec.ts';
+import type {
+  BeaconMessage,
+  BeaconRecord,
+} from '../../src/cluster/membership/discovery/model/messages.ts';
 import { beaconTimings } from '../../src/domain/cluster/beacon-timing.ts';
 import { clusterLimits } from '../../src/domain/cluster/limits.ts';
 import { nodeIdOfKey } from '../../src/domain/nodes/node-id.ts';

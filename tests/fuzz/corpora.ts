@@ -2,7 +2,7 @@
  * Seed corpora for the fuzz targets: small, valid inputs for each parser. Regression inputs are in
  * `regressionInputs`.
  */
-import { formatApiKey } from '../../src/accounts/model/api-key.ts';
+import { formatApiKey } from '../../src/cluster/accounts/model/api-key.ts';
 import { encodeJoinCode } from '../../src/domain/cluster/join-code.ts';
 import { tarEnd, tarHeader } from '../../src/lib/tar.ts';
 

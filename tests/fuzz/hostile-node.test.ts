@@ -5,21 +5,21 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
-import type { IdentityView } from '../../src/accounts/api/sessions.ts';
-import { ManualClock } from '../../src/cluster/enrolment/testing/cluster.ts';
+import { GatewayReport } from '../../src/apps/gateway/model/access-log.ts';
+import type { IdentityView } from '../../src/cluster/accounts/api/sessions.ts';
+import { ManualClock } from '../../src/cluster/membership/enrolment/testing.ts';
+import type { NodeView } from '../../src/core/nodes/api/nodes.ts';
+import type { TaskView } from '../../src/core/tasks/api/tasks.ts';
+import { linkProtocol } from '../../src/daemon/link-messages.ts';
 import { startCluster } from '../../src/daemon/testing/setup.ts';
 import { registration, TestWorker } from '../../src/daemon/testing/worker.ts';
-import { GatewayReport } from '../../src/gateway/model/access-log.ts';
 import type { LineHandlers } from '../../src/lib/ports/network.ts';
 import { Random } from '../../src/lib/testing/random.ts';
-import { linkProtocol } from '../../src/link-messages.ts';
-import type { NodeView } from '../../src/nodes/api.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
 import { documentedRoutes } from '../../src/platform/http/testing/routes.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
 import { type LinkMessage, linkVersion } from '../../src/platform/link/model/messages.ts';
-import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { isSoak, seed } from '../support/soak.ts';
 import { extremeValue } from './extreme-value.ts';
 

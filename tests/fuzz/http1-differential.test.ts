@@ -7,10 +7,10 @@ import { createServer, METHODS } from 'node:http';
 import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { BodyReader } from '../../src/gateway/model/body-reader.ts';
-import { HeadBuffer } from '../../src/gateway/model/head-buffer.ts';
-import { HeadError, readRequest } from '../../src/gateway/model/http1.ts';
-import { upstreamRequestHead } from '../../src/gateway/model/upstream-request.ts';
+import { BodyReader } from '../../src/apps/gateway/model/body-reader.ts';
+import { HeadBuffer } from '../../src/apps/gateway/model/head-buffer.ts';
+import { HeadError, readRequest } from '../../src/apps/gateway/model/http1.ts';
+import { upstreamRequestHead } from '../../src/apps/gateway/model/upstream-request.ts';
 import * as fc from '../support/properties.ts';
 
 interface Parsed {

@@ -5,18 +5,24 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { makeAesGcmKey } from '../../src/cluster/gossip/cipher.ts';
-import { matchesExpression } from '../../src/cluster/gossip/model/serf/expression.ts';
-import { Serf } from '../../src/cluster/gossip/model/serf/serf.ts';
-import { decodeTags } from '../../src/cluster/gossip/model/serf/serf-types.ts';
-import { Snapshot } from '../../src/cluster/gossip/model/serf/snapshot.ts';
-import { compressLzw } from '../../src/cluster/gossip/model/wire/compression.ts';
-import { KeyRing } from '../../src/cluster/gossip/model/wire/key-ring.ts';
-import { compressed, messageTypes } from '../../src/cluster/gossip/model/wire/messages.ts';
-import { makePacket } from '../../src/cluster/gossip/model/wire/packet.ts';
-import type { WireSettings } from '../../src/cluster/gossip/model/wire/settings.ts';
-import { StreamDecoder, type StreamMessage } from '../../src/cluster/gossip/model/wire/stream.ts';
-import { encodeMessage } from '../../src/cluster/gossip/model/wire/struct.ts';
+import { makeAesGcmKey } from '../../src/cluster/membership/gossip/cipher.ts';
+import { matchesExpression } from '../../src/cluster/membership/gossip/model/serf/expression.ts';
+import { Serf } from '../../src/cluster/membership/gossip/model/serf/serf.ts';
+import { decodeTags } from '../../src/cluster/membership/gossip/model/serf/serf-types.ts';
+import { Snapshot } from '../../src/cluster/membership/gossip/model/serf/snapshot.ts';
+import { compressLzw } from '../../src/cluster/membership/gossip/model/wire/compression.ts';
+import { KeyRing } from '../../src/cluster/membership/gossip/model/wire/key-ring.ts';
+import {
+  compressed,
+  messageTypes,
+} from '../../src/cluster/membership/gossip/model/wire/messages.ts';
+import { makePacket } from '../../src/cluster/membership/gossip/model/wire/packet.ts';
+import type { WireSettings } from '../../src/cluster/membership/gossip/model/wire/settings.ts';
+import {
+  StreamDecoder,
+  type StreamMessage,
+} from '../../src/cluster/membership/gossip/model/wire/stream.ts';
+import { encodeMessage } from '../../src/cluster/membership/gossip/model/wire/struct.ts';
 import { profiles } from '../../src/domain/cluster/gossip-profile.ts';
 import { copyOf } from '../../src/lib/bytes.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
@@ -27,7 +33,10 @@ const captured: Record<
   { readonly packets: readonly string[]; readonly streams: readonly string[] }
 > = JSON.parse(
   readFileSync(
-    new URL('../../src/cluster/gossip/model/wire/fixtures/serf-agents.json', import.meta.url),
+    new URL(
+      '../../src/cluster/membership/gossip/model/wire/fixtures/serf-agents.json',
+      import.meta.url,
+    ),
     'utf8',
   ),
 );

@@ -1,7 +1,6 @@
 /** Fuzz target for the remote memory protocol: feeds client bytes to a `MemorySession`. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { copyOf } from '../../src/lib/bytes.ts';
 import {
   commands,
   frameMagic,
@@ -9,13 +8,17 @@ import {
   memoryErrors,
   readHeader,
   viewOf,
-} from '../../src/memory/model/frames.ts';
-import { ResponseBuffer } from '../../src/memory/model/outgoing.ts';
-import { Regions } from '../../src/memory/model/regions.ts';
-import { MemorySession } from '../../src/memory/model/session.ts';
+} from '../../src/apps/memory/model/frames.ts';
+import { ResponseBuffer } from '../../src/apps/memory/model/outgoing.ts';
+import { Regions } from '../../src/apps/memory/model/regions.ts';
+import { MemorySession } from '../../src/apps/memory/model/session.ts';
+import { copyOf } from '../../src/lib/bytes.ts';
 
 const golden: readonly { readonly name: string; readonly bytes: string }[] = JSON.parse(
-  readFileSync(new URL('../../src/memory/model/fixtures/frames.json', import.meta.url), 'utf8'),
+  readFileSync(
+    new URL('../../src/apps/memory/model/fixtures/frames.json', import.meta.url),
+    'utf8',
+  ),
 );
 const framesNamed = (...names: readonly string[]) =>
   names.map((name) => golden.find((each) => each.name.startsWith(name))?.bytes ?? '').join('');

@@ -5,36 +5,36 @@
 
 import assert from 'node:assert/strict';
 import { posix } from 'node:path';
-import { formatApiKey, parseApiKey } from '../../src/accounts/model/api-key.ts';
+import { BodyReader } from '../../src/apps/gateway/model/body-reader.ts';
+import { ClientHelloReader } from '../../src/apps/gateway/model/client-hello.ts';
+import { HeadError, readRequest } from '../../src/apps/gateway/model/http1.ts';
+import { readMdns } from '../../src/apps/gateway/model/mdns.ts';
+import { readQuery, responseTo } from '../../src/apps/gateway/model/project-dns.ts';
+import { upstreamRequestHead } from '../../src/apps/gateway/model/upstream-request.ts';
 import { SseDecoder } from '../../src/client/sse.ts';
+import { formatApiKey, parseApiKey } from '../../src/cluster/accounts/model/api-key.ts';
+import {
+  gpuQueryFields,
+  parseGpuLine,
+  parseProcessLine,
+} from '../../src/core/nodes/inventory/model/nvidia-smi.ts';
+import { demandKey, demandOf } from '../../src/core/scheduler/placement/demand.ts';
+import { checkSpec } from '../../src/core/tasks/model/check-spec.ts';
+import { linkProtocol } from '../../src/daemon/link-messages.ts';
 import { readPeerCertificate } from '../../src/domain/cluster/certificates.ts';
 import { decodeJoinCode, encodeJoinCode } from '../../src/domain/cluster/join-code.ts';
 import { Gpu } from '../../src/domain/nodes/inventory.ts';
 import { taskLimits } from '../../src/domain/tasks/limits.ts';
 import { TaskSpec } from '../../src/domain/tasks/spec.ts';
-import { parseEntry } from '../../src/drivers/process/journal.ts';
-import { BodyReader } from '../../src/gateway/model/body-reader.ts';
-import { ClientHelloReader } from '../../src/gateway/model/client-hello.ts';
-import { HeadError, readRequest } from '../../src/gateway/model/http1.ts';
-import { readMdns } from '../../src/gateway/model/mdns.ts';
-import { readQuery, responseTo } from '../../src/gateway/model/project-dns.ts';
-import { upstreamRequestHead } from '../../src/gateway/model/upstream-request.ts';
+import { parseEntry } from '../../src/execution/exec-driver/runner/journal.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { printable } from '../../src/lib/printable.ts';
 import { parseSize } from '../../src/lib/size.ts';
 import { readTar } from '../../src/lib/tar-reader.ts';
 import { matches } from '../../src/lib/validate.ts';
-import { linkProtocol } from '../../src/link-messages.ts';
-import {
-  gpuQueryFields,
-  parseGpuLine,
-  parseProcessLine,
-} from '../../src/nodes/inventory/model/nvidia-smi.ts';
 import { loadConfig } from '../../src/platform/config/model/config.ts';
 import { decodeLine, encodeLine, LineSplitter } from '../../src/platform/link/model/line-codec.ts';
-import { demandKey, demandOf } from '../../src/scheduler/placement/demand.ts';
-import { checkSpec } from '../../src/tasks/model/check-spec.ts';
 import { beaconSamples, checkBeacon } from './beacon-target.ts';
 import * as corpora from './corpora.ts';
 import { checkMemory, memorySamples } from './memory-target.ts';

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { assertLinear } from '../support/cpu-cost.ts';
 import { targets } from './targets.ts';
 
-/** The gateway's parsers have more specific tests in src/gateway/model/parser-cost.test.ts. */
+/** The gateway's parsers have more specific tests in src/apps/gateway/model/parser-cost.test.ts. */
 const networkTargets = [
   'control link messages',
   'control link byte streams',

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { ProjectView } from '../../src/services/compose/api.ts';
+import type { ProjectView } from '../../src/apps/compose/api.ts';
 import { apply, createProject, createSubject } from '../e2e/support/compose-suite.ts';
 import { serveImage } from '../e2e/support/image-registry.ts';
 import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';

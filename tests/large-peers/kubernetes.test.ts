@@ -5,7 +5,7 @@ import { copyFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { ControllerStateView } from '../../src/controllers/api.ts';
+import type { ControllerStateView } from '../../src/core/high-availability/api.ts';
 import { observe } from '../support/pools.ts';
 import { startPostgres } from '../support/postgres.ts';
 import { until } from '../support/until.ts';

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { readFile, realpath } from 'node:fs/promises';
 import { describe, test } from 'node:test';
-import { writeTree } from '../../src/tasks/testing/sync-node.ts';
+import { writeTree } from '../../src/core/tasks/testing.ts';
 import { showOwnInterfaces } from '../e2e/support/multi-node.ts';
 import type { MusterNode } from '../e2e/support/muster-node.ts';
 import { useTestBed } from '../e2e/support/test-bed.ts';

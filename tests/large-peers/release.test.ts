@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
-import { verifyExecutable } from '../../src/install/signed-file.ts';
+import { verifyExecutable } from '../../src/cluster/install/signed-file.ts';
 import { executableFileName, type Platform, platforms } from '../../src/lib/executable.ts';
 import { version } from '../../src/lib/version.ts';
 import { systemPath } from '../setup/system-packages.js';

@@ -4,8 +4,8 @@ import { after, before, test } from 'node:test';
 import { matrix } from './matrix.ts';
 import { Machine } from './support/machine.ts';
 import { Owner } from './support/owner.ts';
-import { startMachine } from './support/start-machine.ts';
 import { quote } from './support/shell.ts';
+import { startMachine } from './support/start-machine.ts';
 
 const kind = matrix['debian-bare'];
 const setup = 'SUDO_USER=user muster setup --yes';

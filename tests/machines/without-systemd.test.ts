@@ -5,8 +5,8 @@ import { matrix } from './matrix.ts';
 import { unpackedPackages } from './support/debian.ts';
 import { Machine } from './support/machine.ts';
 import { Owner } from './support/owner.ts';
-import { startMachine } from './support/start-machine.ts';
 import { shell } from './support/shell.ts';
+import { startMachine } from './support/start-machine.ts';
 
 const kind = matrix['debian-bare'];
 let owner: Owner;

@@ -24,15 +24,19 @@ import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { connect } from '../../src/client/connect.ts';
-import { localBuildMark } from '../../src/install/model/signature.ts';
-import { signExecutable, signLocalBuild, verifyExecutable } from '../../src/install/signed-file.ts';
+import { localBuildMark } from '../../src/cluster/install/model/signature.ts';
+import {
+  signExecutable,
+  signLocalBuild,
+  verifyExecutable,
+} from '../../src/cluster/install/signed-file.ts';
 import {
   localBuildKeyPath,
   localBuildPublicKey,
   publicKeyOf,
   readSigningKey,
-} from '../../src/install/signing-keys.ts';
-import { forgeries, writeRelease } from '../../src/install/testing/releases.ts';
+} from '../../src/cluster/install/signing-keys.ts';
+import { forgeries, writeRelease } from '../../src/cluster/install/testing.ts';
 import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { checksumTrailerBytes } from '../../src/lib/executable.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';

@@ -9,11 +9,11 @@ import { mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { after, describe, test } from 'node:test';
-import { LocalSource } from '../../src/services/compose/cli/local-source.ts';
-import { dependenciesOf, loadProject } from '../../src/services/compose/model/loader/load.ts';
-import type { Value } from '../../src/services/compose/model/loader/value.ts';
-import { translateProject } from '../../src/services/compose/model/translate/translate.ts';
-import { type Sample, samples } from '../../src/services/compose/testing/samples.ts';
+import { dependenciesOf, loadProject } from '../../src/apps/compose/model/loader/load.ts';
+import type { Value } from '../../src/apps/compose/model/loader/value.ts';
+import { translateProject } from '../../src/apps/compose/model/translate/translate.ts';
+import { type Sample, samples } from '../../src/apps/compose/testing/samples.ts';
+import { LocalSource } from '../../src/cli/compose/local-source.ts';
 import { systemPath } from '../setup/system-packages.js';
 
 const program = 'docker-compose';

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { syncNode, writeTree } from '../../src/tasks/testing/sync-node.ts';
+import { syncNode, writeTree } from '../../src/core/tasks/testing.ts';
 import { missingPackages, systemPath } from '../setup/system-packages.js';
 
 const node = syncNode(72);

@@ -2,7 +2,7 @@
 
 /** @typedef {Map<string, Map<number, number>>} Coverage execution counts by file and line number */
 
-const productFile = /^(?:src|console)\/(?!(?:.*\/)?testing\/|.*\.(?:test|d)\.ts$).*\.tsx?$/;
+const productFile = /^(?:src|console)\/(?!(?:.*\/)?testing[/.]|.*\.(?:test|d)\.ts$).*\.tsx?$/;
 
 /**
  * Adds a runner's LCOV report to `coverage`. Bun lists every line of a function that never ran, including
@@ -48,7 +48,7 @@ export function toLcov(coverage) {
 export function summariseCoverage(coverage, sourceFiles) {
   const files = sourceFiles.filter((file) => productFile.test(file));
   const featureOf = (/** @type {string} */ file) =>
-    /^src\/[^/]+(?=\/)|^[^/]+/.exec(file)?.[0] ?? '';
+    /^src\/(?:(?:apps|cluster|core|interfaces)\/)?[^/]+(?=\/)|^[^/]+/.exec(file)?.[0] ?? '';
   const row = (/** @type {string} */ name, /** @type {readonly string[]} */ all) => {
     const loaded = all.flatMap((file) => coverage.get(file) ?? []);
     const counts = loaded.flatMap((lines) => [...lines.values()]);

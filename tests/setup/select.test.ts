@@ -1,7 +1,7 @@
 /** Tests the contents of the tiers, and the selection of files from the command line. */
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { test } from 'node:test';
 import { featureOrder } from '../tidy/feature-order.ts';
 import { root } from '../tidy/source.ts';
@@ -30,7 +30,9 @@ test('the full tier includes the two tiers that CI runs, and the files that they
 });
 
 test('the system tier has an end-to-end path for every feature', () => {
-  assert.deepEqual(without(featureOrder, Object.keys(endToEndPaths)), ['lib', 'domain']);
+  const names = featureOrder.map((feature) => basename(feature));
+  // Every path passes through these.
+  assert.deepEqual(without(names, Object.keys(endToEndPaths)), ['lib', 'domain', 'daemon', 'cli']);
   assert.deepEqual(
     without(Object.values(endToEndPaths).flat().map(testFileNamed), select('system')),
     [],
@@ -65,19 +67,22 @@ test('a feature selects its tests within the tier, including its end-to-end path
   const portable = select('portable', 'observability');
   assert.ok(portable.every((file) => file.includes('observability')));
   assert.deepEqual(
-    without([...portable, 'tests/e2e/alerts.test.ts'], select('full', 'observability')),
+    without(
+      [...portable, 'tests/e2e/observability/alerts.test.ts'],
+      select('full', 'observability'),
+    ),
     [],
   );
 });
 
 test('a path selects one file once, from any tier', () => {
-  for (const file of ['src/lib/size.test.ts', 'tests/e2e/chaos.test.ts'])
+  for (const file of ['src/lib/size.test.ts', 'tests/e2e/outages/chaos.test.ts'])
     assert.deepEqual(select('portable', file, `./${file}`, join(root, file)), [file]);
 });
 
 test('a selection that matches nothing is an error that names the right tier', () => {
   assert.throws(() => select('portable', 'size', 'no-such-test'), /matches "no-such-test"\.$/);
-  assert.throws(() => select('portable', 'e2e/chaos'), /Use npm run test:full/);
+  assert.throws(() => select('portable', 'e2e/outages/chaos'), /Use npm run test:full/);
   assert.throws(
     () => selectStages(tiers.portable, { root, only: ['e2e'] }),
     /Use npm run test:system/,

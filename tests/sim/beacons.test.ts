@@ -1,8 +1,8 @@
 /** Simulates beacon discovery on a full /24 network, with and without packet loss. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { presenceOf } from '../../src/cluster/discovery/model/neighbours.ts';
-import { runLan, TestNode } from '../../src/cluster/discovery/testing/beacons.ts';
+import { presenceOf } from '../../src/cluster/membership/discovery/model/neighbours.ts';
+import { runLan, TestNode } from '../../src/cluster/membership/discovery/testing.ts';
 import { Random } from '../../src/lib/testing/random.ts';
 import { seed } from '../support/soak.ts';
 

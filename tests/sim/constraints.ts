@@ -1,7 +1,8 @@
 /** Placement constraints in the simulation: policies, untrusted nodes and volumes, with their invariants. */
+
+import { rule } from '../../src/core/policy/testing.ts';
 import type { NodeRecord } from '../../src/domain/nodes/node-record.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
-import { rule } from '../../src/policy/testing/policies.ts';
 import type { Process } from './process.ts';
 import type { SimStore } from './store.ts';
 import type { World } from './world.ts';

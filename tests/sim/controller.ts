@@ -1,23 +1,23 @@
 /** The simulated controller: the production queue, on a simulated clock, store and network. */
 
+import { Services } from '../../src/apps/services/controller/services.ts';
+import type { ServiceRecord } from '../../src/apps/services/model/service.ts';
+import { Volumes } from '../../src/apps/volumes/controller.ts';
+import { policyOf } from '../../src/core/policy/testing.ts';
+import { ackDraft } from '../../src/core/scheduler/outbox.ts';
+import { createScheduler } from '../../src/core/scheduler/testing/scheduler.ts';
+import type { DispatcherView } from '../../src/core/scheduler/view.ts';
 import type { GossipVerdict } from '../../src/domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../src/domain/nodes/node-record.ts';
 import type { TaskRecord } from '../../src/domain/tasks/records.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import type { Timing } from '../../src/domain/tasks/timing.ts';
-import { admitted } from '../../src/domain/testing/admitted.ts';
+import { admitted } from '../../src/domain/testing.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import type { Clock as ClockPort } from '../../src/lib/ports/clock.ts';
 import type { LinkSession } from '../../src/platform/link/controller/links.ts';
 import type { LinkMessage } from '../../src/platform/link/model/messages.ts';
 import { commitWith } from '../../src/platform/store/controller/collection.ts';
-import { policyOf } from '../../src/policy/testing/policies.ts';
-import { ackDraft } from '../../src/scheduler/outbox.ts';
-import { createScheduler } from '../../src/scheduler/testing/scheduler.ts';
-import type { DispatcherView } from '../../src/scheduler/view.ts';
-import { Services } from '../../src/services/controller/services.ts';
-import type { ServiceRecord } from '../../src/services/model/service.ts';
-import { Volumes } from '../../src/services/volumes/controller.ts';
 import type { SimPolicy } from './constraints.ts';
 import type { Faults } from './faults.ts';
 import { GangSubmitter } from './gangs.ts';

@@ -1,5 +1,12 @@
 /** The simulated worker daemon, which wraps the production executor. */
 
+import { features } from '../../src/core/scheduler/placement/demand.ts';
+import { defaultPolicy } from '../../src/core/scheduler/placement/node-policy.ts';
+import {
+  Executor,
+  type ExecutorCommand,
+  type ExecutorInput,
+} from '../../src/core/worker/model/executor.ts';
 import type { NodePolicy } from '../../src/domain/nodes/policy.ts';
 import type { Assignment } from '../../src/domain/tasks/assignment.ts';
 import type { Readiness } from '../../src/domain/tasks/outcome.ts';
@@ -8,13 +15,6 @@ import type {
   LinkMessage,
   OutgoingMessage,
 } from '../../src/platform/link/model/messages.ts';
-import { features } from '../../src/scheduler/placement/demand.ts';
-import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
-import {
-  Executor,
-  type ExecutorCommand,
-  type ExecutorInput,
-} from '../../src/worker/model/executor.ts';
 import { Host } from './host.ts';
 import type { Directory, Machine } from './machine.ts';
 import { detectionMsMax, type Process } from './process.ts';

@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Election } from '../../src/controllers/election.ts';
+import { Election } from '../../src/core/high-availability/election.ts';
+import { newRecord } from '../../src/core/scheduler/testing/cluster.ts';
 import { defaultTiming as timing } from '../../src/domain/tasks/timing.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import type { LeaderLease } from '../../src/platform/store/ports.ts';
-import { newRecord } from '../../src/scheduler/testing/cluster.ts';
 import { seedsOr } from '../support/soak.ts';
 import { Controller } from './controller.ts';
 import { noFaults as faults } from './faults.ts';

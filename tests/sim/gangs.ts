@@ -1,17 +1,17 @@
 /** Submits multi-node jobs in the simulation, and checks their invariants. */
 
-import type { TaskRecord } from '../../src/domain/tasks/records.ts';
-import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
-import { isTerminal } from '../../src/domain/tasks/states.ts';
-import type { Moment } from '../../src/domain/tasks/timing.ts';
-import { admitted } from '../../src/domain/testing/admitted.ts';
-import type { Step } from '../../src/platform/store/controller/collection.ts';
-import type { Batch } from '../../src/scheduler/outbox.ts';
+import type { Batch } from '../../src/core/scheduler/outbox.ts';
 import type {
   NewGroupTask,
   ReconcileResult,
   Reconciler,
-} from '../../src/tasks/controller/reconciler.ts';
+} from '../../src/core/tasks/controller/reconciler.ts';
+import type { TaskRecord } from '../../src/domain/tasks/records.ts';
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
+import { isTerminal } from '../../src/domain/tasks/states.ts';
+import type { Moment } from '../../src/domain/tasks/timing.ts';
+import { admitted } from '../../src/domain/testing.ts';
+import type { Step } from '../../src/platform/store/controller/collection.ts';
 import type { SimStore, TaskChanges } from './store.ts';
 import type { World } from './world.ts';
 

@@ -1,6 +1,6 @@
 /** The simulated transport of the control link. */
 
-import { linkProtocol } from '../../src/link-messages.ts';
+import { linkProtocol } from '../../src/daemon/link-messages.ts';
 import { decodeLine, encodeLine } from '../../src/platform/link/model/line-codec.ts';
 import type { LinkMessage, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import type { Host } from './host.ts';

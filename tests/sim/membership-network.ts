@@ -1,14 +1,14 @@
 /** A simulated network of gossip nodes for the membership tests. */
-import { Serf } from '../../src/cluster/gossip/model/serf/serf.ts';
+import { Serf } from '../../src/cluster/membership/gossip/model/serf/serf.ts';
 import type {
   MemberChange,
   SerfOptions,
   SerfOutput,
-} from '../../src/cluster/gossip/model/serf/serf-types.ts';
-import type { SwimRandom } from '../../src/cluster/gossip/model/swim/random.ts';
-import type { SwimInput } from '../../src/cluster/gossip/model/swim/swim-types.ts';
-import type { WireSettings } from '../../src/cluster/gossip/model/wire/settings.ts';
-import { StreamDecoder } from '../../src/cluster/gossip/model/wire/stream.ts';
+} from '../../src/cluster/membership/gossip/model/serf/serf-types.ts';
+import type { SwimRandom } from '../../src/cluster/membership/gossip/model/swim/random.ts';
+import type { SwimInput } from '../../src/cluster/membership/gossip/model/swim/swim-types.ts';
+import type { WireSettings } from '../../src/cluster/membership/gossip/model/wire/settings.ts';
+import { StreamDecoder } from '../../src/cluster/membership/gossip/model/wire/stream.ts';
 import { profiles } from '../../src/domain/cluster/gossip-profile.ts';
 import { Heap } from '../../src/lib/heap.ts';
 import type { Address } from '../../src/lib/ip-address.ts';

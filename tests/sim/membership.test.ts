@@ -11,15 +11,15 @@ import {
   serfState,
   serfTypes,
   userEvent,
-} from '../../src/cluster/gossip/model/serf/messages.ts';
-import type { SwimInput } from '../../src/cluster/gossip/model/swim/swim-types.ts';
+} from '../../src/cluster/membership/gossip/model/serf/messages.ts';
+import type { SwimInput } from '../../src/cluster/membership/gossip/model/swim/swim-types.ts';
 import {
   accusation,
   alive as aliveStruct,
   messageTypes,
-} from '../../src/cluster/gossip/model/wire/messages.ts';
-import { makePacket } from '../../src/cluster/gossip/model/wire/packet.ts';
-import { encodeMessage } from '../../src/cluster/gossip/model/wire/struct.ts';
+} from '../../src/cluster/membership/gossip/model/wire/messages.ts';
+import { makePacket } from '../../src/cluster/membership/gossip/model/wire/packet.ts';
+import { encodeMessage } from '../../src/cluster/membership/gossip/model/wire/struct.ts';
 import { concatBytes } from '../../src/lib/bytes.ts';
 import { seedsOr } from '../support/soak.ts';
 import { MembershipNetwork, wire } from './membership-network.ts';

@@ -1,9 +1,10 @@
 /** An independent model of node liveness, against which the referee checks the dispatcher. */
+
+import type { DispatcherInput } from '../../src/core/scheduler/dispatcher.ts';
 import type { GossipVerdict } from '../../src/domain/nodes/liveness.ts';
 import type { TaskRecord } from '../../src/domain/tasks/records.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import type { Timing } from '../../src/domain/tasks/timing.ts';
-import type { DispatcherInput } from '../../src/scheduler/dispatcher.ts';
 
 /**
  * What one controller process can know about a node, tracked separately from the dispatcher's

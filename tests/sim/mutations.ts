@@ -12,20 +12,20 @@ export interface Mutation {
   readonly to: string;
 }
 
-const dispatcher = 'src/scheduler/dispatcher.ts';
-const tasks = 'src/scheduler/active-tasks.ts';
-const executor = 'src/worker/model/executor.ts';
-const contact = 'src/scheduler/node-contact.ts';
-const allocation = 'src/scheduler/node-allocation.ts';
-const nodeSet = 'src/scheduler/node-set.ts';
+const dispatcher = 'src/core/scheduler/dispatcher.ts';
+const tasks = 'src/core/scheduler/active-tasks.ts';
+const executor = 'src/core/worker/model/executor.ts';
+const contact = 'src/core/scheduler/node-contact.ts';
+const allocation = 'src/core/scheduler/node-allocation.ts';
+const nodeSet = 'src/core/scheduler/node-set.ts';
 const liveness = 'src/domain/nodes/liveness.ts';
-const outbox = 'src/scheduler/outbox.ts';
-const after = 'src/scheduler/after-attempt.ts';
-const rules = 'src/scheduler/placement/rules.ts';
-const trust = 'src/scheduler/placement/trust.ts';
-const service = 'src/services/model/service.ts';
-const routes = 'src/services/model/routes.ts';
-const queue = 'src/tasks/controller/queue.ts';
+const outbox = 'src/core/scheduler/outbox.ts';
+const after = 'src/core/scheduler/after-attempt.ts';
+const rules = 'src/core/scheduler/placement/rules.ts';
+const trust = 'src/core/scheduler/placement/trust.ts';
+const service = 'src/apps/services/model/service.ts';
+const routes = 'src/apps/services/model/routes.ts';
+const queue = 'src/core/tasks/controller/queue.ts';
 const commitLoop = 'src/platform/store/controller/commit-loop.ts';
 
 export const mutations: readonly Mutation[] = [
@@ -306,13 +306,13 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a success counts as cancelled',
-    file: 'src/scheduler/attempt-result.ts',
+    file: 'src/core/scheduler/attempt-result.ts',
     from: 'if (isKnown && exitCode === 0 && reason === undefined)',
     to: 'if (isKnown && exitCode === 0 && reason === undefined && ending === null)',
   },
   {
     name: 'an attempt that exited before its timeout is reported as timed out',
-    file: 'src/scheduler/attempt-result.ts',
+    file: 'src/core/scheduler/attempt-result.ts',
     from: 'if (isKnown && (wasKilled || isEarly))',
     to: 'if (isKnown && wasKilled && !isEarly)',
   },
@@ -325,7 +325,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a cancelled task is placed',
-    file: 'src/scheduler/active-task.ts',
+    file: 'src/core/scheduler/active-task.ts',
     from: "return this.record.state === 'queued' && !this.awaitsLookup && !this.isFollower;",
     to: 'return true;',
   },
@@ -429,7 +429,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'volume: a restarted controller forgets the locations',
-    file: 'src/services/volumes/controller.ts',
+    file: 'src/apps/volumes/controller.ts',
     from: 'this.locations.put(name, nodeId);\n      if (!isUnused)',
     to: 'if (!isUnused)',
   },
@@ -448,7 +448,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'service: a failed update is not rolled back',
-    file: 'src/services/model/plan.ts',
+    file: 'src/apps/services/model/plan.ts',
     from: 'if (steps.failure !== null) {',
     to: 'if (false) {',
   },
@@ -460,7 +460,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'service: the replicas of a removed service keep running',
-    file: 'src/services/controller/services.ts',
+    file: 'src/apps/services/controller/services.ts',
     from: 'this.#stopRemoved(id, tasks, result);',
     to: 'void id;',
   },

@@ -3,15 +3,15 @@
  * processes.
  */
 
+import type { ServiceRoutes } from '../../src/apps/gateway/model/routes.ts';
+import { addResources, noResources } from '../../src/core/scheduler/placement/candidate.ts';
+import { demandOf } from '../../src/core/scheduler/placement/demand.ts';
+import { endedAttempts } from '../../src/core/scheduler/testing/cluster.ts';
 import { taskLimits } from '../../src/domain/tasks/limits.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/domain/tasks/records.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { isTerminal } from '../../src/domain/tasks/states.ts';
-import type { ServiceRoutes } from '../../src/gateway/model/routes.ts';
 import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
-import { addResources, noResources } from '../../src/scheduler/placement/candidate.ts';
-import { demandOf } from '../../src/scheduler/placement/demand.ts';
-import { endedAttempts } from '../../src/scheduler/testing/cluster.ts';
 import { needsTrust, VolumeOracle } from './constraints.ts';
 import type { Daemon } from './daemon.ts';
 import { checkGangs } from './gangs.ts';

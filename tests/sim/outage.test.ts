@@ -1,10 +1,10 @@
 /** Simulates scripted outages, in which everything else works. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { newRecord } from '../../src/core/scheduler/testing/cluster.ts';
 import type { GossipVerdict } from '../../src/domain/nodes/liveness.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { defaultTiming as timing } from '../../src/domain/tasks/timing.ts';
-import { newRecord } from '../../src/scheduler/testing/cluster.ts';
 import { seedsOr } from '../support/soak.ts';
 import { Controller } from './controller.ts';
 import { noFaults as faults } from './faults.ts';

@@ -1,6 +1,7 @@
 /** A simulated task process and its supervisor. */
+
+import type { Signal } from '../../src/core/scheduler/outbox.ts';
 import type { Assignment } from '../../src/domain/tasks/assignment.ts';
-import type { Signal } from '../../src/scheduler/outbox.ts';
 import type { Machine } from './machine.ts';
 import type { World } from './world.ts';
 

@@ -1,13 +1,13 @@
 /** Checks the dispatcher's scheduling decisions in the simulation. */
 
+import type { Dispatcher } from '../../src/core/scheduler/dispatcher.ts';
+import type { Batch, Send } from '../../src/core/scheduler/outbox.ts';
+import { addResources, noResources } from '../../src/core/scheduler/placement/candidate.ts';
+import { demandOf } from '../../src/core/scheduler/placement/demand.ts';
 import type { Resources } from '../../src/domain/nodes/resources.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/domain/tasks/records.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import type { Timing } from '../../src/domain/tasks/timing.ts';
-import type { Dispatcher } from '../../src/scheduler/dispatcher.ts';
-import type { Batch, Send } from '../../src/scheduler/outbox.ts';
-import { addResources, noResources } from '../../src/scheduler/placement/candidate.ts';
-import { demandOf } from '../../src/scheduler/placement/demand.ts';
 import { type Mirror, mustWait } from './mirror.ts';
 import type { Oracle } from './oracle.ts';
 import { keyOf } from './store.ts';

@@ -1,10 +1,10 @@
 /** The production dispatcher, with every input passed to the mirror and every batch to the referee. */
 
+import type { OwnerOf } from '../../src/core/scheduler/active-task.ts';
+import { Dispatcher, type DispatcherInput } from '../../src/core/scheduler/dispatcher.ts';
+import type { Batch, ImmediateEvent } from '../../src/core/scheduler/outbox.ts';
+import type { VolumeLocations } from '../../src/core/scheduler/placement/volume-locations.ts';
 import { defaultTiming, type Moment } from '../../src/domain/tasks/timing.ts';
-import type { OwnerOf } from '../../src/scheduler/active-task.ts';
-import { Dispatcher, type DispatcherInput } from '../../src/scheduler/dispatcher.ts';
-import type { Batch, ImmediateEvent } from '../../src/scheduler/outbox.ts';
-import type { VolumeLocations } from '../../src/scheduler/placement/volume-locations.ts';
 import { Mirror } from './mirror.ts';
 import type { Oracle } from './oracle.ts';
 import { Referee } from './referee.ts';

@@ -1,9 +1,9 @@
 /** Services in the simulation: random changes by users, and the invariants of replicas and routes. */
 import { isDeepStrictEqual } from 'node:util';
+import { type ServiceRecord, withNewVersion } from '../../src/apps/services/model/service.ts';
+import { serviceRecord } from '../../src/apps/services/testing.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
-import { admitted } from '../../src/domain/testing/admitted.ts';
-import { type ServiceRecord, withNewVersion } from '../../src/services/model/service.ts';
-import { serviceRecord } from '../../src/services/testing/services.ts';
+import { admitted } from '../../src/domain/testing.ts';
 import { hasLostVolume, needsTrust, volumeNamesOf, workloadNames } from './constraints.ts';
 import type { Controller } from './controller.ts';
 import type { Machine } from './machine.ts';

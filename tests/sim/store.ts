@@ -1,12 +1,13 @@
 /** The simulated controller's durable store. */
+
+import type { ServiceRecord } from '../../src/apps/services/model/service.ts';
+import type { VolumeRecord } from '../../src/apps/volumes/controller.ts';
+import type { Batch } from '../../src/core/scheduler/outbox.ts';
+import { endedAttempts } from '../../src/core/scheduler/testing/cluster.ts';
 import type { NodeRecord } from '../../src/domain/nodes/node-record.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/domain/tasks/records.ts';
 import { isTerminal } from '../../src/domain/tasks/states.ts';
 import type { Write } from '../../src/platform/store/ports.ts';
-import type { Batch } from '../../src/scheduler/outbox.ts';
-import { endedAttempts } from '../../src/scheduler/testing/cluster.ts';
-import type { ServiceRecord } from '../../src/services/model/service.ts';
-import type { VolumeRecord } from '../../src/services/volumes/controller.ts';
 import type { SimPolicy } from './constraints.ts';
 import type { World } from './world.ts';
 

@@ -5,8 +5,8 @@ import { chmod, copyFile, mkdir, mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { PoolView } from '../../src/pools/api.ts';
-import type { TaskView } from '../../src/tasks/api/tasks.ts';
+import type { PoolView } from '../../src/core/pools/api.ts';
+import type { TaskView } from '../../src/core/tasks/api/tasks.ts';
 import { builtExecutable, musterCommand } from './muster-program.ts';
 import { until } from './until.ts';
 

@@ -1,7 +1,7 @@
 /** A temporary cluster CA for tests and benchmarks. */
 import { createHash, generateKeyPairSync, randomBytes } from 'node:crypto';
-import { createAuthority, openAuthority } from '../../src/cluster/pki/x509/authority.ts';
-import { createCertificateRequest } from '../../src/cluster/pki/x509/certificate-request.ts';
+import { createAuthority, openAuthority } from '../../src/cluster/membership/pki/x509/authority.ts';
+import { createCertificateRequest } from '../../src/cluster/membership/pki/x509/certificate-request.ts';
 import type { TlsCredentials } from '../../src/domain/cluster/credentials.ts';
 
 /** Creates an in-memory CA that issues certificates for any number of nodes. */

@@ -12,11 +12,11 @@ const server = /\bcreate\w*Server\((?!\))(?=[^]*\.listen\()|\bBun\.(?:listen|ser
  */
 const privateServers = new Set([
   'src/client/function-worker.ts',
-  'src/drivers/portable/supervisor.ts',
-  'src/gateway/proxy/project-resolver.ts',
+  'src/execution/runtimes/portable/supervisor.ts',
+  'src/apps/gateway/proxy/project-resolver.ts',
   'src/lib/system/detached-processes.ts',
   'src/privileged/main.ts',
-  'src/tasks/terminals/cli/forward.ts',
+  'src/cli/terminals/forward.ts',
 ]);
 
 /** `trackConnection` adds a socket to the gateway's `ConnectionLimit`. */

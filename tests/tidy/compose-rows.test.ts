@@ -1,7 +1,7 @@
 /** Checks that the differential suite covers every Compose key that the reference lists as supported. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { serviceKeys } from '../../src/services/compose/model/translate/service-keys.ts';
+import { serviceKeys } from '../../src/apps/compose/model/translate/service-keys.ts';
 import {
   combinations,
   keysWithoutRow,

@@ -6,10 +6,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import {
-  exportedMetrics,
-  type MetricDefinition,
-} from '../../src/observability/metrics/model/exposition.ts';
+import { exportedMetrics, type MetricDefinition } from '../../src/observability/metrics/model.ts';
 import { root } from './source.ts';
 
 const table = new Map<string, MetricDefinition>(Object.entries(exportedMetrics));

@@ -15,8 +15,10 @@ test('a source file without a leading comment is reported', () => {
 });
 
 test('a feature without a README is reported', () => {
-  const files = ['src/a/README.md', 'src/a/x.ts', 'src/b/x.ts'].map((path) => example(path, ''));
-  assert.deepEqual(locations(featureReadmes(files)), ['src/b/README.md:1']);
+  const files = ['src/lib/README.md', 'src/lib/x.ts', 'src/core/tasks/x.ts'].map((path) =>
+    example(path, ''),
+  );
+  assert.deepEqual(locations(featureReadmes(files)), ['src/core/tasks/README.md:1']);
 });
 
 test('links to missing files and headings are reported', () => {

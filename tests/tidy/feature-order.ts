@@ -1,78 +1,47 @@
-/** The order in which features may depend on each other, and the imports that go against it. */
+/** The order in which the directories of `src` may depend on each other. */
 
-/**
- * A feature may import the features before it. Sub-features count as part of their directory in
- * `src`. A new feature must be added here and to ARCHITECTURE.md.
- */
+/** A feature may import only the features before it. Add a new one here and to ARCHITECTURE.md. */
 export const featureOrder: readonly string[] = [
   'lib',
   'domain',
   'platform',
-  'drivers',
-  'install',
-  'accounts',
-  'access',
-  'events',
-  'cluster',
-  'scheduler',
-  'storage',
-  'nodes',
-  'worker',
-  'tasks',
-  'controllers',
-  'memory',
-  'policy',
-  'pools',
-  'sleep',
-  'gateway',
-  'services',
+  'execution',
+  'cluster/install',
+  'cluster/accounts',
+  'cluster/access',
+  'cluster/events',
+  'cluster/membership',
+  'core/scheduler',
+  'core/task-files',
+  'core/nodes',
+  'core/worker',
+  'core/tasks',
+  'core/terminals',
+  'core/high-availability',
+  'core/policy',
+  'core/pools',
+  'core/sleep',
+  'apps/memory',
+  'apps/gateway',
+  'apps/services',
+  'apps/secrets',
+  'apps/volumes',
+  'apps/shares',
+  'apps/compose',
+  'apps/recovery',
+  'apps/slurm',
   'observability',
-  'configuration',
-  'web',
-  'compat',
-  'mcp',
+  'client',
+  'interfaces/web',
+  'interfaces/compat',
+  'interfaces/mcp',
+  'interfaces/memory-server',
+  'privileged',
+  'daemon',
+  'cli',
 ];
 
-/** Files that a feature imports although they come later in the order. */
-export interface BackEdge {
-  readonly from: string;
-  readonly reason: string;
-  /** Relative to `src`. */
-  readonly imports: readonly string[];
+/** Returns the entry of `featureOrder` that contains a path, which is relative to the repository's root. */
+export function featureOf(path: string): string | undefined {
+  return featureOrder.find((feature) => path.startsWith(`src/${feature}/`));
 }
-
-/** Before adding an entry, try to move the shared code to an earlier feature or to pass in an interface. */
-export const backEdges: readonly BackEdge[] = [
-  {
-    from: 'platform',
-    reason:
-      'The endpoint and link mechanisms derive their types and validation from the registries.',
-    imports: ['api.ts', 'link-messages.ts'],
-  },
-  {
-    from: 'memory',
-    reason: 'A memory process is a client of other memory processes and of the API.',
-    imports: [
-      'client/connect.ts',
-      'client/follow.ts',
-      'client/memory-client.ts',
-      'client/muster-client.ts',
-      'client/remote-memory.ts',
-    ],
-  },
-  {
-    from: 'mcp',
-    reason: 'Some tools are clients of the API, which validates their input.',
-    imports: ['client/connect.ts', 'client/muster-client.ts', 'client/workloads.ts'],
-  },
-  {
-    from: 'compat',
-    reason: 'The compatibility APIs call the declared endpoints.',
-    imports: ['api.ts'],
-  },
-  {
-    from: 'mcp',
-    reason: 'Tools call the declared endpoints.',
-    imports: ['api.ts'],
-  },
-];

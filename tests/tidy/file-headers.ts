@@ -1,4 +1,6 @@
 /** Checks that every source file and every feature introduces itself. */
+
+import { featureOf } from './feature-order.ts';
 import type { Finding, SourceFile } from './source.ts';
 
 /** Finds TypeScript and JavaScript files that do not start with a comment. */
@@ -9,12 +11,11 @@ export function fileHeaders(files: readonly SourceFile[]): readonly Finding[] {
     .map(({ path }) => ({ path, line: 1, message }));
 }
 
-/** Finds directories of `src` without a README.md. */
+/** Finds features without a README.md. */
 export function featureReadmes(files: readonly SourceFile[]): readonly Finding[] {
   const paths = new Set(files.map(({ path }) => path));
-  const directories = new Set(files.flatMap(({ path }) => /^src\/[^/]+\//.exec(path) ?? []));
-  return [...directories]
-    .map((directory) => `${directory}README.md`)
+  return [...new Set(files.flatMap(({ path }) => featureOf(path) ?? []))]
+    .map((feature) => `src/${feature}/README.md`)
     .filter((path) => !paths.has(path))
     .map((path) => ({ path, line: 1, message: 'describe this directory in a short README' }));
 }

@@ -6,7 +6,7 @@
  */
 import { posix } from 'node:path';
 import { parseSync, Visitor } from 'oxc-parser';
-import { type BackEdge, backEdges, featureOrder } from './feature-order.ts';
+import { featureOf, featureOrder } from './feature-order.ts';
 import { type Finding, isTest, lineAt, type SourceFile } from './source.ts';
 
 export type Layer =
@@ -22,24 +22,24 @@ export type Layer =
   | 'console'
   | 'wiring';
 
-/** The directories of `src`: the features, and the four directories that combine them. */
-const directories = new Set([...featureOrder, 'cli', 'client', 'daemon', 'privileged']);
-
 /** The first matching pattern gives a file's layer. Any other file in `src` is an adapter. */
 const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/^console\//, 'console'],
   [/^src\/client\//, 'client'],
-  [/^src\/(domain|scheduler)\//, 'model'],
-  [/\/cli(\/|\.ts$)/, 'cli'],
+  [/^src\/(domain|core\/scheduler)\//, 'model'],
+  [/^src\/cli\/(?!remote-main\.ts$)/, 'cli'],
   [/\/api(\/|\.ts$)/, 'api'],
-  [/\/model\/|\/(limits|link-messages)\.ts$|^src\/lib\/[^/]+$/, 'model'],
+  [/\/model\/|\/(model|limits|link-messages|traits)\.ts$|^src\/lib\/[^/]+$/, 'model'],
   [/\/ports(\/|\.ts$)/, 'ports'],
   [/\/controller(\/|(-module)?\.ts$)/, 'controller'],
   [/^src\/(?!privileged\/).*\/admission(\/|\.ts$)/, 'controller'],
   [/\/node(\/|(-module)?\.ts$)|\/attempt-hook\.ts$/, 'node'],
   [/\/routes(\/|\.ts$)/, 'routes'],
-  [/^src\/(platform\/http|gateway\/proxy|memory\/server)\//, 'routes'],
-  [/^src\/(daemon|privileged)\/|\/main\.ts$/, 'wiring'],
+  [
+    /^src\/(platform\/http|apps\/gateway\/proxy|interfaces\/memory-server)\/(?!main\.ts$)/,
+    'routes',
+  ],
+  [/^src\/(daemon|privileged)\/|\/(main|remote-main|entry-points)\.ts$/, 'wiring'],
 ];
 
 /** The other layers that each layer may import. */
@@ -56,9 +56,6 @@ const allowedLayers: Readonly<Record<Layer, readonly Layer[]>> = {
   console: ['client', 'model'],
   wiring: ['adapter', 'api', 'cli', 'client', 'controller', 'node', 'routes', 'ports', 'model'],
 };
-
-/** The layers that may import from src/daemon, which also has its own endpoints and commands. */
-const daemonImporters: readonly Layer[] = ['api', 'cli', 'client', 'wiring'];
 
 /** The only packages that the model layer may import. None of them performs I/O. */
 const purePackages =
@@ -87,9 +84,9 @@ export function importRules(files: readonly SourceFile[]): readonly Finding[] {
   return files.flatMap(({ path, text }) => {
     const layer = layerOf(path);
     if (layer === undefined || isTest(path)) return [];
-    const directory = /^src\/([^/]+)\//.exec(path)?.[1];
-    if (directory !== undefined && !directories.has(directory)) {
-      const message = `src/${directory} is not a known feature: add it to feature-order.ts, or move the file`;
+    if (/^src\/.*\//.test(path) && featureOf(path) === undefined) {
+      const message =
+        'the file belongs to no feature: move it, or add its directory to feature-order.ts';
       return [{ path, line: 1, message }];
     }
     return importsOf(path, text).flatMap(({ specifier, line }) => {
@@ -99,52 +96,19 @@ export function importRules(files: readonly SourceFile[]): readonly Finding[] {
   });
 }
 
-const orderPath = 'tests/tidy/feature-order.ts';
-
-/** Finds back edges that are not listed, and listed ones that no longer exist. */
-export function featureDependencies(
-  files: readonly SourceFile[],
-  allowed: readonly BackEdge[] = backEdges,
-): readonly Finding[] {
-  const found = files.flatMap(backwardImports);
-  const listed = allowed.flatMap(({ from, imports }) =>
-    imports.map((target) => ({ from, target })),
-  );
-  const isIn = (edges: typeof listed, { from, target }: (typeof listed)[number]) =>
-    edges.some((edge) => edge.from === from && edge.target === target);
-  const unlisted = found
-    .filter((edge) => !isIn(listed, edge))
-    .map(({ path, line, from, target }) => ({
-      path,
-      line,
-      message: `${from} comes before ${target} in ${orderPath}: move the shared code to an earlier feature, or pass in an interface`,
-    }));
-  const stale = listed
-    .filter((edge) => !isIn(found, edge))
-    .map(({ from, target }) => ({
-      path: orderPath,
-      line: 1,
-      message: `${from} no longer imports ${target}: remove it from backEdges`,
-    }));
-  return [...unlisted, ...stale];
-}
-
-/** Lists imports of later features. Anything else in `src` counts as later than all features. */
-function backwardImports({ path, text }: SourceFile) {
-  const from = /^src\/([^/]+)\//.exec(path)?.[1];
-  const layer = layerOf(path);
-  if (from === undefined || !featureOrder.includes(from) || layer === undefined || isTest(path))
-    return [];
-  // Commands and entry points combine features, as the daemon does.
-  if (layer === 'cli' || layer === 'wiring') return [];
-  const permitted = featureOrder.slice(0, featureOrder.indexOf(from) + 1);
-  return importsOf(path, text).flatMap(({ specifier, line }) => {
-    const resolved = posix.join(posix.dirname(path), specifier);
-    if (!specifier.startsWith('.') || !resolved.startsWith('src/')) return [];
-    const target = resolved.slice('src/'.length);
-    return permitted.some((feature) => target.startsWith(`${feature}/`))
-      ? []
-      : [{ path, line, from, target }];
+/** Finds imports of later features. The entry points directly in `src` come after all features. */
+export function featureDependencies(files: readonly SourceFile[]): readonly Finding[] {
+  return files.flatMap(({ path, text }) => {
+    const from = featureOf(path);
+    if (from === undefined || layerOf(path) === undefined || isTest(path)) return [];
+    const permitted = featureOrder.slice(0, featureOrder.indexOf(from) + 1);
+    return importsOf(path, text).flatMap(({ specifier, line }) => {
+      const target = posix.join(posix.dirname(path), specifier);
+      if (!specifier.startsWith('.') || !target.startsWith('src/')) return [];
+      const to = featureOf(target) ?? target;
+      const message = `${from} comes before ${to} in feature-order.ts: move the shared code to an earlier feature, or pass in an interface`;
+      return permitted.includes(to) ? [] : [{ path, line, message }];
+    });
   });
 }
 
@@ -166,19 +130,12 @@ function checkImport(path: string, layer: Layer, specifier: string): string | un
   }
   const target = posix.join(posix.dirname(path), specifier);
   if (isTest(target)) return `${specifier} is for tests only`;
-  if (isDaemon(target) && !isDaemon(path) && !daemonImporters.includes(layer)) {
-    return `features may not import ${specifier}: the daemon depends on features, not the reverse`;
-  }
   // Commands and the client run programs on the user's machine, without injected ports.
   if (target === programsModule && (layer === 'cli' || layer === 'client')) return undefined;
   const allowed = [layer, ...allowedLayers[layer]];
   const targetLayer = layerOf(target);
   if (targetLayer !== undefined && allowed.includes(targetLayer)) return undefined;
   return `${layer} code may import only ${allowed.join(', ')}, not ${specifier}: depend on an interface in ports, or move the code`;
-}
-
-function isDaemon(path: string): boolean {
-  return path.startsWith('src/daemon/');
 }
 
 interface Import {

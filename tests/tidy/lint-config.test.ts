@@ -12,35 +12,35 @@ import { root } from './source.ts';
  * allowed.
  */
 const examples: Readonly<Record<string, { readonly code: string; readonly rules: string[] }>> = {
-  'src/tasks/controller/time.ts': {
+  'src/core/tasks/controller/time.ts': {
     code: 'export const now = () => Date.now();',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/tasks/controller/dice.ts': {
+  'src/core/tasks/controller/dice.ts': {
     code: 'export const dice = () => Math.random();',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/tasks/controller/timer.ts': {
+  'src/core/tasks/controller/timer.ts': {
     code: 'export const later = (run: () => void) => setTimeout(run, 1000);',
     rules: ['eslint(no-restricted-globals)'],
   },
-  'src/tasks/controller/wait.ts': {
+  'src/core/tasks/controller/wait.ts': {
     code: "export { setTimeout as wait } from 'node:timers/promises';",
     rules: ['eslint(no-restricted-imports)'],
   },
-  'src/tasks/routes/settings.ts': {
+  'src/core/tasks/routes/settings.ts': {
     code: 'export const home = process.env.HOME;',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/tasks/routes/end.ts': {
+  'src/core/tasks/routes/end.ts': {
     code: 'export const end = () => process.exit(1);',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/tasks/controller/sort.ts': {
+  'src/core/tasks/controller/sort.ts': {
     code: 'export const sort = (a: string, b: string) => a.localeCompare(b);',
     rules: ['eslint(no-restricted-properties)'],
   },
-  'src/tasks/routes/print.ts': {
+  'src/core/tasks/routes/print.ts': {
     code: "export const print = () => console.log('x');",
     rules: ['eslint(no-console)'],
   },

@@ -4,43 +4,53 @@
  */
 import { type Finding, isTest, lineAt, matchesByLine, type SourceFile } from './source.ts';
 
-const privileged = /^src\/(storage|drivers|privileged)\/.*\.ts$/;
-/** Code in a directory of this name runs only in a confined process. */
-const confined = /\/confined\//;
+const privileged = /^src\/(core\/task-files|execution|privileged)\/.*\.ts$/;
+/** Code in a directory of this name, or in a file with this prefix, runs only in a confined process. */
+const confined = /\/confined[/-]/;
 
 /** Files that may use paths, each with the reason. The rule reports entries that are not needed. */
 export const pathExemptions: Readonly<Record<string, string>> = {
-  'src/storage/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
-  'src/storage/work-files.ts': 'runs in the daemon, and opens only files of its blob cache',
-  'src/storage/path-directory.ts': 'runs only on Windows and macOS, with the same rights as a task',
-  'src/drivers/portable/job-object.ts':
+  'src/core/task-files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
+  'src/core/task-files/work-files.ts': 'runs in the daemon, and opens only files of its blob cache',
+  'src/core/task-files/path-directory.ts':
     'runs only on Windows and macOS, with the same rights as a task',
-  'src/drivers/portable/portable-driver.ts':
+  'src/execution/runtimes/portable/job-object.ts':
     'runs only on Windows and macOS, with the same rights as a task',
-  'src/drivers/portable/supervisor.ts':
+  'src/execution/runtimes/portable/portable-driver.ts':
     'runs only on Windows and macOS, with the same rights as a task',
-  'src/drivers/process/host.ts': "creates the driver's own directory and checks its ancestors",
-  'src/drivers/process/check-mounts.ts':
+  'src/execution/runtimes/portable/supervisor.ts':
+    'runs only on Windows and macOS, with the same rights as a task',
+  'src/execution/exec-driver/host/host.ts':
+    "creates the driver's own directory and checks its ancestors",
+  'src/execution/mounts/check-mounts.ts':
     'inspects a path in a shared directory, asynchronously because the file system may hang',
-  'src/drivers/mounts/mount-stage.ts':
+  'src/execution/mounts/mount-stage.ts':
     'creates mount points in a directory that only root can write',
-  'src/drivers/mounts/share-sandbox.ts': 'creates sockets in a directory that only root can write',
-  'src/drivers/mounts/remote-mounts.ts': 'opens /dev/fuse',
-  'src/drivers/volumes/freezer.ts': 'uses /proc, cgroups and a list that only the driver can write',
-  'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
-  'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",
-  'src/drivers/network/network-namespaces.ts': 'port records in a private directory',
-  'src/drivers/network/isolated-network.ts': 'resolves the link /etc/resolv.conf',
-  'src/drivers/network/namespace-sockets.ts': 'opens /dev/net/tun',
-  'src/drivers/network/projects/records.ts':
+  'src/execution/mounts/share-sandbox.ts':
+    'creates sockets in a directory that only root can write',
+  'src/execution/mounts/remote-mounts.ts': 'opens /dev/fuse',
+  'src/execution/volumes/freezer.ts':
+    'uses /proc, cgroups and a list that only the driver can write',
+  'src/execution/exec-driver/host/uid-range.ts':
+    "claims under /run, and the driver's own directory",
+  'src/execution/runtimes/bubblewrap/system-view.ts':
+    "copies parts of /etc into the driver's own directory",
+  'src/execution/network/network-namespaces.ts': 'port records in a private directory',
+  'src/execution/network/isolated-network.ts': 'resolves the link /etc/resolv.conf',
+  'src/execution/network/namespace-sockets.ts': 'opens /dev/net/tun',
+  'src/execution/network/projects/records.ts':
     'records in a directory that only the driver can write',
-  'src/drivers/container/engine.ts': "builds a test container in the driver's own directory",
-  'src/drivers/images/cache/cache-files.ts': 'runs in the daemon, which alone writes to the cache',
-  'src/drivers/images/cache/downloads.ts': 'runs in the daemon, which alone writes to the cache',
-  'src/drivers/images/cache/image-cache.ts': 'runs in the daemon, which alone writes to the cache',
-  'src/drivers/images/registry-login.ts':
+  'src/execution/runtimes/engine/engine.ts':
+    "builds a test container in the driver's own directory",
+  'src/execution/images/cache/cache-files.ts':
+    'runs in the daemon, which alone writes to the cache',
+  'src/execution/images/cache/downloads.ts': 'runs in the daemon, which alone writes to the cache',
+  'src/execution/images/cache/image-cache.ts':
+    'runs in the daemon, which alone writes to the cache',
+  'src/execution/images/registry-login.ts':
     "reads Docker's settings in the home directory of the node's owner",
-  'src/drivers/network/socket-server.ts': 'creates sockets in directories that only root can write',
+  'src/execution/network/socket-server.ts':
+    'creates sockets in directories that only root can write',
   'src/privileged/backup.ts': "writes to a path that the machine's owner passes to the CLI",
   'src/privileged/startup/data-directory.ts':
     'sets up the data directory before the daemon drops root',
@@ -48,16 +58,16 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     "copies Muster's own code to a directory that root owns",
   'src/privileged/startup/supervisor.ts':
     'keeps one record in a directory that only root can write',
-  'src/drivers/gpu/launch-step.ts': 'only the script of the self-test opens paths, in an attempt',
-  'src/drivers/gpu/host-driver.ts': 'reads system directories that only root can write',
-  'src/drivers/gpu/test-image.ts': 'runs in the daemon, and reads the C library',
-  'src/drivers/oci/host-files.ts':
+  'src/execution/gpu/launch-step.ts': 'only the script of the self-test opens paths, in an attempt',
+  'src/execution/gpu/host-driver.ts': 'reads system directories that only root can write',
+  'src/execution/gpu/test-image.ts': 'runs in the daemon, and reads the C library',
+  'src/execution/runtimes/runc/host-files.ts':
     "reads /etc, and inspects devices that the machine's owner allows",
-  'src/drivers/oci/mount-helper.ts':
+  'src/execution/runtimes/runc/mount-helper.ts':
     'writes to its own new tmpfs, and opens sources through Directory',
-  'src/storage/handover-server.ts': 'runs in the daemon, and removes only its own socket',
-  'src/drivers/pty/libc.ts': 'opens terminal devices, after checking that they are on devpts',
-  'src/drivers/pty/run-command.ts': 'opens files that the driver names, in its own directory',
+  'src/core/task-files/handover-server.ts': 'runs in the daemon, and removes only its own socket',
+  'src/execution/pty/libc.ts': 'opens terminal devices, after checking that they are on devpts',
+  'src/execution/pty/run-command.ts': 'opens files that the driver names, in its own directory',
 };
 
 /** Exports of `node:fs` that take no path. */

@@ -8,6 +8,7 @@ import { checkedPeers } from './checked-peers.ts';
 import { committedSeeds } from './committed-seeds.ts';
 import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
+import { featureOrder } from './feature-order.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
 import { featureDependencies, importRules, programStarts } from './import-rules.ts';
@@ -32,12 +33,12 @@ describe('the import rules', () => {
   test('keep the model layer pure', () => {
     assert.deepEqual(
       lines(
-        'src/tasks/model/x.ts',
+        'src/core/tasks/model/x.ts',
         "import { readFile } from 'node:fs';",
-        "import { limits } from '../../lib/limits.ts';",
+        "import { limits } from '../../../lib/limits.ts';",
         "import Type from 'typebox';",
         "import pino from 'pino';",
-        "import type { Clock } from '../../lib/ports/clock.ts';",
+        "import type { Clock } from '../../../lib/ports/clock.ts';",
       ),
       [1, 4, 5],
     );
@@ -46,7 +47,7 @@ describe('the import rules', () => {
   test('cover every import syntax', () => {
     assert.deepEqual(
       lines(
-        'src/tasks/controller/x.ts',
+        'src/core/tasks/controller/x.ts',
         "export { a } from '../files/a.ts';",
         "export * from '../files/a.ts';",
         "import '../files/a.ts';",
@@ -61,7 +62,10 @@ describe('the import rules', () => {
 
   test('forbid importing the daemon', () => {
     assert.deepEqual(lines('src/cli/x.ts', "import { a } from '../daemon/a.ts';"), [1]);
-    assert.deepEqual(lines('src/tasks/routes/x.ts', "import { a } from '../../daemon/a.ts';"), [1]);
+    assert.deepEqual(
+      lines('src/core/tasks/routes/x.ts', "import { a } from '../../../daemon/a.ts';"),
+      [1],
+    );
   });
 
   test('allow the daemon to import anything, and a layer to import itself', () => {
@@ -150,16 +154,16 @@ test('a promise that is awaited after another await is reported', () => {
     'async function inner() { const a = write(); run(async () => await other()); await a; }',
     'async function caught() { const a = write(); a.catch(() => {}); await other(); await a; }',
   ].join('\n');
-  assert.deepEqual(locations(lateAwaits([example('src/tasks/node/x.ts', code)])), [
-    'src/tasks/node/x.ts:1',
-    'src/tasks/node/x.ts:2',
+  assert.deepEqual(locations(lateAwaits([example('src/core/tasks/node/x.ts', code)])), [
+    'src/core/tasks/node/x.ts:1',
+    'src/core/tasks/node/x.ts:2',
   ]);
 });
 
 test('new Date() reads the clock, new Date(ms) does not', () => {
   const code = 'const a = new Date();\nconst b = new Date(5);';
-  assert.deepEqual(locations(wallClock([example('src/tasks/controller/x.ts', code)])), [
-    'src/tasks/controller/x.ts:1',
+  assert.deepEqual(locations(wallClock([example('src/core/tasks/controller/x.ts', code)])), [
+    'src/core/tasks/controller/x.ts:1',
   ]);
   assert.deepEqual(wallClock([example('src/cli/x.ts', code)]), []);
 });
@@ -168,27 +172,27 @@ test('a listening server must limit its connections', () => {
   const open = '\nconst server = createServer((socket) => serve(socket));\nserver.listen(port);';
   const bounded = `${open}\nconst open = new ConnectionLimit(10);`;
   const portProbe = 'const server = createServer();\nserver.listen(port);';
-  assert.deepEqual(locations(boundedServers([example('src/tasks/routes/x.ts', open)])), [
-    'src/tasks/routes/x.ts:2',
+  assert.deepEqual(locations(boundedServers([example('src/core/tasks/routes/x.ts', open)])), [
+    'src/core/tasks/routes/x.ts:2',
   ]);
-  assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', bounded)]), []);
-  assert.deepEqual(boundedServers([example('src/tasks/routes/x.ts', portProbe)]), []);
+  assert.deepEqual(boundedServers([example('src/core/tasks/routes/x.ts', bounded)]), []);
+  assert.deepEqual(boundedServers([example('src/core/tasks/routes/x.ts', portProbe)]), []);
 });
 
 test('maxConnections does not count as a limit on a network listener', () => {
   const code =
     'const server = createServer(serve);\nserver.maxConnections = 10;\nserver.listen(port);';
-  assert.equal(boundedServers([example('src/tasks/routes/x.ts', code)]).length, 1);
+  assert.equal(boundedServers([example('src/core/tasks/routes/x.ts', code)]).length, 1);
   assert.deepEqual(boundedServers([example('src/privileged/main.ts', code)]), []);
   assert.equal(
-    boundedServers([example('src/tasks/routes/x.ts', 'Bun.serve({ fetch });')]).length,
+    boundedServers([example('src/core/tasks/routes/x.ts', 'Bun.serve({ fetch });')]).length,
     1,
   );
 });
 
 test('a TLS server without the shared configuration is reported', () => {
   const check = (code: string) =>
-    sharedTlsConfiguration([example('src/tasks/routes/x.ts', code)]).length;
+    sharedTlsConfiguration([example('src/core/tasks/routes/x.ts', code)]).length;
   for (const code of [
     "import { connect, createServer as create } from 'node:tls';",
     "import {\n  createSecureContext,\n} from 'node:tls';",
@@ -217,16 +221,16 @@ test('a TLS server without the shared configuration is reported', () => {
 test('checkServerIdentity requires an explicit rejectUnauthorized', () => {
   const lax = 'connect({\n  ca,\n  checkServerIdentity: check,\n});';
   const strict = lax.replace('ca,', 'rejectUnauthorized: true,');
-  assert.deepEqual(locations(checkedPeers([example('src/tasks/routes/x.ts', lax)])), [
-    'src/tasks/routes/x.ts:3',
+  assert.deepEqual(locations(checkedPeers([example('src/core/tasks/routes/x.ts', lax)])), [
+    'src/core/tasks/routes/x.ts:3',
   ]);
-  assert.deepEqual(checkedPeers([example('src/tasks/routes/x.ts', strict)]), []);
+  assert.deepEqual(checkedPeers([example('src/core/tasks/routes/x.ts', strict)]), []);
 });
 
 test('toISOString is reported outside the CLI', () => {
   const code = 'const shown = new Date(wallMs).toISOString();';
-  assert.deepEqual(locations(shownTimes([example('src/tasks/controller/x.ts', code)])), [
-    'src/tasks/controller/x.ts:1',
+  assert.deepEqual(locations(shownTimes([example('src/core/tasks/controller/x.ts', code)])), [
+    'src/core/tasks/controller/x.ts:1',
   ]);
   assert.deepEqual(shownTimes([example('src/cli/x.ts', code)]), []);
 });
@@ -249,7 +253,7 @@ describe('doc comments', () => {
   test('are required when fewer than 80 % of exports have one', () => {
     const code = '/** A. */\nexport const a = 1;\n\nexport function b() {}';
     assert.deepEqual(locations(docComments([example('src/lib/x.ts', code)])), ['src/lib/x.ts:4']);
-    assert.deepEqual(docComments([example('src/tasks/controller/x.ts', code)]), []);
+    assert.deepEqual(docComments([example('src/core/tasks/controller/x.ts', code)]), []);
   });
 
   test('on fields count for their type, and derived types need none', () => {
@@ -303,13 +307,13 @@ describe('text files', () => {
 
 test('recursive rm of an untrusted directory is reported', () => {
   const code = `await rm(a, { force: true });\nawait rm(a, { recursive: true });\n`;
-  const paths = ['src/drivers/process/volumes.ts', 'src/drivers/container/engine.ts'];
+  const paths = ['src/execution/volumes/volumes.ts', 'src/execution/runtimes/engine/engine.ts'];
   const found = locations(untrustedTrees(paths.map((path) => example(path, code))));
-  assert.deepEqual(found, ['src/drivers/process/volumes.ts:2']);
+  assert.deepEqual(found, ['src/execution/volumes/volumes.ts:2']);
 });
 
 describe('the rule for paths in privileged code', () => {
-  const path = 'src/drivers/process/x.ts';
+  const path = 'src/execution/exec-driver/x.ts';
   const lines = (...code: readonly string[]) =>
     privilegedPaths([example(path, code.join('\n'))], {}).map(({ line }) => line);
   const imports = "import { closeSync, readFile as load, type Stats } from 'node:fs';";
@@ -336,11 +340,11 @@ describe('the rule for paths in privileged code', () => {
   });
 
   test('skips confined code and exempt files, and reports stale exemptions', () => {
-    const files = [path, 'src/storage/confined/x.ts'].map((name) =>
+    const files = [path, 'src/core/task-files/confined/x.ts'].map((name) =>
       example(name, `${imports} load(a);`),
     );
-    const exemptions = { [path]: 'needed', 'src/drivers/gone.ts': 'stale' };
-    assert.deepEqual(locations(privilegedPaths(files, exemptions)), ['src/drivers/gone.ts:1']);
+    const exemptions = { [path]: 'needed', 'src/execution/gone.ts': 'stale' };
+    assert.deepEqual(locations(privilegedPaths(files, exemptions)), ['src/execution/gone.ts:1']);
   });
 });
 
@@ -409,42 +413,26 @@ describe('import cycles', () => {
   });
 });
 
-test('features may not import the daemon, even within their own layer', () => {
-  const file = example('src/tasks/node/x.ts', "import type { A } from '../../daemon/node/a.ts';");
-  assert.deepEqual(locations(importRules([file])), ['src/tasks/node/x.ts:1']);
+test('the feature order rejects imports of later features, also within one parent directory', () => {
+  const code = [
+    "import '../../lib/a.ts';",
+    "import '../scheduler/a.ts';",
+    "import type { A } from '../tasks/a.ts';",
+    "await import('../../daemon/a.ts');",
+    "import '../../entry-points.ts';",
+  ].join('\n');
+  const lines = (name: string) =>
+    featureDependencies([example(`src/core/worker/${name}`, code)]).map(({ line }) => line);
+  for (const name of ['x.ts', 'cli.ts', 'main.ts']) assert.deepEqual(lines(name), [3, 4, 5], name);
+  assert.deepEqual(lines('x.test.ts'), []);
 });
 
-describe('the feature order', () => {
-  const file = example(
-    'src/drivers/x.ts',
-    [
-      "import '../lib/a.ts';",
-      "import type { A } from '../tasks/a.ts';",
-      "import '../tasks/b.ts';",
-      "import '../api.ts';",
-    ].join('\n'),
+test('the features of a parent directory are adjacent in the order, so the parents form no cycle', () => {
+  const parents = featureOrder.map((feature) => feature.split('/')[0]);
+  assert.deepEqual(
+    parents.filter((parent, index) => parent !== parents[index - 1]),
+    [...new Set(parents)],
   );
-  const backEdge = { from: 'drivers', reason: 'An example.', imports: ['tasks/a.ts'] };
-
-  test('rejects imports of later features and of registries, unless they are listed', () => {
-    const lines = (...allowed: (typeof backEdge)[]) =>
-      featureDependencies([file], allowed).map(({ line }) => line);
-    assert.deepEqual(lines(), [2, 3, 4]);
-    assert.deepEqual(lines(backEdge), [3, 4]);
-  });
-
-  test('rejects a listed back edge that no longer exists', () => {
-    assert.deepEqual(locations(featureDependencies([], [backEdge])), [
-      'tests/tidy/feature-order.ts:1',
-    ]);
-  });
-
-  test('does not apply to commands and tests', () => {
-    const files = ['src/drivers/cli.ts', 'src/drivers/x.test.ts'].map((path) =>
-      example(path, file.text),
-    );
-    assert.deepEqual(featureDependencies(files, []), []);
-  });
 });
 
 test('only the types of node:child_process may be imported', () => {
@@ -453,6 +441,11 @@ test('only the types of node:child_process may be imported', () => {
     "import { spawn } from 'node:child_process';",
     "await import('node:child_process');",
   ].join('\n');
-  const files = ['src/drivers/x.ts', 'src/drivers/x.test.ts'].map((path) => example(path, text));
-  assert.deepEqual(locations(programStarts(files)), ['src/drivers/x.ts:2', 'src/drivers/x.ts:3']);
+  const files = ['src/execution/x.ts', 'src/execution/x.test.ts'].map((path) =>
+    example(path, text),
+  );
+  assert.deepEqual(locations(programStarts(files)), [
+    'src/execution/x.ts:2',
+    'src/execution/x.ts:3',
+  ]);
 });

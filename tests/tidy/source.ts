@@ -46,7 +46,7 @@ export function example(path: string, text: string, isExecutable = false): Sourc
 }
 
 export function isTest(path: string): boolean {
-  return /(^|\/)(tests|testing|bench)\//.test(path) || path.endsWith('.test.ts');
+  return /(^|\/)(tests|testing|bench)\/|(\.test|\/testing)\.ts$/.test(path);
 }
 
 /** Returns the 1-based line number of an offset. */

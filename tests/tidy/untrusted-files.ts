@@ -13,7 +13,11 @@ const exempt = /\/engine\.ts$/;
  */
 export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[] {
   return files
-    .filter(({ path }) => /^src\/(storage|drivers\/(process|images|container))\//.test(path))
+    .filter(({ path }) =>
+      /^src\/(core\/task-files|execution\/(exec-driver|images|mounts|volumes|runtimes\/engine))\//.test(
+        path,
+      ),
+    )
     .filter(({ path }) => !isTest(path) && !exempt.test(path))
     .filter(({ path }) => !blobStore.test(path))
     .flatMap(({ path, text }) =>

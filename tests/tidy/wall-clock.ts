@@ -4,7 +4,7 @@ import { type Layer, layerOf } from './import-rules.ts';
 import { type Finding, isTest, lineAt, matchesByLine, type SourceFile } from './source.ts';
 
 /** Exempt files. The lint configuration allows `Date.now` in the same ones. */
-const exempt = /^src\/(lib\/system\/clock\.ts|client\/|daemon\/[^/]+$)|\/cli(\/|\.ts$)/;
+const exempt = /^src\/(lib\/system\/clock\.ts|cli\/|client\/|daemon\/[^/]+$)/;
 
 /** Finds `new Date()`, which reads the clock but is not covered by the lint rules. */
 export function wallClock(files: readonly SourceFile[]): readonly Finding[] {

@@ -1,5 +1,5 @@
 /** Generator of the Compose file reference. */
-import { serviceKeys } from '../../src/services/compose/model/translate/service-keys.ts';
+import { serviceKeys } from '../../src/apps/compose/model/translate/service-keys.ts';
 import { composeDifferences } from './compose-differences.ts';
 import { generatedFrom } from './generated-from.ts';
 
@@ -17,7 +17,7 @@ const sections = [
 /** Generates docs/reference/compose.md, which lists every key of a Compose service. */
 export function composePage(): string {
   return [
-    generatedFrom('src/services/compose/model/translate/service-keys.ts'),
+    generatedFrom('src/apps/compose/model/translate/service-keys.ts'),
     '',
     '# Compose keys',
     '',

@@ -1,7 +1,7 @@
 /** Generator of the third-party licence notices. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { bundledEtcdVersion } from '../../src/install/built-files.ts';
+import { bundledEtcdVersion } from '../../src/cluster/install/built-files.ts';
 import { etcdRevision } from '../release/etcd.ts';
 import { prebuiltPackages, shippedPackages } from '../release/shipped-packages.ts';
 

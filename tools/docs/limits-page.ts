@@ -1,25 +1,29 @@
 /** Generates docs/reference/limits.md from the limit tables and their doc comments. */
 
 import { readFileSync } from 'node:fs';
-import { accountLimits } from '../../src/accounts/limits.ts';
-import { serfLimits, swimLimits, wireLimits } from '../../src/cluster/gossip/model/wire/limits.ts';
-import { slurmLimits } from '../../src/compat/slurm/limits.ts';
+import { gatewayLimits } from '../../src/apps/gateway/limits.ts';
+import { serviceLimits } from '../../src/apps/services/limits.ts';
+import { slurmLimits } from '../../src/apps/slurm/limits.ts';
+import { accountLimits } from '../../src/cluster/accounts/limits.ts';
+import { eventLimits } from '../../src/cluster/events/limits.ts';
+import {
+  serfLimits,
+  swimLimits,
+  wireLimits,
+} from '../../src/cluster/membership/gossip/model/wire/limits.ts';
+import { policyLimits } from '../../src/core/policy/limits.ts';
+import { poolLimits } from '../../src/core/pools/limits.ts';
 import { clusterLimits } from '../../src/domain/cluster/limits.ts';
 import { memoryLimits } from '../../src/domain/memory/limits.ts';
 import { driverLimits } from '../../src/domain/runtimes/limits.ts';
 import { taskLimits } from '../../src/domain/tasks/limits.ts';
-import { eventLimits } from '../../src/events/limits.ts';
-import { gatewayLimits } from '../../src/gateway/limits.ts';
+import { mcpLimits } from '../../src/interfaces/mcp/limits.ts';
+import { webLimits } from '../../src/interfaces/web/limits.ts';
 import { formatDuration } from '../../src/lib/duration.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { formatSize } from '../../src/lib/size.ts';
-import { mcpLimits } from '../../src/mcp/limits.ts';
 import { observabilityLimits } from '../../src/observability/limits.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
-import { policyLimits } from '../../src/policy/limits.ts';
-import { poolLimits } from '../../src/pools/limits.ts';
-import { serviceLimits } from '../../src/services/limits.ts';
-import { webLimits } from '../../src/web/limits.ts';
 import { generatedFrom } from './generated-from.ts';
 
 interface Section {
@@ -29,28 +33,32 @@ interface Section {
 }
 
 const sections: readonly Section[] = [
-  { title: 'Accounts and sign-in', source: 'src/accounts/limits.ts', values: accountLimits },
+  {
+    title: 'Accounts and sign-in',
+    source: 'src/cluster/accounts/limits.ts',
+    values: accountLimits,
+  },
   {
     title: 'Cluster membership and inventory',
     source: 'src/domain/cluster/limits.ts',
     values: clusterLimits,
   },
   { title: 'Tasks', source: 'src/domain/tasks/limits.ts', values: taskLimits },
-  { title: 'Slurm’s commands', source: 'src/compat/slurm/limits.ts', values: slurmLimits },
-  { title: 'Policies', source: 'src/policy/limits.ts', values: policyLimits },
-  { title: 'Pools', source: 'src/pools/limits.ts', values: poolLimits },
+  { title: 'Slurm’s commands', source: 'src/apps/slurm/limits.ts', values: slurmLimits },
+  { title: 'Policies', source: 'src/core/policy/limits.ts', values: policyLimits },
+  { title: 'Pools', source: 'src/core/pools/limits.ts', values: poolLimits },
   { title: 'Drivers and images', source: 'src/domain/runtimes/limits.ts', values: driverLimits },
-  { title: 'Services', source: 'src/services/limits.ts', values: serviceLimits },
-  { title: 'Gateway', source: 'src/gateway/limits.ts', values: gatewayLimits },
+  { title: 'Services', source: 'src/apps/services/limits.ts', values: serviceLimits },
+  { title: 'Gateway', source: 'src/apps/gateway/limits.ts', values: gatewayLimits },
   { title: 'Remote memory', source: 'src/domain/memory/limits.ts', values: memoryLimits },
-  { title: 'Events', source: 'src/events/limits.ts', values: eventLimits },
+  { title: 'Events', source: 'src/cluster/events/limits.ts', values: eventLimits },
   {
     title: 'Alerts and logs',
     source: 'src/observability/limits.ts',
     values: observabilityLimits,
   },
-  { title: 'MCP', source: 'src/mcp/limits.ts', values: mcpLimits },
-  { title: 'Web console', source: 'src/web/limits.ts', values: webLimits },
+  { title: 'MCP', source: 'src/interfaces/mcp/limits.ts', values: mcpLimits },
+  { title: 'Web console', source: 'src/interfaces/web/limits.ts', values: webLimits },
   {
     title: 'API server, control link and store',
     source: 'src/platform/limits.ts',
@@ -59,17 +67,17 @@ const sections: readonly Section[] = [
   { title: 'General', source: 'src/lib/limits.ts', values: limits },
   {
     title: 'Membership: failure detection (SWIM)',
-    source: 'src/cluster/gossip/model/wire/limits.ts',
+    source: 'src/cluster/membership/gossip/model/wire/limits.ts',
     values: swimLimits,
   },
   {
     title: 'Membership: Serf',
-    source: 'src/cluster/gossip/model/wire/limits.ts',
+    source: 'src/cluster/membership/gossip/model/wire/limits.ts',
     values: serfLimits,
   },
   {
     title: 'Membership: wire format',
-    source: 'src/cluster/gossip/model/wire/limits.ts',
+    source: 'src/cluster/membership/gossip/model/wire/limits.ts',
     values: wireLimits,
   },
 ];

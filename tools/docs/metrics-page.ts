@@ -1,8 +1,5 @@
 /** Generator of the Prometheus metrics reference. */
-import {
-  exportedMetrics,
-  type MetricDefinition,
-} from '../../src/observability/metrics/model/exposition.ts';
+import { exportedMetrics, type MetricDefinition } from '../../src/observability/metrics/model.ts';
 import { generatedFrom } from './generated-from.ts';
 
 /** Generates docs/reference/metrics.md, which lists every exported metric. */
@@ -12,7 +9,7 @@ export function metricsPage(): string {
       `| \`${name}\` | ${type} | ${labels.map((label) => `\`${label}\``).join(' ')} | ${help} |`,
   );
   return [
-    generatedFrom('src/observability/metrics/model/exposition.ts'),
+    generatedFrom('src/observability/metrics/model.ts'),
     '',
     '# Metrics',
     '',

@@ -4,7 +4,7 @@ import {
   nodeFields,
   taskFields,
   userFields,
-} from '../../src/policy/model/fields.ts';
+} from '../../src/core/policy/model/fields.ts';
 import { generatedFrom } from './generated-from.ts';
 
 const sources: Readonly<Record<NodeFieldSource, string>> = {
@@ -27,7 +27,7 @@ function table(variable: string, fields: Readonly<Record<string, Described>>): r
 
 export function policyFieldsPage(): string {
   return [
-    generatedFrom('src/policy/model/fields.ts'),
+    generatedFrom('src/core/policy/model/fields.ts'),
     '',
     '# Policy fields',
     '',

@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { bundledEtcdDirectory, bundledEtcdVersion } from '../../src/install/built-files.ts';
+import { bundledEtcdDirectory, bundledEtcdVersion } from '../../src/cluster/install/built-files.ts';
 import { run } from './run.ts';
 
 /** The packages of Debian 12, which need glibc 2.34. */

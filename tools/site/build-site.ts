@@ -1,11 +1,11 @@
-/** Builds the documentation site with VitePress, in the form that src/web/site-files.ts serves. */
+/** Builds the documentation site with VitePress, in the form that src/interfaces/web/site-files.ts serves. */
 import { hash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { brotliCompressSync, constants } from 'node:zlib';
 import { build } from 'vitepress';
+import { schemaFile, schemaText } from '../../src/cli/apply/documents.ts';
 import { siteFingerprint } from '../launch/site.js';
-import { schemaFile, schemaText } from '../../src/configuration/api.ts';
 import { brokenLinks } from './broken-links.ts';
 
 const root = join(import.meta.dirname, '..', '..');

@@ -12,7 +12,7 @@ from unittest import mock
 from muster import Region, RemoteMemoryError, _memory
 from muster._client import Client
 
-_FIXTURE = Path(__file__).parents[3] / "src/memory/model/fixtures/frames.json"
+_FIXTURE = Path(__file__).parents[3] / "src/apps/memory/model/fixtures/frames.json"
 _FRAMES = {each["name"]: bytes.fromhex(each["bytes"]) for each in json.loads(_FIXTURE.read_text())}
 _HANDLE = 0x0102030405060708
 _REQUEST_ID = slice(20, 24)

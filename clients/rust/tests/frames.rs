@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use muster::{connect, connect_tls, Code, Handle, Lease, Output, Region, Resources, State, Stream};
 
-const FRAMES: &str = include_str!("../../../src/memory/model/fixtures/frames.json");
+const FRAMES: &str = include_str!("../../../src/apps/memory/model/fixtures/frames.json");
 const REGION: Handle = Handle(0x0102_0304_0506_0708);
 
 fn load_frame(name: &str) -> Vec<u8> {

@@ -27,9 +27,9 @@ import { Panel } from '../../components/panel.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { sanitise } from '../../model/format.ts';
 import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts';
-import { ConfirmLosses } from '../changes.tsx';
-import { GatewayFields } from '../gateway-fields.tsx';
-import { AllowUntrusted } from '../node-trust.tsx';
+import { AllowUntrusted } from '../nodes/node-trust.tsx';
+import { ConfirmLosses } from '../services/changes.tsx';
+import { GatewayFields } from '../services/gateway-fields.tsx';
 import { accessLabel, Plan, privilegedLabel } from './project-plan.tsx';
 
 const emptyProject: ProjectForm = {

@@ -14,9 +14,9 @@ import { Panel, PropertyList } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, escapeInvisible, sanitise, size } from '../../model/format.ts';
-import { History } from '../changes.tsx';
-import { ServiceLink, ServiceLog } from '../service-panel.tsx';
-import { BackUp, BackupState } from '../volumes.tsx';
+import { History } from '../services/changes.tsx';
+import { ServiceLink, ServiceLog } from '../services/service-panel.tsx';
+import { BackUp, BackupState } from '../volumes/volumes.tsx';
 
 interface ProjectProps {
   readonly project: ProjectView;

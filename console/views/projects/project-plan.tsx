@@ -1,16 +1,16 @@
 /** The plan of a Compose deployment: its services, problems, missing permissions and notes. */
 import { useEffect, useRef } from 'preact/hooks';
+import { confirmCommand } from '../../../src/apps/compose/model/access.ts';
+import { describeGatewaySettings } from '../../../src/apps/gateway/model/access-text.ts';
+import { allowPrivilegedCommand } from '../../../src/apps/services/projects/model/project.ts';
 import type { ProjectPlanView } from '../../../src/client/client.ts';
-import { describeGatewaySettings } from '../../../src/gateway/model/access-text.ts';
-import { confirmCommand } from '../../../src/services/compose/model/access.ts';
-import { allowPrivilegedCommand } from '../../../src/services/compose/model/project.ts';
 import { pastedFiles } from '../../api/projects.ts';
 import { editors } from '../../components/code-editor.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { CopyText } from '../../components/share.tsx';
 import { type Level, Verdict } from '../../components/state.tsx';
 import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
-import { Diff } from '../changes.tsx';
+import { Diff } from '../services/changes.tsx';
 
 export const privilegedLabel = 'Allow privileged settings';
 export const accessLabel = 'Allow the listed access outside the project';

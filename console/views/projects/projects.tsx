@@ -7,7 +7,7 @@ import { State } from '../../components/state.tsx';
 import { type Column, Table } from '../../components/table.tsx';
 import { shownRows, viewState } from '../../components/view-state.ts';
 import { ago, sanitise } from '../../model/format.ts';
-import { ServiceLink } from '../service-panel.tsx';
+import { ServiceLink } from '../services/service-panel.tsx';
 import { DeployProjectPanel } from './project-form.tsx';
 import { ProjectPanel } from './project-panel.tsx';
 

@@ -1,6 +1,6 @@
 /** The Backups tab of the Settings page. */
 import { useSignal } from '@preact/signals';
-import { needsAttention } from '../../../src/controllers/backups/model/status.ts';
+import { needsAttention } from '../../../src/core/high-availability/backups/model/status.ts';
 import { formatSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';

@@ -9,8 +9,8 @@ import { SelectField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { QrCode } from '../../components/share.tsx';
 import { ago, until } from '../../model/format.ts';
-import { JoinCommands } from '../invite.tsx';
-import { AdmissionFields, trustedAdmission } from '../node-trust.tsx';
+import { JoinCommands } from '../nodes/invite.tsx';
+import { AdmissionFields, trustedAdmission } from '../nodes/node-trust.tsx';
 
 const columns: readonly PlainColumn<ActiveJoinCodeView>[] = [
   { title: 'Code', cell: ({ id }) => <code>{id}</code> },

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { writeTree } from '../../tasks/testing/sync-node.ts';
+import { writeTree } from '../../core/tasks/testing.ts';
 import { scanDirectory } from './scan.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'muster-scan-'));

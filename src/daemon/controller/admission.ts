@@ -1,34 +1,32 @@
-/** The ordered list of admission steps. See ../../tasks/admission/README.md. */
+/** The ordered list of admission steps. See ../../core/tasks/admission/README.md. */
 
-import type { Authoriser } from '../../access/controller.ts';
-import type { Identities } from '../../accounts/controller/identities.ts';
-import { withImpliedNetwork } from '../../domain/tasks/multi-node.ts';
-import type { TaskNotifications } from '../../observability/notifications/controller.ts';
-import { checkAdmitRules } from '../../policy/admission.ts';
-import { checkLinks, checkLinksOfOwner } from '../../services/admission.ts';
+import { checkSecrets } from '../../apps/secrets/admission.ts';
+import type { Secrets } from '../../apps/secrets/controller.ts';
+import { checkLinks, checkLinksOfOwner } from '../../apps/services/admission.ts';
+import type { TaskCreators } from '../../apps/services/controller/spec-references.ts';
+import {
+  checkHostPaths,
+  checkRevokedGrants,
+  checkShares,
+} from '../../apps/services/grants/admission.ts';
+import type { GrantedAccess } from '../../apps/services/grants/controller.ts';
 import {
   checkConfirmations,
   checkPrivilegedNetwork,
   checkPrivileges,
   checkProjectNetwork,
   withoutContainerId,
-} from '../../services/compose/admission.ts';
-import type { TaskCreators } from '../../services/controller/spec-references.ts';
-import {
-  checkHostPaths,
-  checkRevokedGrants,
-  checkShares,
-} from '../../services/grants/admission.ts';
-import type { GrantedAccess } from '../../services/grants/controller.ts';
-import { checkSecrets } from '../../services/secrets/admission.ts';
-import type { Secrets } from '../../services/secrets/controller.ts';
+} from '../../apps/services/projects/admission.ts';
 import {
   checkReadVolumesExist,
   checkVolumes,
   protectGrantedVolumes,
-} from '../../services/volumes/admission.ts';
-import type { Volumes } from '../../services/volumes/controller.ts';
-import { Admission, ownerOf } from '../../tasks/admission/admission.ts';
+} from '../../apps/volumes/admission.ts';
+import type { Volumes } from '../../apps/volumes/controller.ts';
+import type { Authoriser } from '../../cluster/access/controller.ts';
+import type { Identities } from '../../cluster/accounts/controller/identities.ts';
+import { checkAdmitRules } from '../../core/policy/admission.ts';
+import { Admission, ownerOf } from '../../core/tasks/admission/admission.ts';
 import {
   capRole,
   checkFields,
@@ -38,11 +36,13 @@ import {
   checkSingleNode,
   checkUploads,
   keepOutOfEngine,
-} from '../../tasks/admission/steps.ts';
-import { checkResume } from '../../tasks/checkpoints/admission.ts';
-import type { Checkpoints } from '../../tasks/checkpoints/controller.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
-import { checkTaskInputs } from '../../tasks/pipelines/admission.ts';
+} from '../../core/tasks/admission/steps.ts';
+import { checkResume } from '../../core/tasks/checkpoints/admission.ts';
+import type { Checkpoints } from '../../core/tasks/checkpoints/controller.ts';
+import type { Queue } from '../../core/tasks/controller/queue.ts';
+import { checkTaskInputs } from '../../core/tasks/pipelines/admission.ts';
+import { withImpliedNetwork } from '../../domain/tasks/multi-node.ts';
+import type { TaskNotifications } from '../../observability/notifications/controller.ts';
 
 interface AdmissionDeps extends TaskCreators {
   readonly access: Authoriser;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
-import { admitted } from '../../domain/testing/admitted.ts';
+import { admitted } from '../../domain/testing.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { testControllerDeps } from '../testing/controller-deps.ts';

@@ -1,8 +1,8 @@
 /** Opens and closes a controller: constructs its modules, starts them and stops them. */
 
-import { auditMiddleware } from '../../accounts/controller/audit.ts';
-import { readCluster } from '../../cluster/enrolment/controller/create-cluster.ts';
-import type { OpenAuthority } from '../../cluster/pki/controller-module.ts';
+import { auditMiddleware } from '../../cluster/accounts/controller/audit.ts';
+import { readCluster } from '../../cluster/membership/enrolment/controller/create-cluster.ts';
+import type { OpenAuthority } from '../../cluster/membership/pki/controller-module.ts';
 import { stableNameOf } from '../../domain/cluster/stable-name.ts';
 import type { ClusterRecord } from '../../domain/nodes/node-record.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -11,7 +11,7 @@ import type {
   ControllerContext,
   ControllerEndpoints,
   ControllerModule,
-} from '../../platform/controller/module.ts';
+} from '../../platform/controller.ts';
 import { EndpointHandlers } from '../../platform/http/api/handlers.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import {

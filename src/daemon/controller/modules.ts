@@ -1,35 +1,67 @@
 /** The ordered list of controller modules, and the dependencies between them. See ../README.md. */
 
-import { Authoriser } from '../../access/controller.ts';
-import type { OwnedWork } from '../../accounts/controller/user-operations.ts';
-import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
+import { composeModule } from '../../apps/compose/controller-module.ts';
+import { type GatewayAdapters, gatewayModule } from '../../apps/gateway/controller-module.ts';
+import { memoryModule } from '../../apps/memory/controller-module.ts';
+import { type RecoveryAdapters, recoveryModule } from '../../apps/recovery/controller-module.ts';
+import { type SecretsAdapters, secretsModule } from '../../apps/secrets/controller-module.ts';
+import { ownedWork } from '../../apps/services/controller/owned-work.ts';
+import { type ServicesAdapters, servicesModule } from '../../apps/services/controller-module.ts';
+import { GrantedAccess, hostPathTerms } from '../../apps/services/grants/controller.ts';
+import { grantsModule } from '../../apps/services/grants/controller-module.ts';
+import { rememberedSharesModule } from '../../apps/shares/controller.ts';
+import { sharesModule } from '../../apps/shares/controller-module.ts';
+import { slurmModule } from '../../apps/slurm/controller-module.ts';
+import { volumesModule, volumeTransfersModule } from '../../apps/volumes/controller-module.ts';
+import { Authoriser } from '../../cluster/access/controller.ts';
+import type { OwnedWork } from '../../cluster/accounts/controller/user-operations.ts';
+import { type AccountsAdapters, accountsModule } from '../../cluster/accounts/controller-module.ts';
+import { eventsModule } from '../../cluster/events/controller-module.ts';
+import type { ClusterEvent } from '../../cluster/events/model/event-log.ts';
+import { type InstallAdapters, installModule } from '../../cluster/install/controller-module.ts';
 import {
   type EnrolmentAdapters,
   enrolmentModule,
-} from '../../cluster/enrolment/controller-module.ts';
-import { type GossipAdapters, gossipModule } from '../../cluster/gossip/controller-module.ts';
-import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
-import { slurmModule } from '../../compat/slurm/controller-module.ts';
+} from '../../cluster/membership/enrolment/controller-module.ts';
+import {
+  type GossipAdapters,
+  gossipModule,
+} from '../../cluster/membership/gossip/controller-module.ts';
+import { type OpenAuthority, pkiModule } from '../../cluster/membership/pki/controller-module.ts';
 import {
   type BackupsAdapters,
   backupsModule,
-} from '../../controllers/backups/controller-module.ts';
+} from '../../core/high-availability/backups/controller-module.ts';
 import {
   type ControllersAdapters,
   controllersModule,
-} from '../../controllers/controller-module.ts';
-import { eventsModule } from '../../events/controller-module.ts';
-import type { ClusterEvent } from '../../events/model/event-log.ts';
-import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
-import { type InstallAdapters, installModule } from '../../install/controller-module.ts';
+} from '../../core/high-availability/controller-module.ts';
+import type { NodeTracker } from '../../core/nodes/controller/directory.ts';
+import { directoryModule } from '../../core/nodes/controller/directory-module.ts';
+import { observerModule } from '../../core/nodes/controller/observer-module.ts';
+import { type NodesAdapters, nodesModule } from '../../core/nodes/controller-module.ts';
+import { inventoryModule } from '../../core/nodes/inventory/controller-module.ts';
+import { policyModule } from '../../core/policy/controller-module.ts';
+import { poolsModule } from '../../core/pools/controller-module.ts';
+import type { OwnerOf } from '../../core/scheduler/active-task.ts';
+import type { DispatcherView } from '../../core/scheduler/view.ts';
+import { sleepModule } from '../../core/sleep/controller-module.ts';
+import type { Admission } from '../../core/tasks/admission/admission.ts';
+import { arraysModule } from '../../core/tasks/arrays/controller-module.ts';
+import type { Queue } from '../../core/tasks/controller/queue.ts';
+import {
+  queueModule,
+  type TasksAdapters,
+  tasksModule,
+} from '../../core/tasks/controller-module.ts';
+import { taskInsightsModule } from '../../core/tasks/insights/controller-module.ts';
+import { receiptsModule } from '../../core/tasks/receipts/controller-module.ts';
+import { schedulesModule } from '../../core/tasks/schedules/controller-module.ts';
+import { timeoutsModule } from '../../core/tasks/timeouts/controller-module.ts';
+import { usageModule } from '../../core/tasks/usage/controller-module.ts';
+import { terminalsModule } from '../../core/terminals/controller-module.ts';
+import { type WebAdapters, webModule } from '../../interfaces/web/controller-module.ts';
 import { isPortableSystem } from '../../lib/operating-system.ts';
-import { linkProtocol } from '../../link-messages.ts';
-import { memoryModule } from '../../memory/controller-module.ts';
-import type { NodeTracker } from '../../nodes/controller/directory.ts';
-import { directoryModule } from '../../nodes/controller/directory-module.ts';
-import { observerModule } from '../../nodes/controller/observer-module.ts';
-import { type NodesAdapters, nodesModule } from '../../nodes/controller-module.ts';
-import { inventoryModule } from '../../nodes/inventory/controller-module.ts';
 import {
   type AlertsAdapters,
   alertsModule,
@@ -37,6 +69,7 @@ import {
 } from '../../observability/alerts/controller-module.ts';
 import { disksModule } from '../../observability/disks/controller-module.ts';
 import { TaskTelemetry } from '../../observability/export/controller.ts';
+import { failurePlanModule } from '../../observability/failure-plan/controller-module.ts';
 import {
   type NodeLogsAdapters,
   nodeLogsModule,
@@ -48,38 +81,9 @@ import {
 import { notificationsModule } from '../../observability/notifications/controller-module.ts';
 import { requestsModule } from '../../observability/requests/controller-module.ts';
 import { clusterModule } from '../../observability/status/controller-module.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
-import { policyModule } from '../../policy/controller-module.ts';
-import { poolsModule } from '../../pools/controller-module.ts';
-import type { OwnerOf } from '../../scheduler/active-task.ts';
-import type { DispatcherView } from '../../scheduler/view.ts';
-import { composeModule } from '../../services/compose/controller-module.ts';
-import { ownedWork } from '../../services/controller/owned-work.ts';
-import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
-import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
-import { GrantedAccess, hostPathTerms } from '../../services/grants/controller.ts';
-import { grantsModule } from '../../services/grants/controller-module.ts';
-import {
-  type RecoveryAdapters,
-  recoveryModule,
-} from '../../services/recovery/controller-module.ts';
-import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
-import { rememberedSharesModule } from '../../services/shares/controller/remembered-shares.ts';
-import { sharesModule } from '../../services/shares/controller-module.ts';
-import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
-import { sleepModule } from '../../sleep/controller-module.ts';
-import type { Admission } from '../../tasks/admission/admission.ts';
-import { arraysModule } from '../../tasks/arrays/controller-module.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
-import { queueModule, type TasksAdapters, tasksModule } from '../../tasks/controller-module.ts';
-import { taskInsightsModule } from '../../tasks/insights/controller-module.ts';
-import { receiptsModule } from '../../tasks/receipts/controller-module.ts';
-import { schedulesModule } from '../../tasks/schedules/controller-module.ts';
-import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
-import { timeoutsModule } from '../../tasks/timeouts/controller-module.ts';
-import { usageModule } from '../../tasks/usage/controller-module.ts';
-import { type WebAdapters, webModule } from '../../web/controller-module.ts';
+import { linkProtocol } from '../link-messages.ts';
 import { createAdmission } from './admission.ts';
 
 /** The adapters that the modules need from the machine. */

@@ -1,7 +1,7 @@
 /** Tests that a controller can be stopped and started again in one process. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { admitted } from '../../domain/testing/admitted.ts';
+import { admitted } from '../../domain/testing.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';

@@ -1,27 +1,27 @@
-/** The ordered list of attempt hooks. See src/worker/node/attempt-hook.ts. */
+/** The ordered list of attempt hooks. See src/core/worker/node/attempt-hook.ts. */
 
+import { regionInputsHook, regionOutputsHook } from '../../apps/memory/attempt-hook.ts';
+import { secretsHook } from '../../apps/secrets/attempt-hook.ts';
+import { checkpointHook } from '../../core/tasks/checkpoints/attempt-hook.ts';
+import { taskInputsHook } from '../../core/tasks/pipelines/attempt-hook.ts';
+import { receiptHook } from '../../core/tasks/receipts/attempt-hook.ts';
+import type { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
+import type { AttemptHook } from '../../core/worker/node/attempt-hook.ts';
+import { healthHook } from '../../core/worker/node/hooks/health.ts';
+import { portsHook } from '../../core/worker/node/hooks/host-ports.ts';
+import { imageHook } from '../../core/worker/node/hooks/image.ts';
+import { inputsHook } from '../../core/worker/node/hooks/inputs.ts';
+import { outputsHook } from '../../core/worker/node/hooks/outputs.ts';
+import { progressHook } from '../../core/worker/node/hooks/progress.ts';
+import { setupHook } from '../../core/worker/node/hooks/setup.ts';
+import { stdinHook } from '../../core/worker/node/hooks/stdin.ts';
+import { syncHook } from '../../core/worker/node/hooks/sync.ts';
+import { undeclaredFilesHook } from '../../core/worker/node/hooks/undeclared-files.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import { regionInputsHook, regionOutputsHook } from '../../memory/attempt-hook.ts';
 import { logForwardingHook } from '../../observability/export/attempt-hook.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { ControllerFiles } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
-import { secretsHook } from '../../services/secrets/attempt-hook.ts';
-import { checkpointHook } from '../../tasks/checkpoints/attempt-hook.ts';
-import { taskInputsHook } from '../../tasks/pipelines/attempt-hook.ts';
-import { receiptHook } from '../../tasks/receipts/attempt-hook.ts';
-import type { FrozenAttempts } from '../../worker/model/frozen-attempts.ts';
-import type { AttemptHook } from '../../worker/node/attempt-hook.ts';
-import { healthHook } from '../../worker/node/hooks/health.ts';
-import { portsHook } from '../../worker/node/hooks/host-ports.ts';
-import { imageHook } from '../../worker/node/hooks/image.ts';
-import { inputsHook } from '../../worker/node/hooks/inputs.ts';
-import { outputsHook } from '../../worker/node/hooks/outputs.ts';
-import { progressHook } from '../../worker/node/hooks/progress.ts';
-import { setupHook } from '../../worker/node/hooks/setup.ts';
-import { stdinHook } from '../../worker/node/hooks/stdin.ts';
-import { syncHook } from '../../worker/node/hooks/sync.ts';
-import { undeclaredFilesHook } from '../../worker/node/hooks/undeclared-files.ts';
 import type { NodeWorkerDeps } from './worker-adapters.ts';
 
 /** Everything that the hooks need. Each hook declares the part that it uses. */

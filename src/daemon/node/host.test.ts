@@ -1,13 +1,13 @@
 /** Tests for the local-socket endpoints. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Audit, auditMiddleware } from '../../accounts/controller/audit.ts';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { Audit, auditMiddleware } from '../../cluster/accounts/controller/audit.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
+import { host } from '../../core/nodes/api/local-node.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import { contextForCaller, EndpointHandlers } from '../../platform/http/api/handlers.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { host } from '../api.ts';
 import { type Host, hostOperations } from './host.ts';
 
 test('a node can be stopped when the disk is too full for the audit log', async () => {

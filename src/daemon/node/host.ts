@@ -3,26 +3,30 @@
  * network.
  */
 
-import { type NetworkView, network } from '../../cluster/discovery/api.ts';
-import { type MemberView, memberSearch, members } from '../../cluster/gossip/api.ts';
-import { memberValues } from '../../cluster/gossip/model/member-columns.ts';
-import { type PromotionRequest, type PromotionView, promotion } from '../../controllers/api.ts';
-import type { LendingChange } from '../../domain/nodes/lending-change.ts';
-import type { LendingState } from '../../domain/nodes/lending-rules.ts';
-import { compareNames } from '../../lib/compare-names.ts';
-import { compileListQuery } from '../../lib/list-query.ts';
-import { lendingView } from '../../nodes/api.ts';
-import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
-import type { EndpointHandlers } from '../../platform/http/api/handlers.ts';
-import { localReplicas } from '../../worker/api.ts';
-import { type LocalWork, localReplicaOperations } from '../../worker/node/local-replicas.ts';
+import { type NetworkView, network } from '../../cluster/membership/discovery/api.ts';
+import { type MemberView, memberSearch, members } from '../../cluster/membership/gossip/api.ts';
+import { memberValues } from '../../cluster/membership/gossip/model/member-columns.ts';
+import {
+  type PromotionRequest,
+  type PromotionView,
+  promotion,
+} from '../../core/high-availability/api.ts';
 import {
   type BackupView,
   host as hostEndpoints,
   type LeaveView,
   type ShutdownView,
   state,
-} from '../api.ts';
+} from '../../core/nodes/api/local-node.ts';
+import { lendingView } from '../../core/nodes/api/nodes.ts';
+import { localReplicas } from '../../core/worker/api.ts';
+import { type LocalWork, localReplicaOperations } from '../../core/worker/node/local-replicas.ts';
+import type { LendingChange } from '../../domain/nodes/lending-change.ts';
+import type { LendingState } from '../../domain/nodes/lending-rules.ts';
+import { compareNames } from '../../lib/compare-names.ts';
+import { compileListQuery } from '../../lib/list-query.ts';
+import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
+import type { EndpointHandlers } from '../../platform/http/api/handlers.ts';
 
 export interface ShutdownOptions {
   readonly killTasks: boolean;

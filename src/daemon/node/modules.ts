@@ -1,20 +1,20 @@
 /** The ordered list of modules that every node runs. See ../README.md. */
 
 import type { Readable } from 'node:stream';
-import { discoveryModule } from '../../cluster/discovery/node-module.ts';
-import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
-import { gossipModule } from '../../cluster/gossip/node-module.ts';
-import { identityModule } from '../../cluster/identity/node-module.ts';
-import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
-import type { ClusterContext } from '../../cluster/node/context.ts';
-import type { Certifier } from '../../cluster/pki/node.ts';
-import { pkiModule } from '../../cluster/pki/node-module.ts';
-import type { ControllerRequirements } from '../../controllers/model/link-messages.ts';
-import { leaderModule } from '../../controllers/node-module.ts';
+import { upgradeModule } from '../../cluster/install/node-module.ts';
+import type { Upgrader } from '../../cluster/install/ports.ts';
+import { discoveryModule } from '../../cluster/membership/discovery/node-module.ts';
+import type { Member } from '../../cluster/membership/gossip/model/serf/serf-types.ts';
+import { gossipModule } from '../../cluster/membership/gossip/node-module.ts';
+import { identityModule } from '../../cluster/membership/identity/node-module.ts';
+import type { LocalControllerHandle } from '../../cluster/membership/identity/ports.ts';
+import type { ClusterContext } from '../../cluster/membership/node.ts';
+import type { Certifier } from '../../cluster/membership/pki/node.ts';
+import { pkiModule } from '../../cluster/membership/pki/node-module.ts';
+import type { ControllerRequirements } from '../../core/high-availability/model/link-messages.ts';
+import { leaderModule } from '../../core/high-availability/node-module.ts';
 import type { ControllerSet } from '../../domain/cluster/controller-set.ts';
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
-import { upgradeModule } from '../../install/node-module.ts';
-import type { Upgrader } from '../../install/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Platform } from '../../lib/executable.ts';
 import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';

@@ -1,14 +1,14 @@
 /** Implements the local-socket endpoints of a node on top of its modules. */
 
-import type { NetworkView } from '../../cluster/discovery/api.ts';
-import type { ClusterContext } from '../../cluster/node/context.ts';
-import type { PromotionRequest, PromotionView } from '../../controllers/api.ts';
+import type { NetworkView } from '../../cluster/membership/discovery/api.ts';
+import type { ClusterContext } from '../../cluster/membership/node.ts';
+import type { PromotionRequest, PromotionView } from '../../core/high-availability/api.ts';
+import type { BackupView, LeaveView, ShutdownView } from '../../core/nodes/api/local-node.ts';
+import type { LocalWork } from '../../core/worker/node/local-replicas.ts';
 import type { LendingChange } from '../../domain/nodes/lending-change.ts';
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import { MusterError, reworded, uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
-import type { LocalWork } from '../../worker/node/local-replicas.ts';
-import type { BackupView, LeaveView, ShutdownView } from '../api.ts';
 import type { Host, ShutdownOptions } from './host.ts';
 import { createNodeModules, type NodeModules, type NodeModulesDeps } from './modules.ts';
 import type { WorkerModules } from './worker-modules.ts';

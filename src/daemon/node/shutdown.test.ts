@@ -1,7 +1,7 @@
 /** Tests for the shutdown deadline. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { runShutdownSteps } from './shutdown.ts';
 
 function setup() {

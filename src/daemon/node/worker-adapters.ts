@@ -1,26 +1,26 @@
 /** The adapters that the daemon provides to the modules of a worker. */
 
-import type { ArchiveAdapters } from '../../controllers/backups/node-module.ts';
-import type { DriversAdapters } from '../../drivers/node-module.ts';
-import type { RuntimeImages } from '../../drivers/ports.ts';
-import type { GatewayNodeAdapters } from '../../gateway/node-module.ts';
+import type { GatewayNodeAdapters } from '../../apps/gateway/node-module.ts';
+import type { MemoryAdapters } from '../../apps/memory/node-module.ts';
+import type { RegionFiles } from '../../apps/memory/ports.ts';
+import type { StateFileAdapters } from '../../apps/recovery/node-module.ts';
+import type { ShareAdapters } from '../../apps/shares/node-module.ts';
+import type { VolumeAdapters } from '../../apps/volumes/node-module.ts';
+import type { WriterLeaseAdapters } from '../../apps/volumes/ports.ts';
+import type { ArchiveAdapters } from '../../core/high-availability/backups/node-module.ts';
+import type { InventoryAdapters } from '../../core/nodes/inventory/node-module.ts';
+import type { LendingAdapters } from '../../core/nodes/lending/node-module.ts';
+import type { SleepModuleAdapters } from '../../core/sleep/node-module.ts';
+import type { ImageIds } from '../../core/tasks/receipts/ports.ts';
+import type { TerminalAdapters } from '../../core/terminals/node-module.ts';
+import type { WorkerModuleAdapters } from '../../core/worker/node-module.ts';
+import type { RegistrationAdapters } from '../../core/worker/registration/node.ts';
+import type { DriversAdapters } from '../../execution/node-module.ts';
+import type { RuntimeImages } from '../../execution/ports.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
-import type { MemoryAdapters } from '../../memory/node-module.ts';
-import type { RegionFiles } from '../../memory/ports.ts';
-import type { InventoryAdapters } from '../../nodes/inventory/node-module.ts';
-import type { LendingAdapters } from '../../nodes/lending/node-module.ts';
 import type { WatcherModuleAdapters } from '../../observability/alerts/node-module.ts';
 import type { DiskAdapters } from '../../observability/disks/node-module.ts';
 import type { LinkAdapters } from '../../platform/link/node-module.ts';
-import type { StateFileAdapters } from '../../services/recovery/node-module.ts';
-import type { ShareAdapters } from '../../services/shares/node-module.ts';
-import type { VolumeAdapters } from '../../services/volumes/node-module.ts';
-import type { WriterLeaseAdapters } from '../../services/volumes/ports.ts';
-import type { SleepModuleAdapters } from '../../sleep/node-module.ts';
-import type { ImageIds } from '../../tasks/receipts/ports.ts';
-import type { TerminalAdapters } from '../../tasks/terminals/node-module.ts';
-import type { WorkerModuleAdapters } from '../../worker/node-module.ts';
-import type { RegistrationAdapters } from '../../worker/registration/node.ts';
 
 /** Each module declares the adapters that it needs. */
 export interface NodeWorkerDeps

@@ -2,19 +2,25 @@
  * The controller's API server: the declared endpoints of all modules, and the hand-written routes.
  */
 
-import { addAccountRoutes } from '../../accounts/routes/sessions.ts';
-import { addEnrolmentRoutes } from '../../cluster/enrolment/routes.ts';
-import { addClusterRoutes } from '../../cluster/routes.ts';
-import { addHypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
-import { addRetireClusterRoutes } from '../../compat/retire-cluster/routes/add-routes.ts';
-import { addBackupRoutes } from '../../controllers/backups/routes.ts';
-import { addEventRoutes } from '../../events/routes.ts';
-import { addGatewayRoutes } from '../../gateway/routes.ts';
+import { addGatewayRoutes } from '../../apps/gateway/routes.ts';
+import { addVolumeRoutes } from '../../apps/volumes/routes.ts';
+import { addAccountRoutes } from '../../cluster/accounts/routes/sessions.ts';
+import { addEventRoutes } from '../../cluster/events/routes.ts';
+import { addEnrolmentRoutes } from '../../cluster/membership/enrolment/routes.ts';
+import { addClusterRoutes } from '../../cluster/membership/routes.ts';
+import { addBackupRoutes } from '../../core/high-availability/backups/routes.ts';
+import { addInventoryRoutes } from '../../core/nodes/inventory/routes.ts';
+import { addArrayRoutes } from '../../core/tasks/arrays/routes.ts';
+import { addTaskRoutes } from '../../core/tasks/routes/add-routes.ts';
+import { addTerminalRoutes } from '../../core/terminals/routes.ts';
+import { addHypercoreRoutes } from '../../interfaces/compat/hypercore/routes/spawn.ts';
+import { addRetireClusterRoutes } from '../../interfaces/compat/retire-cluster/routes/add-routes.ts';
+import { addMcpRoutes } from '../../interfaces/mcp/routes/http.ts';
+import { addWebRoutes } from '../../interfaces/web/routes/add-routes.ts';
+import { sendErrorPage } from '../../interfaces/web/routes/pages.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
-import { addMcpRoutes } from '../../mcp/routes/http.ts';
-import { addInventoryRoutes } from '../../nodes/inventory/routes.ts';
 import { addNodeLogRoutes } from '../../observability/logs/routes.ts';
 import { metricsRoutes, RequestMetrics } from '../../observability/metrics/routes.ts';
 import { userOf } from '../../platform/http/api/caller.ts';
@@ -34,12 +40,6 @@ import type { RouteContext } from '../../platform/http/route-context.ts';
 import type { ApiServerOptions, ServedApp } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
-import { addVolumeRoutes } from '../../services/volumes/routes.ts';
-import { addArrayRoutes } from '../../tasks/arrays/routes.ts';
-import { addTaskRoutes } from '../../tasks/routes/add-routes.ts';
-import { addTerminalRoutes } from '../../tasks/terminals/routes.ts';
-import { addWebRoutes } from '../../web/routes/add-routes.ts';
-import { sendErrorPage } from '../../web/routes/pages.ts';
 import type { Controller } from '../controller/controller.ts';
 
 export interface ControllerAppDeps extends AppDeps {

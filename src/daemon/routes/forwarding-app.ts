@@ -8,12 +8,14 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { NodeListParameters, nodeListPath } from '../../core/nodes/inventory/routes.ts';
+import type { KnownNodes } from '../../core/nodes/node.ts';
 import { memoryLimits } from '../../domain/memory/limits.ts';
+import { consoleRoutes } from '../../interfaces/web/routes/console.ts';
+import { siteRoutes } from '../../interfaces/web/routes/site.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
-import { NodeListParameters, nodeListPath } from '../../nodes/inventory/routes.ts';
-import type { KnownNodes } from '../../nodes/node/known-nodes.ts';
 import type { LocalLogOperations } from '../../observability/logs/controller.ts';
 import { ownLogPath, ownLogSchema, sendOwnLog } from '../../observability/logs/routes.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
@@ -40,8 +42,6 @@ import {
 import { forwardedIdHeader } from '../../platform/http/request-ids.ts';
 import { requestAbortSignal, streamingRoutes } from '../../platform/http/streams.ts';
 import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
-import { consoleRoutes } from '../../web/routes/console.ts';
-import { siteRoutes } from '../../web/routes/site.ts';
 
 interface ForwardingAppDeps extends AppDeps {
   readonly forwarder: Forwarder;

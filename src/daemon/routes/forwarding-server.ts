@@ -1,13 +1,16 @@
 /** The API server of every node. It forwards requests, unless a controller's app replaces it. */
 
-import { type NetworkView, network } from '../../cluster/discovery/api.ts';
-import type { MeasuredMachine } from '../../cluster/discovery/model/descriptor.ts';
-import { type MemberView, members } from '../../cluster/gossip/api.ts';
-import { promotion } from '../../controllers/api.ts';
+import { type NetworkView, network } from '../../cluster/membership/discovery/api.ts';
+import type { MeasuredMachine } from '../../cluster/membership/discovery/model/descriptor.ts';
+import { type MemberView, members } from '../../cluster/membership/gossip/api.ts';
+import { promotion } from '../../core/high-availability/api.ts';
+import { host, state } from '../../core/nodes/api/local-node.ts';
+import { KnownNodes } from '../../core/nodes/node.ts';
+import { localReplicas } from '../../core/worker/api.ts';
+import { localReplicaOperations } from '../../core/worker/node/local-replicas.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import { principalId } from '../../lib/principals.ts';
-import { KnownNodes } from '../../nodes/node/known-nodes.ts';
 import { LocalLogOperations } from '../../observability/logs/controller.ts';
 import { EndpointHandlers, roleCheckMiddleware } from '../../platform/http/api/handlers.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
@@ -20,9 +23,6 @@ import {
 } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins } from '../../platform/http/signin-throttle.ts';
-import { localReplicas } from '../../worker/api.ts';
-import { localReplicaOperations } from '../../worker/node/local-replicas.ts';
-import { host, state } from '../api.ts';
 import {
   type Host,
   hostOperations,

@@ -3,17 +3,17 @@
  * those commands receive no datagrams as root.
  */
 import { PassThrough } from 'node:stream';
-import type { DiscoveryView } from '../../cluster/discovery/api.ts';
-import { whyUnreachable } from '../../cluster/discovery/interface-files.ts';
-import { discover } from '../../cluster/discovery/node/discover.ts';
+import type { DiscoveryView } from '../../cluster/membership/discovery/api.ts';
+import { whyUnreachable } from '../../cluster/membership/discovery/interface-files.ts';
+import { discover } from '../../cluster/membership/discovery/node/discover.ts';
+import { hasContainerNetwork } from '../../core/nodes/inventory/probes/machine-profile.ts';
+import { queryTimeServer } from '../../core/nodes/inventory/probes/sntp-client.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import { dispatchTo } from '../../lib/rpc/operations.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { serveUnprivileged } from '../../lib/system/confine.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
-import { hasContainerNetwork } from '../../nodes/inventory/probes/machine-profile.ts';
-import { queryTimeServer } from '../../nodes/inventory/probes/sntp-client.ts';
 import { probeFilteredPorts, probePeerPorts } from '../../observability/doctor/machine-facts.ts';
 import { gatherNetwork, type NetworkQuery } from '../../observability/doctor/node.ts';
 import { createNodeDeps } from '../node-deps.ts';

@@ -1,8 +1,8 @@
 /** The operations of the process that listens on the network for `muster join` and `muster doctor`. */
 
+import type { ClockComparison } from '../../core/nodes/inventory/probes/sntp-client.ts';
 import { operation, type WithBody } from '../../lib/rpc/operations.ts';
 import { Type } from '../../lib/schema.ts';
-import type { ClockComparison } from '../../nodes/inventory/probes/sntp-client.ts';
 import type { NetworkFacts } from '../../observability/doctor/model/facts.ts';
 import type { NetworkQuery } from '../../observability/doctor/node.ts';
 import type { Config } from '../../platform/config/model/config.ts';

@@ -3,8 +3,9 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { features } from '../../core/scheduler/placement/demand.ts';
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
-import type { TaggedImage } from '../../drivers/ports.ts';
+import type { TaggedImage } from '../../execution/ports.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import {
@@ -13,7 +14,6 @@ import {
   linkVersion,
   type OutgoingMessage,
 } from '../../platform/link/model/messages.ts';
-import { features } from '../../scheduler/placement/demand.ts';
 import type { JoinedNode, TestCluster } from './cluster.ts';
 
 export const registration: DataOf<'register'> = {

@@ -13,7 +13,7 @@ import { createWriteStream } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import { missingConsent } from '../../install/pinned-key.ts';
+import { missingConsent } from '../../cluster/install/pinned-key.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { executableBytesMax } from '../../lib/executable.ts';
 import { startProgram, userEnvironment } from '../../lib/system/programs.ts';

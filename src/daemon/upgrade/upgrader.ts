@@ -1,9 +1,9 @@
 /** Connects remote upgrades to the host, and restarts the daemon in place. */
-import type { Upgrader } from '../../install/ports.ts';
-import { installedPath } from '../../install/remote-upgrade.ts';
+import type { Upgrader } from '../../cluster/install/ports.ts';
+import { installedPath } from '../../cluster/install/remote-upgrade.ts';
 import { platforms } from '../../lib/executable.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
-import type { DaemonArguments } from '../config.ts';
+import type { DaemonArguments } from '../../platform/config/read-config.ts';
 import type { Host } from '../host.ts';
 
 /** @param setting The value of `upgrade.remote`. */
@@ -11,18 +11,18 @@ export function createUpgrader(host: Host, setting: string, restart: () => void)
   return {
     obstacle: async () => (await host.upgrades.obstacle()) ?? (await keyObstacle(setting)),
     async platform() {
-      const current = await (await import('../../install/runtimes.ts')).currentPlatform();
+      const current = await (await import('../../cluster/install/runtimes.ts')).currentPlatform();
       return platforms.find((platform) => platform === current) ?? null;
     },
     runningHash: async () =>
-      (await import('../../install/signed-file.ts')).hashOf('/proc/self/exe'),
+      (await import('../../cluster/install/signed-file.ts')).hashOf('/proc/self/exe'),
     install: (executable) => host.upgrades.install(executable),
     restart,
   };
 }
 
 async function keyObstacle(setting: string): Promise<string | null> {
-  const { missingConsent, readPinnedKey } = await import('../../install/pinned-key.ts');
+  const { missingConsent, readPinnedKey } = await import('../../cluster/install/pinned-key.ts');
   // If the key cannot be read here, the installation step reports the reason.
   const key = await readPinnedKey(installedPath).catch(() => undefined);
   if (key === undefined) return null;

@@ -2,9 +2,10 @@
  * Schemas of the hardware profile and metrics in the `register`, `heartbeat` and `metrics`
  * messages.
  */
-import { GpuTest } from '../runtimes/gpu-runtimes.ts';
+
 import { type Static, Type } from '../../lib/schema.ts';
 import { clusterLimits } from '../cluster/limits.ts';
+import { GpuTest } from '../runtimes/gpu-runtimes.ts';
 import { taskLimits } from '../tasks/limits.ts';
 
 const text = (max: number) => Type.String({ maxLength: max });

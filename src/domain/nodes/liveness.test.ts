@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { SchedulerNode } from '../../scheduler/scheduler-node.ts';
-import { registration } from '../../scheduler/testing/cluster.ts';
+import { SchedulerNode } from '../../core/scheduler/scheduler-node.ts';
+import { registration } from '../../core/scheduler/testing/cluster.ts';
 import { defaultTiming } from '../tasks/timing.ts';
 import { type GossipVerdict, gossipLossMs, livenessOf, nodeTransitions } from './liveness.ts';
 

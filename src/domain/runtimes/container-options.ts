@@ -1,6 +1,6 @@
 /**
  * The schema of `spec.container`: the settings of a container, with the names and meanings that
- * they have in Docker. `src/drivers/container/model/check-options.ts` validates the values that a
+ * they have in Docker. `src/execution/runtimes/engine/model/check-options.ts` validates the values that a
  * schema cannot describe well.
  */
 import { optional, Type, type Wire } from '../../lib/schema.ts';

@@ -3,7 +3,7 @@
  * spec, and the node applies them again before it creates a sandbox.
  *
  * A mount point may be inside another one. Only the node can check that its path is free of symbolic links;
- * see drivers/process/check-mounts.ts.
+ * see execution/mounts/check-mounts.ts.
  */
 
 /** The directory in `work/` where a node places mounted files and seeds. The driver moves it away. */

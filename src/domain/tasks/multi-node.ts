@@ -1,6 +1,6 @@
 /**
  * The rules for the spec of a multi-node job, and the environment and command of each of its ranks.
- * scheduler/gang.ts has the scheduling rules.
+ * core/scheduler/gang.ts has the scheduling rules.
  */
 import { type Static, Type } from '../../lib/schema.ts';
 import { taskLimits } from './limits.ts';

@@ -1,7 +1,7 @@
 /** Tests the throttle for failed authentication. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { limits } from '../limits.ts';
 import { AuthThrottle } from './listeners.ts';
 

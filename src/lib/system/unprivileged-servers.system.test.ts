@@ -21,7 +21,7 @@ import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { until } from '../../../tests/support/until.ts';
-import { findCgroups } from '../../drivers/process/daemon-cgroups.ts';
+import { findCgroups } from '../../execution/exec-driver/host/daemon-cgroups.ts';
 import { readControl } from '../linux/cgroups.ts';
 import { readProcessLimits } from '../linux/process-limits.ts';
 import { createSystemClock } from './clock.ts';
@@ -29,7 +29,7 @@ import { watchMemoryLimit } from './current-process.ts';
 import { readProcessStat, sendSignal } from './process-table.ts';
 import { controlSocketPath, restartDirectory } from './server-process.ts';
 import { serviceUids } from './service-users.ts';
-import { testServers } from './testing/servers.ts';
+import { testServers } from './testing.ts';
 
 const options = { skip: process.getuid?.() !== 0 && 'needs root' };
 const clock = createSystemClock();

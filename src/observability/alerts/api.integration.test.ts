@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import type { JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
-import type { JobArrayView } from '../../tasks/arrays/api.ts';
 import type { StatusView } from '../status/api.ts';
 import type { AlertRuleView, SilenceView } from './api.ts';
 import type { AlertMessage, AlertView } from './model/alert.ts';

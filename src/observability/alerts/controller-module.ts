@@ -1,14 +1,14 @@
 /** Controller module for alerts. */
 
-import type { ControllersView } from '../../controllers/api.ts';
+import type { Services } from '../../apps/services/controller/services.ts';
+import { serviceCounts } from '../../apps/services/model/replicas.ts';
+import type { Events } from '../../cluster/events/controller.ts';
+import type { ControllersView } from '../../core/high-availability/api.ts';
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { DispatcherView } from '../../core/scheduler/view.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
-import type { Events } from '../../events/controller.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import type { DispatcherView } from '../../scheduler/view.ts';
-import type { Services } from '../../services/controller/services.ts';
-import { serviceCounts } from '../../services/model/replicas.ts';
 import { alerts as alertEndpoints } from './api.ts';
 import { Alerts, alertOperations } from './controller/alerts.ts';
 import { appointWatchers } from './controller/watchers.ts';

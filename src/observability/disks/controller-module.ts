@@ -1,17 +1,18 @@
 /** Controller module that names what fills a node's disk, and decides what a prune must keep. */
+
+import { specUsers, type TaskCreators } from '../../apps/services/controller/spec-references.ts';
+import { earlierVersions } from '../../apps/services/model/service.ts';
+import type { Volumes } from '../../apps/volumes/controller.ts';
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { DispatcherView } from '../../core/scheduler/view.ts';
 import { publicTitle } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { inputOfImage } from '../../domain/tasks/spec.ts';
-import type { NeededImage } from '../../drivers/ports.ts';
+import type { NeededImage } from '../../execution/ports.ts';
 import { succeeds } from '../../lib/errors.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
-import type { ControllerModule } from '../../platform/controller/module.ts';
+import type { ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
-import type { DispatcherView } from '../../scheduler/view.ts';
-import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
-import { earlierVersions } from '../../services/model/service.ts';
-import type { Volumes } from '../../services/volumes/controller.ts';
 import { disks, type NodeDiskView } from './api.ts';
 import { bytesOf, classify, type DiskKind } from './model/kinds.ts';
 

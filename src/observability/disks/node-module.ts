@@ -1,9 +1,10 @@
 /** Node module that measures and frees disk space. Both can take longer than a request may. */
-import type { NeededImage, NodeImages } from '../../drivers/ports.ts';
+
+import type { DiskUsage } from '../../core/task-files/ports/disk-usage.ts';
+import type { NeededImage, NodeImages } from '../../execution/ports.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { DiskUsage } from '../../storage/ports/disk-usage.ts';
 import { classify } from './model/kinds.ts';
 import { diskEntriesMax } from './model/link-messages.ts';
 

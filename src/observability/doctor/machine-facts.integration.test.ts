@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { probePeerPorts } from './machine-facts.ts';
 
 test('a port is reported as blocked only after a second, longer probe', async (t) => {

@@ -3,16 +3,19 @@
  * `diagnose`.
  */
 
-import type { NetworkView, RunningNodeView } from '../../cluster/discovery/api.ts';
-import { listenPassively } from '../../cluster/discovery/node/discover.ts';
-import type { MemberView } from '../../cluster/gossip/api.ts';
-import type { PeerFacts, ServerFacts } from '../../cluster/gossip/model/doctor-query.ts';
-import { decodeNodeTags } from '../../cluster/gossip/model/node-tags.ts';
-import { Snapshot } from '../../cluster/gossip/model/serf/snapshot.ts';
-import { defaultGossipPort } from '../../cluster/gossip/node/gossip.ts';
-import { GossipProbe, type ProbeResult } from '../../cluster/gossip/node/gossip-probe.ts';
-import { credentialsOf, validityOf } from '../../cluster/identity/node/membership.ts';
-import type { ClusterDeps } from '../../cluster/node/context.ts';
+import type { NetworkView, RunningNodeView } from '../../cluster/membership/discovery/api.ts';
+import { listenPassively } from '../../cluster/membership/discovery/node/discover.ts';
+import type { MemberView } from '../../cluster/membership/gossip/api.ts';
+import type { PeerFacts, ServerFacts } from '../../cluster/membership/gossip/model/doctor-query.ts';
+import { decodeNodeTags } from '../../cluster/membership/gossip/model/node-tags.ts';
+import { Snapshot } from '../../cluster/membership/gossip/model/serf/snapshot.ts';
+import { defaultGossipPort } from '../../cluster/membership/gossip/node/gossip.ts';
+import {
+  GossipProbe,
+  type ProbeResult,
+} from '../../cluster/membership/gossip/node/gossip-probe.ts';
+import { credentialsOf, validityOf } from '../../cluster/membership/identity/node/membership.ts';
+import type { ClusterDeps } from '../../cluster/membership/node.ts';
 import { caPermitsName, lanNames } from '../../domain/cluster/certificates.ts';
 import type { NodeIdentity, TlsCredentials } from '../../domain/cluster/credentials.ts';
 import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';

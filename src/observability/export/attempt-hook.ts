@@ -1,9 +1,10 @@
 /** Forwards the output of replicas to the node's log collector, if one is configured. */
+
+import type { ReadLog } from '../../core/task-files/ports/attempt-directories.ts';
+import type { Attempt, AttemptHook } from '../../core/worker/node/attempt-hook.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { ReadLog } from '../../storage/ports/attempt-directories.ts';
-import type { Attempt, AttemptHook } from '../../worker/node/attempt-hook.ts';
 
 interface Deps {
   readonly forwardOutput: Telemetry['forwardOutput'];

@@ -1,5 +1,6 @@
 /** Records the durations of tasks for Prometheus, and exports the spans of finished tasks. */
 
+import type { TaskObserver } from '../../core/tasks/controller/queue.ts';
 import {
   type AttemptRecord,
   completingAttempt,
@@ -8,8 +9,7 @@ import {
 import { errorText } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { TaskObserver } from '../../tasks/controller/queue.ts';
-import { Histogram, type Sample } from '../metrics/model/exposition.ts';
+import { Histogram, type Sample } from '../metrics/model.ts';
 import { taskSpans } from './model/task-spans.ts';
 
 /** Upper bounds of the buckets in seconds, from an interactive command to a training run. */

@@ -1,7 +1,7 @@
 /** Tests the bounds, retries and backpressure of the export queue. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { type ErrorCode, MusterError } from '../../lib/errors.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
 import { ExportQueue } from './export-queue.ts';

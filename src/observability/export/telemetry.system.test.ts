@@ -12,12 +12,12 @@ import { after, before, describe, type TestContext, test } from 'node:test';
 import { missingPackages, systemPath } from '../../../tests/setup/system-packages.js';
 import { createThrowawayAuthority } from '../../../tests/support/throwaway-authority.ts';
 import { until } from '../../../tests/support/until.ts';
-import { freePort } from '../../drivers/network/free-port.ts';
+import { freePort } from '../../execution/network/free-port.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { loadConfig } from '../../platform/config/model/config.ts';
 import { createTappedLog } from '../logs/node-log.ts';
 import { openTelemetry } from './telemetry.ts';
-import { startOtlpReceiver } from './testing/otlp-receiver.ts';
+import { startOtlpReceiver } from './testing.ts';
 
 /** The address in the test certificate. */
 const host = '127.0.0.1';

@@ -12,11 +12,11 @@ import { promisify } from 'node:util';
 import { type MusterHome, startMuster } from '../../../tests/browser/muster-home.ts';
 import { missingPackages, systemPath } from '../../../tests/setup/system-packages.js';
 import { until } from '../../../tests/support/until.ts';
-import type { AuditView } from '../../accounts/api/audit.ts';
-import type { EventView } from '../../events/api.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
+import type { AuditView } from '../../cluster/accounts/api/audit.ts';
+import type { EventView } from '../../cluster/events/api.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { RequestEntryView } from '../requests/api.ts';
-import { startOtlpReceiver } from './testing/otlp-receiver.ts';
+import { startOtlpReceiver } from './testing.ts';
 
 const [controllerHost, workerHost, gatewayPort] = ['127.64.0.1', '127.64.0.2', 24_443];
 const [traceId, clientSpanId] = ['ab'.repeat(16), 'cd'.repeat(8)];

@@ -1,10 +1,10 @@
 /** Controller module that serves the daemon logs of all nodes. */
 
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { Logs } from '../../core/tasks/controller/logs/logs.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
-import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import { NodeLogOperations } from './controller.ts';
 
 export interface NodeLogsAdapters {

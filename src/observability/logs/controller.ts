@@ -2,13 +2,13 @@
  * The endpoints that read daemon logs, either locally or from another node over its control link.
  */
 
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { Logs } from '../../core/tasks/controller/logs/logs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type LogLinesQuery, type LogLineView, parseLogLine } from '../../lib/log-line.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
-import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import { observabilityLimits } from '../limits.ts';
 
 /** Receives log lines until the signal aborts. */

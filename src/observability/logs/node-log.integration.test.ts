@@ -4,7 +4,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import type { LogLinesQuery, LogLineView } from '../../lib/log-line.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { observabilityLimits } from '../limits.ts';

@@ -2,7 +2,7 @@
 
 import type { ProcessMonitor } from '../../lib/ports/process.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import { type Counts, PrometheusOperations, type PrometheusOperationsDeps } from './controller.ts';
 
 export interface MetricsAdapters {

@@ -1,28 +1,28 @@
 /** Collects the samples that the controller exports to Prometheus. */
 
-import type { ControllersView } from '../../controllers/api.ts';
-import { needsAttention } from '../../controllers/backups/model/status.ts';
+import type { GatewayMetrics, Gateways } from '../../apps/gateway/controller/reports.ts';
+import { durationBounds, responseClasses } from '../../apps/gateway/model/access-log.ts';
+import type { MemoryReport } from '../../apps/memory/controller/usage.ts';
+import { commands, memoryErrors } from '../../apps/memory/model/frames.ts';
+import { requestDurationBounds } from '../../apps/memory/model/request-stats.ts';
+import type { Services } from '../../apps/services/controller/services.ts';
+import { serviceCounts } from '../../apps/services/model/replicas.ts';
+import type { Events } from '../../cluster/events/controller.ts';
+import type { ControllersView } from '../../core/high-availability/api.ts';
+import { needsAttention } from '../../core/high-availability/backups/model/status.ts';
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { NodeStatus } from '../../core/scheduler/node-status.ts';
+import type { DispatcherView } from '../../core/scheduler/view.ts';
 import type { Gpu } from '../../domain/nodes/inventory.ts';
-import type { Events } from '../../events/controller.ts';
-import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.ts';
-import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ProcessMonitor, ProcessUsage } from '../../lib/ports/process.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { MemoryReport } from '../../memory/controller/usage.ts';
-import { commands, memoryErrors } from '../../memory/model/frames.ts';
-import { requestDurationBounds } from '../../memory/model/request-stats.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
-import type { NodeStatus } from '../../scheduler/node-status.ts';
-import type { DispatcherView } from '../../scheduler/view.ts';
-import type { Services } from '../../services/controller/services.ts';
-import { serviceCounts } from '../../services/model/replicas.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import { alertRuleNames } from '../alerts/model/rules.ts';
 import type { TaskTelemetry } from '../export/controller.ts';
 import type { StatusView } from '../status/api.ts';
-import type { ExportedMetric, Labels, Sample } from './model/exposition.ts';
+import type { ExportedMetric, Labels, Sample } from './model.ts';
 
 /** The current values of named counters. */
 export type Counts = Readonly<Record<string, number>>;

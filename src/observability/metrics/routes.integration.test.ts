@@ -1,12 +1,12 @@
 /** Tests of the Prometheus `/metrics` route. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { audit } from '../../cluster/enrolment/testing/cluster.ts';
+import { audit } from '../../cluster/membership/enrolment/testing.ts';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import { exportedMetrics, type MetricDefinition } from './model/exposition.ts';
+import { exportedMetrics, type MetricDefinition } from './model.ts';
 
 const { cluster, client } = await startCluster();
 // The long heartbeat interval keeps the worker online even on a busy test machine.

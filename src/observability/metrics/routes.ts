@@ -3,7 +3,7 @@ import type { FastifyRequest } from 'fastify';
 import type { App } from '../../platform/http/app-types.ts';
 import { contentResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import type { PrometheusOperations } from './controller.ts';
-import { exposition, expositionType, Histogram, type Sample } from './model/exposition.ts';
+import { exposition, expositionType, Histogram, type Sample } from './model.ts';
 
 /**
  * Upper bounds of the request duration buckets, in seconds. Requests range from milliseconds for a

@@ -1,7 +1,7 @@
 /** Controller module for notifications about finished tasks and job arrays. */
 
-import type { Events } from '../../events/controller.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Events } from '../../cluster/events/controller.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { AlertChannel } from '../alerts/ports.ts';
 import { browserChannel, TaskNotifications } from './controller.ts';
 

@@ -1,11 +1,13 @@
 /** Notifications for finished tasks and job arrays. */
 
+import type { Events } from '../../cluster/events/controller.ts';
+import type { Batch } from '../../core/scheduler/outbox.ts';
+import type { ReconcileResult, Reconciler } from '../../core/tasks/controller/reconciler.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { causeOf, publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
-import type { Events } from '../../events/controller.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -13,8 +15,6 @@ import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
 import { Collection, type Step } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { Batch } from '../../scheduler/outbox.ts';
-import type { ReconcileResult, Reconciler } from '../../tasks/controller/reconciler.ts';
 import { ChannelSender } from '../alerts/controller/delivery.ts';
 import type { AlertMessage } from '../alerts/model/alert.ts';
 import type { AlertChannel } from '../alerts/ports.ts';

@@ -1,5 +1,5 @@
 /** Controller module that finds the records of an API request. */
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { NodeLogsAdapters } from '../logs/controller-module.ts';
 import { requests } from './api.ts';

@@ -1,15 +1,15 @@
 /** Searches the daemon logs of all nodes, the audit log and the events for one request id. */
 
-import type { Authoriser } from '../../access/controller.ts';
-import type { Events } from '../../events/controller.ts';
+import type { Authoriser } from '../../cluster/access/controller.ts';
+import type { Events } from '../../cluster/events/controller.ts';
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { Logs } from '../../core/tasks/controller/logs/logs.ts';
 import { errorText } from '../../lib/errors.ts';
 import { type LogLineView, logLineView } from '../../lib/log-line.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import { type AuthenticatedCaller, hasScopeFor } from '../../platform/http/api/caller.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import { observabilityLimits } from '../limits.ts';
 import { readNodeLog } from '../logs/controller.ts';
 import type { RequestEntryView, RequestRecordsView } from './api.ts';

@@ -1,7 +1,7 @@
 /** API schemas and endpoints for the status and identity of the cluster. */
 
-import { Controller } from '../../cluster/enrolment/api.ts';
-import { BackupState } from '../../controllers/backups/model/status.ts';
+import { Controller } from '../../cluster/membership/enrolment/api.ts';
+import { BackupState } from '../../core/high-availability/backups/model/status.ts';
 import { Count, nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 

@@ -1,15 +1,15 @@
 /** Controller module for the status of the cluster and of the controller itself. */
 
-import type { ControllerView } from '../../cluster/enrolment/api.ts';
-import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
-import type { ClusterCa } from '../../cluster/pki/controller.ts';
-import type { ControllersView } from '../../controllers/api.ts';
-import type { Events } from '../../events/controller.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { Blobs } from '../../storage/ports/blobs.ts';
-import type { Retention } from '../../tasks/controller/retention.ts';
-import type { Uploads } from '../../tasks/controller/uploads.ts';
+import type { Events } from '../../cluster/events/controller.ts';
+import type { ControllerView } from '../../cluster/membership/enrolment/api.ts';
+import type { LocalControllerHandle } from '../../cluster/membership/identity/ports.ts';
+import type { ClusterCa } from '../../cluster/membership/pki/controller.ts';
+import type { ControllersView } from '../../core/high-availability/api.ts';
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { Blobs } from '../../core/task-files/ports/blobs.ts';
+import type { Retention } from '../../core/tasks/controller/retention.ts';
+import type { Uploads } from '../../core/tasks/controller/uploads.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import { cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { clusterOperations, type TaskSummary } from './controller.ts';

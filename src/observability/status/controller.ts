@@ -2,21 +2,21 @@
  * Controller handlers for the cluster-wide endpoints: the status summary and the cluster details.
  */
 
-import type { ControllerView } from '../../cluster/enrolment/api.ts';
-import type { Authority } from '../../cluster/identity/ports.ts';
-import type { ControllersView } from '../../controllers/api.ts';
+import type { ControllerView } from '../../cluster/membership/enrolment/api.ts';
+import type { Authority } from '../../cluster/membership/identity/ports.ts';
+import type { ControllersView } from '../../core/high-availability/api.ts';
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { NodeStatus } from '../../core/scheduler/node-status.ts';
+import type { Blobs } from '../../core/task-files/ports/blobs.ts';
+import type { Retention } from '../../core/tasks/controller/retention.ts';
+import type { Uploads } from '../../core/tasks/controller/uploads.ts';
 import type { ClusterRecord } from '../../domain/nodes/node-record.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { NodeDirectory } from '../../nodes/controller/directory.ts';
-import type { ThisNode } from '../../platform/controller/module.ts';
+import type { ThisNode } from '../../platform/controller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { NodeStatus } from '../../scheduler/node-status.ts';
-import type { Blobs } from '../../storage/ports/blobs.ts';
-import type { Retention } from '../../tasks/controller/retention.ts';
-import type { Uploads } from '../../tasks/controller/uploads.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import type { ClusterView, cluster as endpoints, StatusView } from './api.ts';
 

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
-import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
+import { audit, ManualClock } from '../../cluster/membership/enrolment/testing.ts';
+import { testAuthority, testNode } from '../../cluster/membership/pki/testing/certificates.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { type TestCluster, testCluster, testGroup } from '../../daemon/testing/cluster.ts';
 import { type ApiRole, apiRoles } from '../../domain/roles.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
 import { commitWith } from '../store/controller/collection.ts';
 import { sessionCookieName } from './model/session-cookie.ts';
 import { type TestCall, TestClient } from './testing/client.ts';

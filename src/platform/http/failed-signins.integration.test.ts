@@ -1,7 +1,7 @@
 /** Tests of `FailedSignins`, the per-address throttle for invalid credentials. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { FailedSignins } from './signin-throttle.ts';
 

@@ -10,7 +10,7 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { until } from '../../../tests/support/until.ts';
 import { connect } from '../../client/connect.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { noLeaderError } from '../../controllers/model/no-leader.ts';
+import { noLeaderError } from '../../core/high-availability/model/no-leader.ts';
 import {
   type TestCluster,
   testCluster,

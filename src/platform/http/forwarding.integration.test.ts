@@ -15,11 +15,12 @@ import { text as textOf } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
-import type { AuditView } from '../../accounts/api/audit.ts';
-import type { IdentityView, SessionView } from '../../accounts/api/sessions.ts';
 import { connect as connectClient } from '../../client/connect.ts';
 import { readSse } from '../../client/sse.ts';
-import { audit } from '../../cluster/enrolment/testing/cluster.ts';
+import type { AuditView } from '../../cluster/accounts/api/audit.ts';
+import type { IdentityView, SessionView } from '../../cluster/accounts/api/sessions.ts';
+import { audit } from '../../cluster/membership/enrolment/testing.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import {
   type JoinedNode,
   type TestCluster,
@@ -30,7 +31,6 @@ import {
 } from '../../daemon/testing/cluster.ts';
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
 import type { ForwardTarget } from './forwarder.ts';
 import type { ApiServer } from './server.ts';
 import { TestClient } from './testing/client.ts';

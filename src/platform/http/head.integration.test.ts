@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect, type IncomingHttpHeaders } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { audit } from '../../cluster/enrolment/testing/cluster.ts';
+import { audit } from '../../cluster/membership/enrolment/testing.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 
 const { cluster, client } = await startCluster();

@@ -12,6 +12,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { createServer, TLSSocket } from 'node:tls';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import {
   type TestCluster,
   testCluster,
@@ -20,7 +21,6 @@ import {
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
 import { platformLimits } from '../limits.ts';
 import { Http2Sessions } from './http2-sessions.ts';
 import type { ApiServer } from './server.ts';

@@ -5,13 +5,13 @@ import { test } from 'node:test';
 import { constants, createGunzip } from 'node:zlib';
 import { readSse } from '../../client/sse.ts';
 import { TableMirror } from '../../client/table-mirror.ts';
+import type { NodeView } from '../../core/nodes/api/nodes.ts';
+import type { LiveGpuView } from '../../core/nodes/inventory/api.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import type { Gpu } from '../../domain/nodes/inventory.ts';
-import type { NodeView } from '../../nodes/api.ts';
-import type { LiveGpuView } from '../../nodes/inventory/api.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
 import { TestClient } from './testing/client.ts';
 
 const gpu: Gpu = {

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ajv2020 } from 'ajv/dist/2020.js';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
 import { requestExamples } from './request-examples.ts';
 
 interface Operation {

@@ -6,11 +6,11 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
-import type { AuditView } from '../../accounts/api/audit.ts';
-import { accountLimits } from '../../accounts/limits.ts';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import type { AuditView } from '../../cluster/accounts/api/audit.ts';
+import { accountLimits } from '../../cluster/accounts/limits.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
-import type { TaskView } from '../../tasks/api/tasks.ts';
 import { serverTiming } from './server-timing.ts';
 import { TestClient } from './testing/client.ts';
 

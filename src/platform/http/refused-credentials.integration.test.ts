@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { createThrowawayAuthority } from '../../../tests/support/throwaway-authority.ts';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 
 const clock = new ManualClock();

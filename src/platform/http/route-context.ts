@@ -2,7 +2,7 @@
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
-import type { ControllerEndpoints } from '../controller/module.ts';
+import type { ControllerEndpoints } from '../controller.ts';
 import type { App } from './app-types.ts';
 import type { FailedSignins, SigninGuard } from './signin-throttle.ts';
 

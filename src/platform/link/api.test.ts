@@ -1,11 +1,11 @@
 /** Tests requests and responses over the control link. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
+import { message } from '../../core/scheduler/testing/cluster.ts';
+import { linkProtocol } from '../../daemon/link-messages.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { linkProtocol } from '../../link-messages.ts';
-import { message } from '../../scheduler/testing/cluster.ts';
 import { handle, type LinkHandlers, PendingLinkRequests } from './api.ts';
 import type { OutgoingMessage } from './model/messages.ts';
 

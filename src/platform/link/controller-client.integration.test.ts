@@ -14,8 +14,8 @@ import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { createThrowawayAuthority } from '../../../tests/support/throwaway-authority.ts';
 import { until } from '../../../tests/support/until.ts';
+import { FileBlobs } from '../../core/task-files/blob-store.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { FileBlobs } from '../../storage/blob-store.ts';
 import { HttpsControllerFiles } from './controller-client.ts';
 
 test('requests time out when the controller accepts the connection and then stalls', async (t) => {

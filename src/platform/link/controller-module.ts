@@ -5,7 +5,7 @@ import { addressGroup } from '../../lib/fair-share.ts';
 import { limits } from '../../lib/limits.ts';
 import type { LineListener } from '../../lib/ports/network.ts';
 import { SourceRates } from '../../lib/rate-limit.ts';
-import type { ControllerContext, ControllerModule } from '../controller/module.ts';
+import type { ControllerContext, ControllerModule } from '../controller.ts';
 import { mergeLinkHandlers } from './api.ts';
 import { LinkServer, type LinkServerDeps } from './controller/server.ts';
 import { LinkEnvelope } from './model/line-codec.ts';

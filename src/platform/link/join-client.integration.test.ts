@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:https';
 import { type AddressInfo, createServer as createTcpServer } from 'node:net';
 import { test } from 'node:test';
-import { testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
+import { testAuthority, testNode } from '../../cluster/membership/pki/testing/certificates.ts';
 import { HttpsJoinClient } from './controller-client.ts';
 
 test('an endless response is rejected', async (t) => {

@@ -1,11 +1,11 @@
 /** Tests the reconnection, heartbeat and renewal logic of the link client. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { registration } from '../../core/scheduler/testing/cluster.ts';
+import { linkProtocol } from '../../daemon/link-messages.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineHandlers } from '../../lib/ports/network.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
-import { linkProtocol } from '../../link-messages.ts';
-import { registration } from '../../scheduler/testing/cluster.ts';
 import { encodeLine, LinkEnvelope } from './model/line-codec.ts';
 import { type LinkMessage, linkVersion } from './model/messages.ts';
 import { LinkClient } from './node.ts';

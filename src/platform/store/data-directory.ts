@@ -6,7 +6,7 @@ import { detachMount } from '../../lib/linux/mount-api.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
 import { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
-import { isPostgresUrl, parsePostgresUrl } from './model/postgres-url.ts';
+import { isPostgresUrl, parsePostgresUrl } from './model.ts';
 import type { SharedStore } from './ports.ts';
 import { Ballast, ballastPath } from './sqlite/ballast.ts';
 import type { Replica, SqliteStoreOptions } from './sqlite/store.ts';

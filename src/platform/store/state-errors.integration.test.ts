@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { writeAuthorityFiles } from '../../cluster/identity/authority-files.ts';
-import { openIdentity } from '../../cluster/identity/identity-directory.ts';
-import { stateProblem } from '../../controllers/backups/backup.ts';
+import { writeAuthorityFiles } from '../../cluster/membership/identity/authority-files.ts';
+import { openIdentity } from '../../cluster/membership/identity/identity-directory.ts';
+import { stateProblem } from '../../core/high-availability/backups/backup.ts';
 import type { Write } from './ports.ts';
 import { storeAt, temporaryDirectory } from './testing/sqlite-store.ts';
 

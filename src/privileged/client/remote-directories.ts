@@ -1,7 +1,11 @@
 /** The daemon's proxy for the attempt directories, which only the privileged process can access. */
 
 import { closeSync } from 'node:fs';
-import type { AttemptKey } from '../../drivers/ports.ts';
+import type {
+  AttemptDirectories,
+  ExitSummary,
+} from '../../core/task-files/ports/attempt-directories.ts';
+import type { AttemptKey } from '../../execution/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
@@ -9,7 +13,6 @@ import {
   receiveMessage,
   tooManyFiles,
 } from '../../lib/system/descriptor-passing.ts';
-import type { AttemptDirectories, ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import { offerSocket } from '../socket-handover.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { keyOf } from './remote-driver.ts';

@@ -4,9 +4,10 @@
  */
 
 import { PassThrough, type Writable } from 'node:stream';
+import type { ExitSummary } from '../../core/task-files/ports/attempt-directories.ts';
 import type { ImageCheck } from '../../domain/runtimes/image-check.ts';
 import type { Usage } from '../../domain/tasks/outcome.ts';
-import type { NodeRoutes } from '../../drivers/network/projects/model/topology.ts';
+import type { NodeRoutes } from '../../execution/network/projects/model/topology.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -15,10 +16,9 @@ import type {
   DriverLoad,
   Launch,
   WorkerDriver,
-} from '../../drivers/ports.ts';
+} from '../../execution/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
 
 /** An attempt whose exit has not been reported yet. */

@@ -1,7 +1,7 @@
 /** The daemon's proxy for the images of the runtimes in the privileged process. */
 
 import type { Readable } from 'node:stream';
-import type { ImageSource, RuntimeImages } from '../../drivers/ports.ts';
+import type { ImageSource, RuntimeImages } from '../../execution/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { HeldImage } from '../../platform/link/ports.ts';
 import type { PrivilegedConnection } from './connection.ts';

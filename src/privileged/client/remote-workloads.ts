@@ -1,12 +1,12 @@
 /** The daemon's proxies for the adapters that run in the privileged process. */
 
 import { Duplex, PassThrough } from 'node:stream';
+import type { ExitSummary } from '../../core/task-files/ports/attempt-directories.ts';
 import { hostPathOf, missingShare } from '../../domain/nodes/shares.ts';
-import type { AttemptKey, TerminalRequest, Terminals } from '../../drivers/ports.ts';
-import type { Pty, TerminalSize } from '../../drivers/pty/ports.ts';
+import type { AttemptKey, TerminalRequest, Terminals } from '../../execution/ports.ts';
+import type { Pty, TerminalSize } from '../../execution/pty/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { ExitSummary } from '../../storage/ports/attempt-directories.ts';
 import type { Workloads } from '../workloads.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { remoteDirectories } from './remote-directories.ts';

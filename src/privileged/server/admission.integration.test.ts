@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
-import type { Launch } from '../../drivers/ports.ts';
+import type { Launch } from '../../execution/ports.ts';
 import { Admission } from './admission.ts';
 
 test('a microVM without a memory limit stays within the cap, with its kernel and QEMU', async (t) => {

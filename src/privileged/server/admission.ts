@@ -7,14 +7,14 @@
  */
 
 import { join } from 'node:path';
+import { closedByClock } from '../../core/nodes/lending/model/clock-rules.ts';
 import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
 import { defaultMemoryBytes, type Resources } from '../../domain/nodes/resources.ts';
-import { runtimeFor } from '../../drivers/model/runtimes.ts';
-import type { AttemptKey, Launch } from '../../drivers/ports.ts';
+import type { AttemptKey, Launch } from '../../execution/ports.ts';
+import { runtimeFor } from '../../execution/runtimes/model/runtimes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { usableCpus, usableMemoryBytes } from '../../lib/linux/process-limits.ts';
-import { closedByClock } from '../../nodes/lending/model/clock-rules.ts';
 
 const fileName = 'reservation.json';
 const fileBytesMax = 256;

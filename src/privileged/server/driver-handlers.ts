@@ -8,11 +8,11 @@ import {
   unlockedProjectPaths,
   writersOf,
 } from '../../domain/nodes/shares.ts';
-import { throwImageNotFound } from '../../drivers/images/model/image-errors.ts';
-import { runtimeFor } from '../../drivers/model/runtimes.ts';
-import type { AttemptKey, DriverEvents, ImageSource } from '../../drivers/ports.ts';
-import { attemptName } from '../../drivers/process/attempt.ts';
-import { withResolvedPaths } from '../../drivers/volumes/model/jobs.ts';
+import { attemptName } from '../../execution/exec-driver/attempt.ts';
+import { throwImageNotFound } from '../../execution/images/model/image-errors.ts';
+import type { AttemptKey, DriverEvents, ImageSource } from '../../execution/ports.ts';
+import { runtimeFor } from '../../execution/runtimes/model/runtimes.ts';
+import { withResolvedPaths } from '../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { AttemptStart } from '../protocol.ts';

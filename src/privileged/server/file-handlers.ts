@@ -2,7 +2,7 @@
 
 import { closeSync } from 'node:fs';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
-import type { AttemptKey } from '../../drivers/ports.ts';
+import type { AttemptKey } from '../../execution/ports.ts';
 import { sendMessage } from '../../lib/system/descriptor-passing.ts';
 import { assertAttemptDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';

@@ -1,11 +1,14 @@
 /** The privileged process's handlers for settings, shared directories and host accounts. */
-import { PamAccounts } from '../../accounts/pam/pam-accounts.ts';
-import { readMachineIds } from '../../cluster/identity/read-machine-ids.ts';
+
+import { keepalivedFor } from '../../apps/gateway/keepalived.ts';
+import { PamAccounts } from '../../cluster/accounts/pam/pam-accounts.ts';
+import { readMachineIds } from '../../cluster/membership/identity/read-machine-ids.ts';
+import { runSuspendCommand } from '../../core/sleep/suspend.ts';
 import { isInside } from '../../domain/nodes/shares.ts';
-import { registryProcesses } from '../../drivers/images/registry-process.ts';
-import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
-import { keepalivedFor } from '../../gateway/keepalived.ts';
+import { registryProcesses } from '../../execution/images/registry-process.ts';
+import { reclaimPorts } from '../../execution/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { limitWriteCache } from '../../lib/linux/write-cache.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { readConfigFile } from '../../platform/config/config-file.ts';
 import {
@@ -15,9 +18,7 @@ import {
   textOf,
   writeCacheBytesOf,
 } from '../../platform/config/model/config.ts';
-import { limitWriteCache } from '../../lib/linux/write-cache.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
-import { runSuspendCommand } from '../../sleep/suspend.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 

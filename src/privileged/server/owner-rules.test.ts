@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
-import type { Launch } from '../../drivers/ports.ts';
+import type { Launch } from '../../execution/ports.ts';
 import { loadConfig } from '../../platform/config/model/config.ts';
 import { assertLaunchAllowed, assertPrivilegesAllowed } from './owner-rules.ts';
 

@@ -4,15 +4,15 @@
  */
 
 import { basename, dirname, join } from 'node:path';
+import { allowedLevels } from '../../core/worker/model/isolation-settings.ts';
 import { confirmedDigest, type LendingRules } from '../../domain/nodes/lending-rules.ts';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { hostNetworkRefusal, hostNetworkRuleOf } from '../../domain/runtimes/network-mode.ts';
-import { isPrivileged } from '../../drivers/container/launch-options.ts';
-import { consentCommand } from '../../drivers/container/model/privileges.ts';
-import type { AttemptKey, Launch } from '../../drivers/ports.ts';
+import type { AttemptKey, Launch } from '../../execution/ports.ts';
+import { isPrivileged } from '../../execution/runtimes/engine/launch-options.ts';
+import { consentCommand } from '../../execution/runtimes/engine/model/privileges.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
-import { allowedLevels } from '../../worker/model/isolation-settings.ts';
 
 /** The device files of NVIDIA, AMD, Intel and Jetson GPUs, and of WSL. */
 const gpuDevice =

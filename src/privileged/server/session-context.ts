@@ -3,7 +3,7 @@ import type { RpcChannel } from '../../lib/rpc/channel.ts';
 import type { Handlers, InputOf } from '../../lib/rpc/operations.ts';
 import type { DaemonOperations, PrivilegedOperations } from '../protocol.ts';
 import type { OfferedSockets } from '../socket-handover.ts';
-import type { WorkloadSettings, LocalWorkloads } from '../workloads.ts';
+import type { LocalWorkloads, WorkloadSettings } from '../workloads.ts';
 import type { Admission } from './admission.ts';
 
 export interface SessionContext extends WorkloadSettings {

@@ -1,6 +1,6 @@
 /** The privileged process's handlers for the `terminal.*` operations. */
 import { PassThrough } from 'node:stream';
-import type { Pty } from '../../drivers/pty/ports.ts';
+import type { Pty } from '../../execution/pty/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 

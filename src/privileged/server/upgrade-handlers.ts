@@ -1,5 +1,5 @@
 /** The privileged process's handlers for remote upgrades. */
-import { remoteUpgradeObstacle, runUpgradeStep } from '../../install/remote-upgrade.ts';
+import { remoteUpgradeObstacle, runUpgradeStep } from '../../cluster/install/remote-upgrade.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { textOf } from '../../platform/config/model/config.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';

@@ -1,6 +1,6 @@
 /** Helpers for end-to-end tests of clusters with several controllers. */
 import { describe } from 'node:test';
-import type { ControllersView } from '../../../src/controllers/api.ts';
+import type { ControllersView } from '../../../src/core/high-availability/api.ts';
 import { isSoak } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
 import { throttleSkipReason } from './disk.ts';

@@ -22,7 +22,7 @@ const { host, port } = exchange;
 
 async function response(): Promise<string> {
   if (exchange.kind === 'gossip') {
-    const { startNode } = await import('../../../src/cluster/gossip/testing/serf-agent.ts');
+    const { startNode } = await import('../../../src/cluster/membership/gossip/testing.ts');
     const node = await startNode({ name: 'honest', host: exchange.from, keys: [exchange.key] });
     // Joining uses TCP, and a query is acknowledged over UDP.
     await node.join([`${host}:${port}`]);

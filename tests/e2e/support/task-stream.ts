@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { TaskView } from '../../../src/core/tasks/api/tasks.ts';
 import type { TaskSpec } from '../../../src/domain/tasks/spec.ts';
-import type { TaskView } from '../../../src/tasks/api/tasks.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from './muster-node.ts';
 

@@ -3,7 +3,7 @@ import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before } from 'node:test';
-import { findDaemonCgroups } from '../../../src/drivers/process/daemon-cgroups.ts';
+import { findDaemonCgroups } from '../../../src/execution/exec-driver/host/daemon-cgroups.ts';
 import { createSystemClock } from '../../../src/lib/system/clock.ts';
 import { until } from '../../support/until.ts';
 import { Disk } from './disk.ts';

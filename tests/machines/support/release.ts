@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { join } from 'node:path';
 import manifest from '../../../package.json' with { type: 'json' };
-import { hashOf, signExecutable } from '../../../src/install/signed-file.ts';
+import { hashOf, signExecutable } from '../../../src/cluster/install/signed-file.ts';
 import type { Platform } from '../../../src/lib/executable.ts';
 import { buildDebianPackage } from '../../../tools/release/debian-package.ts';
 import { root } from '../../../tools/release/run.ts';

@@ -3,21 +3,21 @@
  * alert endpoints.
  */
 
+import type { ServiceCount } from '../../../apps/services/model/service.ts';
+import type { ClusterEvent } from '../../../cluster/events/model/event-log.ts';
+import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
+import type { NodeStatus } from '../../../core/scheduler/node-status.ts';
 import { defaultTiming, type Moment } from '../../../domain/tasks/timing.ts';
-import type { ClusterEvent } from '../../../events/model/event-log.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
-import type { NodeDirectory } from '../../../nodes/controller/directory.ts';
-import type { Call } from '../../../platform/controller/module.ts';
+import type { Call } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, Collection } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
-import type { NodeStatus } from '../../../scheduler/node-status.ts';
-import type { ServiceCount } from '../../../services/model/service.ts';
 import { observabilityLimits } from '../../limits.ts';
 import type { AlertRuleView, alerts as endpoints, SilenceView } from '../api.ts';
 import {

@@ -2,7 +2,7 @@
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
-import type { ControllerModule } from '../../../platform/controller/module.ts';
+import type { ControllerModule } from '../../../platform/controller.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { ControllerWatch } from '../model/link-messages.ts';
 import type { AlertChannel } from '../ports.ts';

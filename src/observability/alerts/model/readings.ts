@@ -1,9 +1,13 @@
 /** Converts the cluster's state into the readings that alert rules evaluate. */
-import { type BackupState, needsAttention } from '../../../controllers/backups/model/status.ts';
+
+import type { ServiceCount } from '../../../apps/services/model/service.ts';
+import {
+  type BackupState,
+  needsAttention,
+} from '../../../core/high-availability/backups/model/status.ts';
+import type { NodeStatus } from '../../../core/scheduler/node-status.ts';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import { printable } from '../../../lib/printable.ts';
-import type { NodeStatus } from '../../../scheduler/node-status.ts';
-import type { ServiceCount } from '../../../services/model/service.ts';
 import type { AlertRuleName } from './rules.ts';
 
 /** The current value of one subject that a rule monitors. */

@@ -1,7 +1,7 @@
 /** Tests the findings that `diagnose` derives from machine, clock and network facts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { PeerFacts } from '../../../cluster/gossip/model/doctor-query.ts';
+import type { PeerFacts } from '../../../cluster/membership/gossip/model/doctor-query.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import { diagnose } from './diagnose.ts';
 import type { Facts, MachineFacts } from './facts.ts';

@@ -3,8 +3,8 @@
  * fix.
  */
 
-import type { HostSigninFacts } from '../../../accounts/model/host-signin.ts';
-import type { PeerFacts } from '../../../cluster/gossip/model/doctor-query.ts';
+import type { HostSigninFacts } from '../../../cluster/accounts/model/host-signin.ts';
+import type { PeerFacts } from '../../../cluster/membership/gossip/model/doctor-query.ts';
 import { isValidAt } from '../../../domain/cluster/certificates.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { type PortableSystem, portableSystems } from '../../../lib/operating-system.ts';

@@ -1,7 +1,7 @@
 /** The input to `diagnose`. */
 
-import type { HostSigninFacts } from '../../../accounts/model/host-signin.ts';
-import type { PeerFacts } from '../../../cluster/gossip/model/doctor-query.ts';
+import type { HostSigninFacts } from '../../../cluster/accounts/model/host-signin.ts';
+import type { PeerFacts } from '../../../cluster/membership/gossip/model/doctor-query.ts';
 import type { Validity } from '../../../domain/cluster/certificates.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import type { PortableSystem } from '../../../lib/operating-system.ts';

@@ -1,9 +1,10 @@
 /** Turns the self-test of the runtimes into one finding for each feature, with its remedy. */
+
+import { tooFewUids } from '../../../cluster/install/model/uid-map.ts';
+import { allowUnisolatedCommand } from '../../../core/scheduler/placement/isolation-gap.ts';
 import { gpuFailures, gpuRuntimeText } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
-import { runtimeFor } from '../../../drivers/model/runtimes.ts';
-import { tooFewUids } from '../../../install/model/uid-map.ts';
-import { allowUnisolatedCommand } from '../../../scheduler/placement/isolation-gap.ts';
+import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import type { MachineFacts } from './facts.ts';
 import { type Finding, issue, ok } from './finding.ts';
 

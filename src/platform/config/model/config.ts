@@ -12,7 +12,7 @@ import type { OutboundCause } from '../../../lib/reach.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { platformLimits } from '../../limits.ts';
-import { isPostgresUrl, parsePostgresUrl } from '../../store/model/postgres-url.ts';
+import { isPostgresUrl, parsePostgresUrl } from '../../store/model.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';
 
 /** A setting's value and its origin: `--bind`, `MUSTER_BIND`, `muster.toml line 3` or `default`. */

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { EventOperations, Events } from '../../../events/controller.ts';
-import { eventLimits } from '../../../events/limits.ts';
+import { EventOperations, Events } from '../../../cluster/events/controller.ts';
+import { eventLimits } from '../../../cluster/events/limits.ts';
 
 const caller = (actor: string) =>
   ({

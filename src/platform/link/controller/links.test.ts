@@ -1,8 +1,8 @@
 /** Tests how replaced control links are closed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../../cluster/enrolment/testing/cluster.ts';
-import { linkProtocol } from '../../../link-messages.ts';
+import { ManualClock } from '../../../cluster/membership/enrolment/testing.ts';
+import { linkProtocol } from '../../../daemon/link-messages.ts';
 import { Links } from './links.ts';
 
 function linksOf(...nodeIds: readonly string[]) {

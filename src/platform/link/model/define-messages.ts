@@ -25,7 +25,7 @@ export interface MessageDefinition {
 /** Message declarations, keyed by message type. */
 export type MessageGroup = Readonly<Record<string, MessageDefinition>>;
 
-/** Declares a feature's messages. The result must be listed in src/link-messages.ts. */
+/** Declares a feature's messages. The result must be listed in src/daemon/link-messages.ts. */
 export function defineMessages<Group extends MessageGroup>(group: Group): Group {
   return group;
 }

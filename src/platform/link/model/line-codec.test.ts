@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
+import { linkProtocol } from '../../../daemon/link-messages.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { linkProtocol } from '../../../link-messages.ts';
 import { decodeLine, encodeLine, LineSplitter } from './line-codec.ts';
 import type { LinkMessage } from './messages.ts';
 

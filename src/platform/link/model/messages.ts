@@ -26,8 +26,8 @@ export type Merged<Groups> = Groups extends readonly [infer First, ...infer Rest
   : unknown;
 
 /**
- * The declarations of all messages, by type. src/link-messages.ts adds those of the features by declaration
- * merging, which spares every user of a link a type parameter.
+ * The declarations of all messages, by type. src/daemon/link-messages.ts adds those of the features by
+ * declaration merging, which spares every user of a link a type parameter.
  */
 export interface MessageRegistry extends Merged<[typeof coreMessages]> {}
 

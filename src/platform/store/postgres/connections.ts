@@ -6,7 +6,7 @@
 import { readFile } from 'node:fs/promises';
 import { errorText, MusterError, succeeds } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { describeAddress, type PostgresAddress } from '../model/postgres-url.ts';
+import { describeAddress, type PostgresAddress } from '../model.ts';
 import type { Cell } from '../rows.ts';
 import { fromPostgresError } from './errors.ts';
 

@@ -1,6 +1,6 @@
 /** Translates the errors of PostgreSQL and its client library. */
 import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
-import { describeAddress, type PostgresAddress } from '../model/postgres-url.ts';
+import { describeAddress, type PostgresAddress } from '../model.ts';
 
 type Meaning = readonly [code: ErrorCode, message: string, suggestion: string];
 

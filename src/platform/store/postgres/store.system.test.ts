@@ -17,7 +17,7 @@ import { createThrowawayAuthority } from '../../../../tests/support/throwaway-au
 import { timeoutMs, until } from '../../../../tests/support/until.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { platformLimits } from '../../limits.ts';
-import { type PostgresAddress, parsePostgresUrl } from '../model/postgres-url.ts';
+import { type PostgresAddress, parsePostgresUrl } from '../model.ts';
 import { verifyBackup } from '../sqlite/backup.ts';
 import {
   finishedTask,

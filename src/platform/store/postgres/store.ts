@@ -4,7 +4,7 @@ import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../domain/tas
 import type { TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { describeAddress, type PostgresAddress } from '../model/postgres-url.ts';
+import { describeAddress, type PostgresAddress } from '../model.ts';
 import type {
   AuditPage,
   CommitListener,

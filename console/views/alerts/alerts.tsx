@@ -1,0 +1,343 @@
+/** The Alerts page. */
+import { useSignal } from '@preact/signals';
+import type {
+  AlertChannelView,
+  AlertRuleView,
+  AlertTestResultView,
+  AlertView,
+  SilenceView,
+} from '../../../src/client/client.ts';
+import { request } from '../../api/api.ts';
+import { type Live, useEndpoint } from '../../api/live.ts';
+import { useAction } from '../../api/use-action.ts';
+import { Confirm, DialogButton } from '../../components/dialog.tsx';
+import { Empty, ErrorMessage, Loading } from '../../components/feedback.tsx';
+import { SelectField, TextField } from '../../components/form.tsx';
+import { State } from '../../components/state.tsx';
+import { Summary } from '../../components/summary.tsx';
+import { ago, sanitise } from '../../model/format.ts';
+import { AlertRules, useAlertRules } from './alert-rules.tsx';
+
+const resolvedMax = 50;
+/** Poll interval. Silences change rarely. */
+const silencesPollMs = 10_000;
+
+/** Firing, pending and resolved alerts, with silences, rules and notification channels. */
+export function Alerts() {
+  const alerts = useEndpoint('GET /alerts');
+  const silences = useEndpoint('GET /alerts/silences', {}, silencesPollMs);
+  const onChanged = () => {
+    alerts.refresh();
+    silences.refresh();
+  };
+  const all = alerts.data.value;
+  const inState = (requested: AlertView['state']) =>
+    (all ?? []).filter(({ state }) => state === requested);
+  const resolved = inState('resolved').slice(0, resolvedMax);
+  return (
+    <main class="alerts">
+      <div class="title">
+        <h1>Alerts</h1>
+      </div>
+      <ErrorMessage error={alerts.error.value} />
+      {all === null && alerts.error.value === null ? <Loading /> : null}
+      {all !== null && inState('firing').length + inState('pending').length === 0 ? (
+        <Empty title="No active alerts">
+          <p class="muted">Alert rules are evaluated every 5 seconds.</p>
+        </Empty>
+      ) : null}
+      <AlertList title="Firing" alerts={inState('firing')} onChanged={onChanged} />
+      <AlertList title="Pending" alerts={inState('pending')} onChanged={onChanged} />
+      <Silences silences={silences} />
+      <AlertRules />
+      <AlertChannels />
+      <AlertList title="Resolved" alerts={resolved} onChanged={onChanged} />
+    </main>
+  );
+}
+
+function AlertList({
+  title,
+  alerts,
+  onChanged,
+}: {
+  readonly title: string;
+  readonly alerts: readonly AlertView[];
+  readonly onChanged: () => void;
+}) {
+  if (alerts.length === 0) return null;
+  return (
+    <section aria-label={title}>
+      <h2>{title}</h2>
+      {alerts[0]?.state === 'pending' ? (
+        <p class="muted">These alerts fire if their condition persists.</p>
+      ) : null}
+      <ol class="events">
+        {alerts.map((alert) => (
+          <li key={alert.id}>
+            <Alert alert={alert} />
+            {alert.state === 'firing' ? <AlertActions {...{ alert, onChanged }} /> : null}
+          </li>
+        ))}
+      </ol>
+    </section>
+  );
+}
+
+function Alert({ alert }: { readonly alert: AlertView }) {
+  const nowMs = Date.now();
+  const { state, text, resolution, rule, node, since } = alert;
+  return (
+    <>
+      <b>
+        <State state={state} />
+      </b>{' '}
+      {node === null ? null : <a href={`/nodes/${alert.node_id ?? ''}`}>{sanitise(node)}</a>}{' '}
+      {sanitise(node !== null && text.startsWith(`${node} `) ? text.slice(node.length + 1) : text)}
+      <div class="muted">
+        {rule}, <time dateTime={since}>{ago(since, nowMs)}</time>
+        {resolution === null
+          ? ''
+          : `; resolved ${ago(alert.resolved_at, nowMs)}: ${sanitise(resolution)}`}
+        {alert.acknowledged_by === null
+          ? ''
+          : `; acknowledged by ${sanitise(alert.acknowledged_by)}${noteText(alert.note)}`}
+        {alert.is_silenced ? '; silenced' : ''}
+      </div>
+    </>
+  );
+}
+
+function noteText(note: string | null): string {
+  return note === null ? '' : `: ${sanitise(note)}`;
+}
+
+/** Poll interval for the notification channels. */
+const channelsPollMs = 10_000;
+
+/** The active silences. */
+function Silences({ silences }: { readonly silences: Live<readonly SilenceView[]> }) {
+  const { error, isBusy, run } = useAction();
+  const end = (id: string) =>
+    run(() => request('DELETE /alerts/silences/:id', { id })).then(silences.refresh);
+  const all = silences.data.value ?? [];
+  return (
+    <section aria-label="Silences">
+      <div class="title">
+        <h2>Silences</h2>
+        <DialogButton label="Create silence…" onClosed={silences.refresh}>
+          {(onClose) => <SilenceForm onClose={onClose} />}
+        </DialogButton>
+      </div>
+      <ErrorMessage error={error} />
+      {all.length === 0 ? <p class="muted">No active silences.</p> : null}
+      <ul class="plain">
+        {all.map(({ id, rule, node, until, by, note }) => (
+          <li key={id} class="request">
+            <span>
+              {rule ?? 'All rules'} on {node === null ? 'all nodes' : sanitise(node)} until{' '}
+              {new Date(until).toLocaleString()}, by {sanitise(by)}
+              {note === null ? '' : `: ${sanitise(note)}`}
+            </span>
+            <button type="button" disabled={isBusy} onClick={() => void end(id)}>
+              Remove silence
+            </button>
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}
+
+/** The notification channels and their delivery status. */
+function AlertChannels() {
+  const channels = useEndpoint('GET /alerts/channels', {}, channelsPollMs);
+  const all = channels.data.value ?? [];
+  const isFailing = all.some(({ state }) => state === 'failing');
+  return (
+    <details class={isFailing ? 'box danger-edge' : 'box'} open={isFailing}>
+      <Summary>Notification channels{isFailing ? ': delivery failing' : ''}</Summary>
+      {all.length === 0 ? (
+        <p>
+          No channels configured. Set <code>webhook</code>, <code>email_to</code> or{' '}
+          <code>command</code> under <code>[alerts]</code> in the controller’s{' '}
+          <code>muster.toml</code>.
+        </p>
+      ) : (
+        <>
+          <ul class="plain">
+            {all.map((channel) => (
+              <Channel key={channel.name} channel={channel} />
+            ))}
+          </ul>
+          <TestButton onDone={channels.refresh} />
+        </>
+      )}
+    </details>
+  );
+}
+
+function Channel({ channel }: { readonly channel: AlertChannelView }) {
+  const { name, target, state, waiting, error } = channel;
+  return (
+    <li>
+      <State state={state} /> {name} to {sanitise(target)},{' '}
+      <span class="muted">last sent {ago(channel.last_sent_at, Date.now())}</span>
+      {waiting === 0 ? '' : `, ${waiting} queued`}
+      {error === null ? null : <div class="danger">{sanitise(error)}</div>}
+    </li>
+  );
+}
+
+function TestButton({ onDone }: { readonly onDone: () => void }) {
+  const results = useSignal<readonly AlertTestResultView[] | null>(null);
+  const { error, isBusy, run } = useAction();
+  const send = () =>
+    run(async () => {
+      results.value = await request('POST /alerts/test', {});
+    }).then(onDone);
+  return (
+    <>
+      <div class="buttons">
+        <button type="button" disabled={isBusy} onClick={() => void send()}>
+          Send test notification
+        </button>
+      </div>
+      <p role="status">
+        {(results.value ?? [])
+          .map(
+            ({ channel, ok, error: reason }) =>
+              `${channel}: ${ok ? 'sent' : sanitise(reason ?? '')}`,
+          )
+          .join('; ')}
+      </p>
+      <ErrorMessage error={error} />
+    </>
+  );
+}
+
+/** The actions for a firing alert. */
+function AlertActions({
+  alert,
+  onChanged,
+}: {
+  readonly alert: AlertView;
+  readonly onChanged: () => void;
+}) {
+  return (
+    <div class="buttons">
+      {alert.acknowledged_by === null ? (
+        <DialogButton label="Acknowledge…" onClosed={onChanged}>
+          {(onClose) => <Acknowledge {...{ alert, onClose }} />}
+        </DialogButton>
+      ) : null}
+      {alert.is_silenced ? null : (
+        <DialogButton label="Silence…" onClosed={onChanged}>
+          {(onClose) => <SilenceForm rule={alert.rule} node={alert.node ?? ''} onClose={onClose} />}
+        </DialogButton>
+      )}
+    </div>
+  );
+}
+
+function Acknowledge({
+  alert,
+  onClose,
+}: {
+  readonly alert: AlertView;
+  readonly onClose: () => void;
+}) {
+  const note = useSignal('');
+  return (
+    <Confirm
+      title="Acknowledge alert"
+      action="Acknowledge"
+      onClose={onClose}
+      onConfirm={async () => {
+        const noteField = note.value === '' ? {} : { note: note.value };
+        await request('POST /alerts/:id/acknowledge', { id: alert.id, ...noteField });
+      }}
+    >
+      <p>{sanitise(alert.text)}</p>
+      <p class="muted">No more notifications are sent for this alert until it resolves.</p>
+      <TextField
+        label="Note (optional)"
+        name="note"
+        value={note}
+        required={false}
+        maxLength={256}
+      />
+    </Confirm>
+  );
+}
+
+const hourMs = 3_600_000;
+const durations = [
+  [String(hourMs), '1 hour'],
+  [String(8 * hourMs), '8 hours'],
+  [String(24 * hourMs), '1 day'],
+  [String(7 * 24 * hourMs), '1 week'],
+] as const;
+
+/** The dialog that creates a silence. */
+function SilenceForm({
+  rule,
+  node = '',
+  onClose,
+}: {
+  /** The preselected rule; by default, all rules. */
+  readonly rule?: AlertRuleView['name'];
+  readonly node?: string;
+  readonly onClose: () => void;
+}) {
+  const rules = useAlertRules().data.value ?? [];
+  const selectedRule = useSignal<AlertRuleView['name'] | ''>(rule ?? '');
+  const nodeName = useSignal(node);
+  const forMs = useSignal<string>(durations[0][0]);
+  const note = useSignal('');
+  const names = [...new Set([rule, ...rules.map(({ name }) => name)])].filter(
+    (it) => it !== undefined,
+  );
+  return (
+    <Confirm
+      title="Silence alerts"
+      action="Silence"
+      cancel="Cancel"
+      onClose={onClose}
+      onConfirm={async () => {
+        const requested = {
+          ...(selectedRule.value !== '' && { rule: selectedRule.value }),
+          ...(nodeName.value !== '' && { node: nodeName.value }),
+          for_ms: Number(forMs.value),
+          ...(note.value !== '' && { note: note.value }),
+        };
+        await request('POST /alerts/silences', requested);
+      }}
+    >
+      <p>
+        Matching alerts send no notifications until the silence ends. Alerts that are still firing
+        then are sent.
+      </p>
+      <SelectField
+        label="Rule"
+        value={selectedRule}
+        options={[['', 'All rules'], ...names.map((name) => [name, name] as const)]}
+      />
+      <TextField
+        label="Node"
+        name="node"
+        value={nodeName}
+        required={false}
+        hint="Node name. Leave empty for all nodes."
+      />
+      <SelectField label="Duration" value={forMs} options={durations} />
+      <TextField
+        label="Reason (optional)"
+        name="note"
+        value={note}
+        required={false}
+        maxLength={256}
+      />
+    </Confirm>
+  );
+}

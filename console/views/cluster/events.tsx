@@ -1,0 +1,144 @@
+/** The Events page. */
+import { useSignal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
+import type { EventView } from '../../../src/client/client.ts';
+import { foldedEvents } from '../../../src/cluster/events/model/notable-events.ts';
+import { type ApiError, request } from '../../api/api.ts';
+import { followStream } from '../../api/follow-stream.ts';
+import { Empty, ErrorMessage, Loading } from '../../components/feedback.tsx';
+import { State } from '../../components/state.tsx';
+import { count, sanitise, timestamp } from '../../model/format.ts';
+
+/** Number of events retained per kind. */
+const perKindMax = 200;
+const kinds = ['', 'node', 'task', 'alert', 'cluster'] as const;
+type Kind = (typeof kinds)[number];
+const labels: Readonly<Record<Kind, string>> = {
+  '': 'All',
+  node: 'Nodes',
+  task: 'Tasks',
+  alert: 'Alerts',
+  cluster: 'Cluster',
+};
+
+/** A live list of cluster events, newest first. */
+export function Events() {
+  const kind = useSignal<Kind>('');
+  const { events, error } = useEvents(kind.value);
+  return (
+    <main>
+      <div class="title">
+        <h1>Events</h1>
+        <nav class="quick" aria-label="Event type">
+          {kinds.map((each) => (
+            <button
+              key={each}
+              type="button"
+              aria-pressed={kind.value === each}
+              onClick={() => {
+                kind.value = each;
+              }}
+            >
+              {labels[each]}
+            </button>
+          ))}
+        </nav>
+        <a href="/requests">Find a request</a>
+      </div>
+      <ErrorMessage error={error.value} />
+      {events.value === null && error.value === null ? <Loading /> : null}
+      {events.value?.length === 0 ? <Empty title="No events since the controller started" /> : null}
+      <ol class="events">
+        {foldedEvents(events.value ?? []).map(({ event, times }) => (
+          <li key={event.id}>
+            <time dateTime={event.at} title={new Date(event.at).toLocaleString()}>
+              {timestamp(event.at, Date.now())}
+            </time>{' '}
+            <b>
+              {event.task_id === null ? sanitise(event.type.split('.')[0] ?? '') : null}{' '}
+              <State state={event.type.split('.').slice(1).join('.')} />
+            </b>{' '}
+            {event.task_id === null ? null : (
+              <a href={`/tasks/${event.task_id}`}>
+                task {sanitise(event.task_name ?? event.task_id.slice(0, 8))}
+              </a>
+            )}{' '}
+            {times === 1 ? null : <span class="muted">{count(times)} times</span>}
+            {times === 1 && event.task_id !== null && event.node !== null ? 'on ' : null}
+            {event.node === null || times > 1 ? null : (
+              <a href={`/nodes/${event.node_id ?? ''}`}>{sanitise(event.node)}</a>
+            )}{' '}
+            <span class="muted">{event.cause === null ? '' : sanitise(event.cause)}</span>
+          </li>
+        ))}
+      </ol>
+    </main>
+  );
+}
+
+/** Fetches each kind separately, so that frequent task events do not crowd out node events. */
+async function fetchRecent(kind: Kind, signal: AbortSignal): Promise<readonly EventView[]> {
+  const selected = kind === '' ? kinds.filter((each) => each !== '') : [kind];
+  const requests = selected.map((each) =>
+    request('GET /events', { kind: each, limit: perKindMax }, { signal }),
+  );
+  const loaded = (await Promise.all(requests)).flat();
+  return loaded.toSorted((a, b) => sequenceOf(b) - sequenceOf(a));
+}
+
+/** Returns the increasing sequence number at the end of an event ID. */
+function sequenceOf({ id }: EventView): number {
+  return Number(id.slice(id.lastIndexOf('-') + 1));
+}
+
+/** Keeps the newest `perKindMax` events of each kind. */
+function limitPerKind(events: readonly EventView[]): readonly EventView[] {
+  const counts = new Map<string, number>();
+  return events.filter(({ type }) => {
+    const [kind = ''] = type.split('.');
+    const seen = counts.get(kind) ?? 0;
+    counts.set(kind, seen + 1);
+    return seen < perKindMax;
+  });
+}
+
+/** Loads recent events, newest first, and prepends new ones as they arrive. */
+function useEvents(kind: Kind) {
+  const events = useSignal<readonly EventView[] | null>(null);
+  const error = useSignal<ApiError | null>(null);
+  useEffect(() => {
+    events.value = null;
+    error.value = null;
+    const ofKind = kind === '' ? {} : { kind };
+    let since: string | undefined;
+    const showError = (cause: ApiError | null) => {
+      error.value = cause;
+    };
+    return followStream({
+      url: async (abort) => {
+        if (events.value === null) {
+          const [last] = await request('GET /events', { ...ofKind, limit: 1 }, { signal: abort });
+          since = last?.id;
+          events.value = await fetchRecent(kind, abort);
+        }
+        const resumeFrom = since === undefined ? {} : { since };
+        return `/stream/events?${new URLSearchParams({ ...ofKind, ...resumeFrom })}`;
+      },
+      probe: '/stream/events?limit=0',
+      listen: (source) => {
+        source.addEventListener('open', () => showError(null));
+        source.addEventListener('event', ({ data }) => {
+          // Event payloads follow the API schema.
+          const event = JSON.parse(String(data)) as EventView;
+          since = event.id;
+          // Events that occurred during the initial load may already be in the list.
+          if (events.value?.some(({ id }) => id === event.id)) return;
+          events.value = limitPerKind([event, ...(events.value ?? [])]);
+        });
+      },
+      onInterrupted: showError,
+      onFailed: showError,
+    });
+  }, [kind]);
+  return { events, error };
+}

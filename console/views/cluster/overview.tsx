@@ -1,0 +1,412 @@
+/** The Overview page: health, usage, applications, GPU users, running work and the cluster map. */
+import { CircleCheck, TriangleAlert } from 'lucide-preact';
+import type { ComponentChildren } from 'preact';
+import type { NodeView } from '../../../src/client/client.ts';
+import {
+  gpuStatusOf,
+  isDiskFull,
+  isDown,
+} from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { request } from '../../api/api.ts';
+import { useEndpoint, useLive } from '../../api/live.ts';
+import {
+  type HardwareRow,
+  type LiveNodePage,
+  status,
+  useNodePage,
+  useTaskPage,
+} from '../../api/live-tables.ts';
+import { LoadingOrError } from '../../components/feedback.tsx';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { NodeState, State, Verdict } from '../../components/state.tsx';
+import { count, duration, ownerName, percent, sanitise, size } from '../../model/format.ts';
+import { GpuUsers, modelOf } from '../nodes/hardware-columns.tsx';
+import { warningsOf } from '../nodes/hardware-row.ts';
+import { AddNodeButton } from '../nodes/invite.tsx';
+import { ArrayProgress, arrayHref } from '../tasks/arrays.tsx';
+import { runtimeMs, titleOf } from '../tasks/task-columns.tsx';
+
+/** Limits that keep the page short in a large cluster. Each section links to its full list. */
+const listRowsMax = 6;
+const mapNodesMax = 24;
+const mapTasksMax = 100;
+const tasksPerNodeMax = 3;
+
+const problemFilter = 'problems>0';
+
+export function Overview() {
+  const { data, error } = useNodePage({ sort: '-tasks', page_size: mapNodesMax });
+  if (data === null)
+    return (
+      <main>
+        <LoadingOrError error={error} />
+      </main>
+    );
+  return (
+    <main class="overview">
+      <div class="title">
+        <h1>Overview</h1>
+        <a class="button primary" href="/tasks/new">
+          Submit task
+        </a>
+      </div>
+      {data.totals.nodes <= 1 ? <AddNodePrompt /> : null}
+      <Capacity totals={data.totals} />
+      <div class="cards">
+        <Attention totals={data.totals} />
+        <RunningNow rowsMax={listRowsMax} />
+      </div>
+      <Applications />
+      {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
+      <ClusterMap {...data} />
+      <Survival />
+    </main>
+  );
+}
+
+type Totals = Pick<LiveNodePage, 'totals'>;
+
+function Capacity({ totals }: Totals) {
+  const { nodes, cpus, gpus, memory_bytes: memory } = totals;
+  const figures = [
+    ['Nodes online', totals.nodes_online, nodes, count(totals.nodes_online), `/ ${count(nodes)}`],
+    [
+      'CPU usage',
+      totals.cpus_used,
+      cpus,
+      percent((100 * totals.cpus_used) / (cpus || 1)),
+      `${count(totals.cpus_free)} of ${count(cpus)} unreserved`,
+    ],
+    [
+      'RAM usage',
+      totals.memory_used_bytes,
+      memory,
+      percent((100 * totals.memory_used_bytes) / (memory || 1)),
+      `${size(totals.memory_free_bytes)} unreserved`,
+    ],
+    ['Fullest disk', totals.disk_usage_max, 100, percent(totals.disk_usage_max), 'used'],
+    ['Free GPUs', totals.gpus_free, gpus, count(totals.gpus_free), `/ ${count(gpus)}`],
+  ] as const;
+  return (
+    <section class="figures" aria-label="Capacity">
+      {figures.map(([label, value, total, figure, note]) =>
+        total === 0 ? null : (
+          <div key={label} class="card">
+            <span class="muted">{label}</span>
+            <p>
+              <b>{figure}</b> <span class="muted">{note}</span>
+            </p>
+            <meter value={value} max={total} aria-label={label} />
+          </div>
+        ),
+      )}
+    </section>
+  );
+}
+
+/** Links to the services that have a URL. */
+function Applications() {
+  const services = useEndpoint('GET /services').data.value?.items ?? [];
+  const linked = services.filter(({ url }) => url !== null);
+  if (linked.length === 0) return null;
+  return (
+    <Card title="Applications">
+      <ul class="plain applications">
+        {linked.slice(0, listRowsMax).map(({ name, url, state }) => (
+          <li key={name}>
+            <a href={`/services/${name}`}>{name}</a>
+            <a href={url ?? ''} target="_blank" rel="noreferrer">
+              {url?.replace('https://', '')}
+            </a>
+            <State state={state} />
+          </li>
+        ))}
+      </ul>
+      <More total={linked.length} shown={listRowsMax} href="/services" />
+    </Card>
+  );
+}
+
+type Problem = readonly [text: string, href: string];
+
+function problemsOf(node: NodeView): readonly Problem[] {
+  return [
+    ...(isDown(node) ? [node.state] : warningsOf(node)),
+    ...(isDiskFull(node) ? [`disk ${percent(node.disk_usage)} full`] : []),
+  ].map((text) => [`${node.name}: ${text}`, `/nodes/${node.id}`]);
+}
+
+function Attention({ totals }: Totals) {
+  const { data } = useNodePage({ list: 'hardware', filter: problemFilter, page_size: listRowsMax });
+  const services = useLive('failing services', async (abort) => {
+    const { items } = await request('GET /services', {}, { signal: abort });
+    return items.filter(({ state }) => state === 'failing');
+  }).data.value;
+  const alerts = status.value?.alerts.open ?? 0;
+  const problems: Problem[] = [];
+  if (status.value?.store.healthy === false)
+    problems.push(['The database is not writable', '/controllers']);
+  if (alerts > 0) problems.push([`Unacknowledged alerts: ${count(alerts)}`, '/alerts']);
+  for (const { name } of services ?? [])
+    problems.push([`Service ${name} is failing`, `/services/${name}`]);
+  const total = problems.length + totals.problems;
+  for (const { node, gpu } of data?.rows ?? []) {
+    if (gpu === null || gpu.state === 'ok') continue;
+    problems.push([`${node.name}: GPU ${gpu.id} ${gpu.state}`, `/nodes/${node.id}`]);
+  }
+  problems.push(...(data?.nodes ?? []).flatMap(problemsOf));
+  return (
+    <Card title="Needs attention">
+      {total === 0 ? (
+        <p class="ok">
+          <CircleCheck aria-hidden="true" /> No problems detected.
+        </p>
+      ) : null}
+      <ul class="plain problems">
+        {problems.slice(0, listRowsMax).map(([text, href]) => (
+          <li key={text} class="warning">
+            <TriangleAlert aria-hidden="true" /> <a href={href}>{sanitise(text)}</a>
+          </li>
+        ))}
+      </ul>
+      <More
+        total={total}
+        shown={listRowsMax}
+        href={`/hardware?q=${encodeURIComponent(problemFilter)}`}
+      />
+    </Card>
+  );
+}
+
+const survivalLevels = { yes: 'ok', manual: 'warning', no: 'off' } as const;
+const survivalRefreshMs = 15_000;
+
+function Survival() {
+  const load = (signal: AbortSignal) => request('GET /survival', {}, { signal });
+  const applications = useLive('survival', load, survivalRefreshMs).data.value ?? [];
+  if (applications.length === 0) return null;
+  return (
+    <Card title="If a machine fails">
+      <PlainTable
+        label="Survival of applications"
+        rows={applications}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Application', isLong: true, cell: ({ name }) => name },
+          {
+            title: 'Survives',
+            cell: ({ survives }) => <Verdict level={survivalLevels[survives]}>{survives}</Verdict>,
+          },
+          { title: 'Reason', isLong: true, cell: ({ reason }) => sanitise(reason) },
+          {
+            title: 'Next step',
+            isLong: true,
+            cell: ({ command }) => (command ? <code>{sanitise(command)}</code> : '–'),
+          },
+        ]}
+        empty={null}
+      />
+    </Card>
+  );
+}
+
+/** The GPUs with their users. GPUs that are in use come first. */
+function Gpus({ totals }: Totals) {
+  const query = { list: 'hardware', filter: 'gpu>=0', sort: '-use' } as const;
+  const gpus = useNodePage({ ...query, page_size: listRowsMax }).data?.rows ?? [];
+  const isUsed = (row: HardwareRow) => Number(gpuStatusOf(row) === 'used');
+  const shown = gpus.toSorted((a, b) => isUsed(b) - isUsed(a)).slice(0, listRowsMax);
+  return (
+    <Card title="GPUs">
+      <ul class="plain gpu-list">
+        {shown.map(({ node, gpu }) => (
+          <li key={`${node.id}/${gpu?.id}`}>
+            <span>
+              <a href={`/nodes/${node.id}`}>{sanitise(node.name)}</a>{' '}
+              <span class="muted">GPU {gpu?.id}</span>
+            </span>
+            <span>{modelOf(gpu)}</span>
+            <span>
+              <GpuUsers node={node} gpu={gpu} />
+            </span>
+            <span class="muted">
+              {size(gpu?.memory_used_bytes)} / {size(gpu?.memory_total_bytes)} VRAM
+            </span>
+          </li>
+        ))}
+      </ul>
+      <More total={totals.gpus} shown={listRowsMax} href="/hardware" />
+    </Card>
+  );
+}
+
+/** One tile per node, with its usage and its tasks. The busiest nodes come first. */
+function ClusterMap({ nodes, totals }: LiveNodePage) {
+  const { data } = useTaskPage({ state: 'assigned,running' }, { page: 1, pageSize: mapTasksMax });
+  const tasksByNode = Map.groupBy(data?.items ?? [], ({ node }) => node);
+  return (
+    <section aria-label="Cluster map">
+      <h2>
+        Cluster map{' '}
+        <small class="muted">Bars show measured usage, and marks show reservations.</small>
+      </h2>
+      <ul class="plain tiles">
+        {nodes.map((node) => {
+          const tasks = (tasksByNode.get(node.name) ?? []).slice(0, tasksPerNodeMax);
+          return (
+            <li key={node.id} class="card">
+              <div class="line-of">
+                <a href={`/nodes/${node.id}`} data-row>
+                  {sanitise(node.name)}
+                </a>
+                <NodeState node={node} />
+              </div>
+              <Usage
+                label="CPU"
+                used={node.cpu_usage}
+                reserved={(100 * node.cpus_reserved) / node.cpus}
+              />
+              <Usage
+                label="RAM"
+                used={node.memory_usage}
+                reserved={(100 * node.memory_reserved_bytes) / node.memory_bytes}
+              />
+              <Usage label="Disk" used={node.disk_usage} />
+              <div class="chips">
+                {tasks.map((task) => (
+                  <a key={task.id} href={`/tasks/${task.id}`}>
+                    {titleOf(task)}
+                  </a>
+                ))}
+                <More total={node.tasks_running} shown={tasks.length} href={`/nodes/${node.id}`} />
+                {node.tasks_running + tasks.length === 0 ? (
+                  <span class="muted">No workloads</span>
+                ) : null}
+              </div>
+            </li>
+          );
+        })}
+      </ul>
+      <More total={totals.nodes} shown={mapNodesMax} href="/nodes" />
+    </section>
+  );
+}
+
+/** Both values are percentages. */
+function Usage({
+  label,
+  used,
+  reserved = 0,
+}: {
+  readonly label: string;
+  readonly used: number | null;
+  readonly reserved?: number;
+}) {
+  const mark = `${Math.min(reserved, 100)}%`;
+  return (
+    <div class="gauge muted">
+      {label}
+      <div>
+        <meter value={used ?? 0} max={100} aria-label={`${label} usage`} />
+        {reserved > 0 ? (
+          <svg role="img" aria-label={`${percent(reserved)} reserved`}>
+            <line x1={mark} x2={mark} y1="0" y2="100%" />
+          </svg>
+        ) : null}
+      </div>
+      <span>{percent(used)}</span>
+    </div>
+  );
+}
+
+function Card({
+  title,
+  children,
+}: {
+  readonly title: string;
+  readonly children: ComponentChildren;
+}) {
+  return (
+    <section class="card" aria-label={title}>
+      <h2>{title}</h2>
+      {children}
+    </section>
+  );
+}
+
+function More({
+  total,
+  shown,
+  href,
+}: {
+  readonly total: number;
+  readonly shown: number;
+  readonly href: string;
+}) {
+  return total <= shown ? null : <a href={href}>{count(total - shown)} more</a>;
+}
+
+/** A prompt to add a second node, shown in single-node clusters. */
+function AddNodePrompt() {
+  return (
+    <section class="box verdict" aria-label="Add a second node">
+      <span>
+        <b>This cluster has only one node.</b> To add another machine, run one command on it to
+        install Muster and join.
+      </span>
+      <AddNodeButton isPrimary />
+    </section>
+  );
+}
+
+/** Running job arrays with their progress, followed by the newest running tasks. */
+function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
+  const arrays = useLive('running arrays', async (abort) => {
+    const { items } = await request('GET /arrays', { page_size: 20 }, { signal: abort });
+    return items.filter(({ running }) => running > 0);
+  }).data.value;
+  const { data } = useTaskPage(
+    { state: 'assigned,running', array: 'none' },
+    { page: 1, pageSize: 8 },
+  );
+  if (arrays === null || data === null) return null;
+  const shownArrays = arrays.slice(0, rowsMax);
+  const tasks = data.items.slice(0, rowsMax - shownArrays.length);
+  const hidden = arrays.length - shownArrays.length + data.pagination.total_items - tasks.length;
+  return (
+    <section class="rows card" aria-labelledby="runs-now">
+      <h2 id="runs-now">Running now</h2>
+      {arrays.length + data.items.length === 0 ? (
+        <p class="muted">
+          No running tasks. <a href="/tasks/new">Submit a task</a>
+        </p>
+      ) : null}
+      <ul>
+        {shownArrays.map((array) => (
+          <li key={array.id}>
+            <a href={arrayHref(array.id)}>{sanitise(array.name ?? array.id)}</a>
+            <span>
+              <ArrayProgress array={array} />
+            </span>
+            <span class="muted">
+              {array.remaining_ms === null ? '' : `${duration(array.remaining_ms)} left`}
+            </span>
+          </li>
+        ))}
+        {tasks.map((task) => (
+          <li key={task.id}>
+            <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>
+            <span>
+              {task.state === 'running' ? null : <State state={task.state} />}{' '}
+              {task.node === null ? null : `on ${sanitise(task.node)}`}{' '}
+              <span class="muted">by {sanitise(ownerName(task.owner))}</span>{' '}
+              {task.reason === null ? null : sanitise(task.reason)}
+            </span>
+            <span class="muted">{duration(runtimeMs(task))}</span>
+          </li>
+        ))}
+      </ul>
+      {hidden === 0 ? null : <a href="/tasks?q=state:active">{count(hidden)} more</a>}
+    </section>
+  );
+}

@@ -1,0 +1,90 @@
+/** The phone layout of the Nodes page. */
+
+import { TriangleAlert } from 'lucide-preact';
+import type { ComponentChildren } from 'preact';
+import { isDiskFull } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import type { HardwareRow } from '../../api/live-tables.ts';
+import { celsius, percent, sanitise } from '../../model/format.ts';
+import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './hardware-columns.tsx';
+import { freeCapacityText, memoryShare, temperatureLevel } from './hardware-row.ts';
+
+/** One card per node, with a line for each GPU. */
+export function NodeCards({
+  rows,
+  hrefOf,
+}: {
+  /** The filtered rows, which are grouped by node. */
+  readonly rows: readonly HardwareRow[];
+  readonly hrefOf: (row: HardwareRow) => string;
+}) {
+  const nodes = [...Map.groupBy(rows, ({ node }) => node.id).values()];
+  return (
+    <ul class="machines" aria-label="Nodes">
+      {nodes.map(([first, ...others]) => {
+        if (first === undefined) return null;
+        const { node } = first;
+        return (
+          <li key={node.id} class={`edge-${node.state}`}>
+            <h2>
+              <a href={hrefOf(first)} data-row>
+                {sanitise(node.name)}
+              </a>{' '}
+              <NodeStateWithWarnings node={node} />
+            </h2>
+            <p class="muted">
+              Available: {freeCapacityText(node)}
+              {!isDiskFull(node) ? null : (
+                <span class="warning">
+                  {' '}
+                  <TriangleAlert aria-hidden="true" /> disk {percent(node.disk_usage)} full
+                </span>
+              )}
+            </p>
+            {first.gpu === null ? null : <Processor row={{ node, gpu: null }} />}
+            {[first, ...others].map((row) => (
+              <Processor key={row.gpu?.id} row={row} />
+            ))}
+          </li>
+        );
+      })}
+    </ul>
+  );
+}
+
+/** Shows a GPU and its users. For a row without a GPU, shows the system memory instead. */
+function Processor({ row }: { readonly row: HardwareRow }) {
+  const { node, gpu } = row;
+  const share = gpu === null ? node.memory_usage : memoryShare(gpu);
+  const temperature = gpu === null ? node.temperature : gpu.temperature;
+  if (gpu === null && node.memory_usage === null) return null;
+  if (gpu?.used_by.length === 0) {
+    return (
+      <div class="processor">
+        <Line left={modelOf(gpu)}>
+          <GpuUsers {...row} />
+        </Line>
+      </div>
+    );
+  }
+  return (
+    <div class="processor">
+      <Line left={gpu === null ? 'RAM' : modelOf(gpu)}>
+        {memoryText(row)} GiB
+        {temperature === null ? null : (
+          <span class={temperatureLevel(temperature) ?? ''}> · {celsius(temperature)}</span>
+        )}
+      </Line>
+      <meter min={0} max={100} value={share ?? 0} aria-label="Memory usage" />
+      {gpu === null && node.tasks_running === 0 ? null : <GpuUsers {...row} />}
+    </div>
+  );
+}
+
+function Line({ left, children }: { readonly left: string; readonly children: ComponentChildren }) {
+  return (
+    <div class="line-of">
+      <span>{left}</span>
+      <span>{children}</span>
+    </div>
+  );
+}

@@ -1,0 +1,150 @@
+/** The charts of a node's metrics, with a selectable time range. */
+import type { HistoryView } from '../../../src/client/client.ts';
+import {
+  historyRangeNames,
+  historyRanges,
+  recentMs,
+  storedStepMs,
+} from '../../../src/core/nodes/inventory/model/node-history.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { query, setQuery } from '../../api/location.ts';
+import { Chart, chartUnits } from '../../components/chart.tsx';
+import { LoadingOrError } from '../../components/feedback.tsx';
+import type { ChartLine, ChartUnit } from '../../components/plot.ts';
+
+interface ChartSpec {
+  readonly title: string;
+  readonly unit: ChartUnit;
+  /** A pattern for the names of series, and their label. `$1` is the index of a GPU. */
+  readonly lines: readonly (readonly [name: RegExp, label: string])[];
+}
+
+const { share, rate, temperature } = chartUnits;
+const charts: readonly ChartSpec[] = [
+  {
+    title: 'CPU and memory',
+    unit: share,
+    lines: [
+      [/^cpu_usage$/, 'CPU'],
+      [/^memory_usage$/, 'Memory'],
+    ],
+  },
+  { title: 'GPU utilisation', unit: share, lines: [[/^gpu(\d+)_utilization$/, 'GPU $1']] },
+  { title: 'GPU memory', unit: share, lines: [[/^gpu(\d+)_memory_usage$/, 'GPU $1']] },
+  {
+    title: 'Network',
+    unit: rate,
+    lines: [
+      [/^network_in_.*/, 'Received'],
+      [/^network_out_.*/, 'Sent'],
+    ],
+  },
+  {
+    title: 'Disk',
+    unit: rate,
+    lines: [
+      [/^disk_read_.*/, 'Read'],
+      [/^disk_write_.*/, 'Written'],
+    ],
+  },
+  {
+    title: 'Temperature',
+    unit: temperature,
+    lines: [
+      [/^gpu(\d+)_temperature$/, 'GPU $1'],
+      [/^temperature$/, 'CPU'],
+    ],
+  },
+];
+
+const rangeLabels = {
+  '15m': 'Last 15 minutes',
+  '1h': 'Last hour',
+  '6h': 'Last 6 hours',
+  '24h': 'Last 24 hours',
+  '7d': 'Last 7 days',
+} as const;
+
+/** Several missed heartbeats. */
+const recentGapMs = 60_000;
+/** Downsampled history changes slowly. */
+const downsampledPollMs = 30_000;
+
+/** The time range in the URL. Without one, the charts show the recent samples. */
+export function selectedRange() {
+  const range = historyRangeNames.find((name) => name === query.value.get('range'));
+  return range
+    ? { range, spanMs: historyRanges[range], gapMs: 1.5 * storedStepMs }
+    : { range, spanMs: recentMs, gapMs: recentGapMs };
+}
+
+export function RangeHeading({ as: Heading = 'h3' }: { readonly as?: 'h2' | 'h3' }) {
+  const { range } = selectedRange();
+  return (
+    <div class="chart-heading">
+      <Heading>{rangeLabels[range ?? '15m']}</Heading>
+      <select
+        aria-label="Time range"
+        value={range ?? '15m'}
+        onChange={({ currentTarget: { value } }) =>
+          setQuery({ range: value === '15m' ? null : value })
+        }
+      >
+        {Object.entries(rangeLabels).map(([name, label]) => (
+          <option key={name} value={name}>
+            {label}
+          </option>
+        ))}
+      </select>
+    </div>
+  );
+}
+
+export function NodeCharts({ nodeId }: { readonly nodeId: string }) {
+  const { range, spanMs, gapMs } = selectedRange();
+  const input = { id: nodeId, ...(range && { range }) };
+  const { data, error } = useEndpoint('GET /nodes/:id/metrics', input, range && downsampledPollMs);
+  const history = data.value?.downsampled?.mean ?? data.value?.recent;
+  return (
+    <>
+      <RangeHeading />
+      {history === undefined ? (
+        <LoadingOrError error={error.value} />
+      ) : (
+        <HistoryCharts history={history} spanMs={spanMs} gapMs={gapMs} />
+      )}
+    </>
+  );
+}
+
+function HistoryCharts({
+  history,
+  spanMs,
+  gapMs,
+}: {
+  readonly history: HistoryView;
+  readonly spanMs: number;
+  readonly gapMs: number;
+}) {
+  const atMs = history.at_ms;
+  // Ending at the last sample keeps the chart correct if the browser's clock is wrong.
+  const toMs = atMs.at(-1);
+  if (toMs === undefined) return <p class="muted">No metrics in this period.</p>;
+  const times = { atMs, fromMs: toMs - spanMs, toMs, gapMs };
+  return (
+    <div class="charts">
+      {charts.map(({ title, unit, lines: patterns }) => {
+        const lines = linesOf(history, patterns);
+        return lines.length === 0 ? null : <Chart key={title} {...{ title, times, lines, unit }} />;
+      })}
+    </div>
+  );
+}
+
+function linesOf({ series }: HistoryView, patterns: ChartSpec['lines']): ChartLine[] {
+  return patterns.flatMap(([pattern, label]) =>
+    Object.entries(series)
+      .filter(([name]) => pattern.test(name))
+      .map(([name, values = []]) => ({ label: name.replace(pattern, label), values })),
+  );
+}

@@ -1,0 +1,344 @@
+/** The detail panel of a node. */
+
+import { useSignal } from '@preact/signals';
+import type { GpuView, NodeDetailView, NodeView, TaskView } from '../../../src/client/client.ts';
+import { gpuFailures } from '../../../src/domain/runtimes/gpu-runtimes.ts';
+import { formatSize } from '../../../src/lib/size.ts';
+import { request } from '../../api/api.ts';
+import { closePanel } from '../../api/keyboard.ts';
+import { useEndpoint, useLive } from '../../api/live.ts';
+import { useNodePage } from '../../api/live-tables.ts';
+import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
+import { LoadingOrError } from '../../components/feedback.tsx';
+import { TextField } from '../../components/form.tsx';
+import { Panel, PropertyList } from '../../components/panel.tsx';
+import { State, Verdict } from '../../components/state.tsx';
+import {
+  ago,
+  celsius,
+  duration,
+  labelsText,
+  linkSpeed,
+  percent,
+  sanitise,
+  size,
+} from '../../model/format.ts';
+import { arrayHref } from '../tasks/arrays.tsx';
+import { titleOf } from '../tasks/task-columns.tsx';
+import { userText } from './hardware-row.ts';
+import { NodeCharts } from './node-charts.tsx';
+import { NodeDisk } from './node-disk.tsx';
+import { NodeFailure } from './node-failure.tsx';
+import { NodeLending } from './node-lending.tsx';
+import { ChangeTrust, GatewayButton, MapLocalUser } from './node-trust.tsx';
+
+/** A node's actions, GPUs, tasks, charts, lending and system information. */
+export function NodePanel({ nodeId }: { readonly nodeId: string }) {
+  const { data, error, refresh } = useEndpoint('GET /nodes/:id', { id: nodeId });
+  const node = data.value;
+  if (node === null) {
+    return (
+      <Panel title="Node">
+        <LoadingOrError error={error.value} />
+      </Panel>
+    );
+  }
+  const cause = node.state === 'online' ? null : node.cause;
+  const notes = [cause, labelsText(node.labels)].filter(Boolean);
+  return (
+    <Panel title={sanitise(node.name)} subtitle={<State state={node.state} />}>
+      {notes.length === 0 ? null : <p class="muted">{sanitise(notes.join(' · '))}</p>}
+      <NodeActions node={node} onChanged={refresh} />
+      {node.gpus.length === 0 ? null : <NodeGpus nodeId={node.id} gpus={node.gpus} />}
+      <NodeTasks nodeId={node.id} loads={node.loads} />
+      <NodeFailure nodeId={node.id} />
+      <NodeDisk nodeId={node.id} />
+      <NodeCharts nodeId={nodeId} />
+      {node.lending === null ? null : (
+        <NodeLending node={node} lending={node.lending} onChanged={refresh} />
+      )}
+      <h3>System information</h3>
+      <PropertyList facts={machineFacts(node)} />
+    </Panel>
+  );
+}
+
+function machineFacts(node: NodeDetailView): readonly (readonly [string, string])[] {
+  const { machine, metrics, observed } = node;
+  const nic = machine?.interfaces.find(({ is_default: isDefault }) => isDefault);
+  const facts: readonly (readonly [string, string | null | undefined])[] = [
+    ['OS', machine === null ? node.platform : `${machine.os.name} · ${machine.kernel}`],
+    ['Board', machine?.board],
+    ['Virtualisation', machine?.virtualization],
+    [
+      'CPU',
+      machine === null
+        ? node.architecture
+        : `${machine.cpu.model} · ${machine.cpu.cores} cores, ${machine.cpu.threads} threads`,
+    ],
+    [
+      'Memory',
+      `${size(node.memory_bytes)}, ${percent(metrics.memory_usage)} used, ${size(node.memory_reserved_bytes)} reserved`,
+    ],
+    [
+      'Disk',
+      metrics.disk_free_bytes === undefined
+        ? null
+        : `${size(metrics.disk_free_bytes)} free, ${percent(metrics.disk_usage)} used`,
+    ],
+    ['Network', nic === undefined ? null : `${nic.name}, ${linkSpeed(nic.speed_mbps)}`],
+    [
+      'Latency',
+      observed.latency_ms === null
+        ? null
+        : `${observed.latency_ms.toFixed(1)} ms, jitter ${observed.jitter_ms?.toFixed(1)} ms, loss ${percent(observed.loss_percent)}`,
+    ],
+    ['Reliability', percent(100 * observed.reliability)],
+    [
+      'Signed state',
+      observed.state_verified_at === null
+        ? 'not verified'
+        : `verified ${ago(observed.state_verified_at, Date.now())}`,
+    ],
+    ['Load', metrics.load_average?.map((load) => load.toFixed(2)).join('  ')],
+    ['Uptime', metrics.uptime === undefined ? null : duration(metrics.uptime * 1000)],
+    ['Temperature', metrics.temperature === undefined ? null : celsius(metrics.temperature)],
+    [
+      'Battery',
+      metrics.battery === undefined
+        ? null
+        : `${metrics.battery} %${metrics.mains === true ? ', on mains power' : ''}`,
+    ],
+    [
+      'Clock drift',
+      metrics.clock_drift_s === undefined ? null : `${metrics.clock_drift_s.toFixed(3)} s`,
+    ],
+    [
+      'Muster usage',
+      metrics.muster === undefined
+        ? null
+        : `${metrics.muster.cpu_percent.toFixed(1)} % of a core, ${size(metrics.muster.memory_bytes)}`,
+    ],
+    ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
+    ['Addresses', node.addresses.join(', ')],
+    ['Virtual IP', node.virtual_ip],
+    ['Reach', node.outbound_only ? 'outbound-only: accepts no connections' : 'direct'],
+    ['Local user', node.local_user],
+    ['Roles', node.roles.join(', ')],
+    ['Drivers', node.drivers.join(', ')],
+    ['MicroVMs', node.microvm ?? 'not available'],
+    [
+      'Transfer cap',
+      node.transfer_bytes_per_second === null
+        ? 'none'
+        : `${formatSize(node.transfer_bytes_per_second)}/s`,
+    ],
+    ['Tags', node.tags.join(' ')],
+    ['Tools', machine?.tools.join(' ')],
+    ['Address', node.address],
+    ['Version', node.version],
+    ['Last seen', ago(node.last_seen_at, Date.now())],
+    ['Joined', new Date(node.joined_at).toLocaleString()],
+    ['ID', node.id],
+  ];
+  return facts.flatMap(([name, value]) =>
+    value === null || value === undefined || value === '' ? [] : [[name, sanitise(value)] as const],
+  );
+}
+
+/** The tasks running on a node, with their resource usage. */
+function NodeTasks({
+  nodeId,
+  loads,
+}: {
+  readonly nodeId: string;
+  readonly loads: NodeDetailView['loads'];
+}) {
+  const { data } = useLive(`tasks of ${nodeId}`, async (abort) => {
+    const filter = { node: nodeId, state: 'running,assigned', page_size: 50 };
+    return (await request('GET /tasks', filter, { signal: abort })).items;
+  });
+  const tasks = data.value ?? [];
+  return (
+    <>
+      <h3>Running tasks</h3>
+      {tasks.length === 0 ? <p class="muted">No running tasks.</p> : null}
+      <ul class="plain">
+        {[...Map.groupBy(tasks, ({ id, array }) => array ?? id)].map(([id, [task, ...others]]) => {
+          if (task === undefined) return null;
+          if (others.length > 0) return <li key={id}>{jobArrayLine(task, others.length + 1)}</li>;
+          const load = loads.find((entry) => entry.task_id === task.id);
+          return (
+            <li key={id}>
+              <State state={task.state} /> <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>{' '}
+              {load === undefined ? null : (
+                <span class="muted">
+                  {percent(load.cpu_percent)} CPU, {size(load.memory_bytes)}
+                </span>
+              )}
+            </li>
+          );
+        })}
+      </ul>
+    </>
+  );
+}
+
+/** Summarises the tasks of one job array on a single line. */
+function jobArrayLine(task: TaskView, count: number) {
+  return (
+    <>
+      <State state={task.state} /> <a href={arrayHref(task.array ?? '')}>{titleOf(task)}</a>{' '}
+      <span class="muted">{count} tasks</span>
+    </>
+  );
+}
+
+/** A node's GPUs, with their reservations and processes. */
+function NodeGpus({
+  nodeId,
+  gpus,
+}: {
+  readonly nodeId: string;
+  readonly gpus: readonly GpuView[];
+}) {
+  const { data } = useNodePage({ filter: `id=${nodeId}` });
+  const users = data?.rows.flatMap(({ gpu }) => gpu?.used_by ?? []) ?? [];
+  const names = new Map(users.map((user) => [user.task_id, userText(user)]));
+  return (
+    <>
+      <h3>GPUs</h3>
+      {gpus.map((gpu) => (
+        <div class="box" key={gpu.id}>
+          <b>
+            {gpu.id} · {sanitise(gpu.model)}
+          </b>{' '}
+          <span class="muted">
+            {size(gpu.memory_used_bytes)} of {size(gpu.memory_total_bytes)}
+            {gpu.temperature === undefined ? '' : ` · ${celsius(gpu.temperature)}`}
+            {gpu.pcie === undefined ? '' : ` · PCIe ${sanitise(gpu.pcie.bottleneck)}`}
+            {gpu.pcie?.limited_by === undefined
+              ? ''
+              : ` (limited by ${sanitise(gpu.pcie.limited_by)})`}
+          </span>
+          {gpuFailures(gpu.self_tests).map((failure) => (
+            <p key={failure}>
+              <Verdict level="danger">{sanitise(`The GPU ${failure}`)}</Verdict>
+            </p>
+          ))}
+          {gpu.problem === undefined ? null : (
+            <div>
+              <Verdict level="danger">{sanitise(gpu.problem)}</Verdict>
+            </div>
+          )}
+          <ul class="plain">
+            {gpu.reserved_by.map(({ task_id: id, memory_bytes: bytes }) => (
+              <li key={id}>
+                <a href={`/tasks/${id}`}>{names.get(id) ?? `task ${id.slice(0, 8)}`}</a>{' '}
+                <span class="muted">
+                  {bytes === null ? 'exclusive' : `reserved ${size(bytes)}`}
+                </span>
+              </li>
+            ))}
+            {(gpu.processes ?? []).map((process) => (
+              <li key={process.pid}>
+                {sanitise(process.name)} <span class="muted">pid {process.pid}</span>{' '}
+                {size(process.memory_bytes)}{' '}
+                {process.task_id === undefined ? (
+                  <span class="muted">not managed by Muster</span>
+                ) : (
+                  <a href={`/tasks/${process.task_id}`}>
+                    {names.get(process.task_id) ?? `task ${process.task_id.slice(0, 8)}`}
+                  </a>
+                )}
+              </li>
+            ))}
+          </ul>
+        </div>
+      ))}
+    </>
+  );
+}
+
+/** The buttons to drain, trust, rename and remove a node, and to open a shell on it. */
+function NodeActions({
+  node,
+  onChanged,
+}: {
+  readonly node: NodeView;
+  readonly onChanged: () => void;
+}) {
+  const { id, draining } = node;
+  const name = sanitise(node.name);
+  return (
+    <div class="buttons">
+      <ConfirmButton
+        label={draining ? 'Undrain' : 'Drain'}
+        title={draining ? `Undrain ${name}?` : `Drain ${name}?`}
+        action={draining ? 'Undrain' : 'Drain'}
+        onClosed={onChanged}
+        onConfirm={() => request('POST /nodes/:id/drain', { id, enabled: !draining })}
+      >
+        <p>
+          {draining
+            ? 'New tasks will be scheduled on this node again.'
+            : 'No new tasks will be scheduled on this node. Running tasks continue. You can undrain it at any time.'}
+        </p>
+      </ConfirmButton>
+      <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
+        {(onClose) => <ChangeTrust {...{ node, onClose }} />}
+      </DialogButton>
+      {node.trusted && (
+        <DialogButton label="Local user…" onClosed={onChanged}>
+          {(onClose) => <MapLocalUser {...{ node, onClose }} />}
+        </DialogButton>
+      )}
+      {node.trusted && !node.ephemeral && !node.roles.includes('controller') && (
+        <GatewayButton {...{ node, onChanged }} />
+      )}
+      <DialogButton label="Rename…" onClosed={onChanged}>
+        {(onClose) => <Rename {...{ node, onClose }} />}
+      </DialogButton>
+      <ConfirmButton
+        label="Remove…"
+        class="dangerous"
+        title={`Remove ${name} from the cluster?`}
+        action="Remove"
+        name={name}
+        onClosed={onChanged}
+        onConfirm={async () => {
+          await request('DELETE /nodes/:id', { id });
+          closePanel();
+        }}
+      >
+        <p>
+          The node’s certificate is revoked immediately and its tasks are rescheduled. To return, it
+          must join the cluster again. This cannot be undone.
+        </p>
+      </ConfirmButton>
+      <a class="button" href={`/terminal?node=${encodeURIComponent(node.name)}`}>
+        Shell
+      </a>
+    </div>
+  );
+}
+
+function Rename({ node, onClose }: { readonly node: NodeView; readonly onClose: () => void }) {
+  const name = useSignal(node.name);
+  return (
+    <Confirm
+      title={`Rename ${sanitise(node.name)}`}
+      action="Rename"
+      onClose={onClose}
+      onConfirm={() => request('POST /nodes/:id/name', { id: node.id, name: name.value })}
+    >
+      <TextField
+        label="Name"
+        name="name"
+        value={name}
+        maxLength={58}
+        hint="Letters, digits and hyphens"
+      />
+    </Confirm>
+  );
+}

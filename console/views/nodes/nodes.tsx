@@ -1,0 +1,292 @@
+/** The Nodes page. */
+
+import { useSignal } from '@preact/signals';
+import type { JoinRequestView, ListedNodeView } from '../../../src/client/client.ts';
+import { nodeListColumns } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { request as apiRequest } from '../../api/api.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { search } from '../../api/location.ts';
+import { Sparkline } from '../../components/chart.tsx';
+import { Confirm, DialogButton } from '../../components/dialog.tsx';
+import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { ListBar } from '../../components/list-bar.tsx';
+import { Pages } from '../../components/pages.tsx';
+import { NodeState } from '../../components/state.tsx';
+import { type Column, isNarrow, type ServerColumn, Table } from '../../components/table.tsx';
+import { viewState } from '../../components/view-state.ts';
+import { ago, gibibytes, plural, sanitise } from '../../model/format.ts';
+import { AddNodeButton } from './invite.tsx';
+import { NodeCards } from './node-cards.tsx';
+import { useNodeList } from './node-list.ts';
+import { NodePanel } from './node-panel.tsx';
+import { NodeTabs } from './node-tabs.tsx';
+import { AdmissionFields, trustedAdmission } from './node-trust.tsx';
+import { UpgradeNodes } from './upgrade-nodes.tsx';
+
+/** The node list, pending join requests and the button that adds a node. */
+export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
+  const view = viewState('nodes', nodeColumns);
+  const { data, error, problem } = useNodeList('allocation', view);
+  if (data === null) return <LoadingOrError error={error} />;
+  const { nodes, rows, totals } = data;
+  const selected = nodes.find(({ id, name }) => id === nodeId || name === nodeId)?.id;
+  return (
+    <>
+      <main>
+        <div class="title">
+          <h1>Nodes</h1>
+          <span class="muted">{plural(totals.total_items, 'node')}</span>
+        </div>
+        <NodeTabs />
+        <ListBar
+          name="nodes"
+          columns={nodeColumns}
+          example="state:online vram>8g os:debian -rack:2"
+          rows={nodes}
+          {...{ view, problem }}
+        >
+          {totals.nodes < 2 ? null : (
+            <DialogButton label="Upgrade…">
+              {(onClose) => <UpgradeNodes onClose={onClose} />}
+            </DialogButton>
+          )}
+          <AddNodeButton />
+        </ListBar>
+        <JoinRequests />
+        <ErrorMessage error={error} />
+        {nodes.length === 0 ? (
+          <Empty title="No nodes match the filter" />
+        ) : isNarrow.value ? (
+          <NodeCards rows={rows} hrefOf={({ node }) => `/nodes/${node.id}${search()}`} />
+        ) : (
+          <Table
+            label="Nodes"
+            columns={nodeColumns}
+            rows={nodes}
+            keyOf={({ id }) => id}
+            hrefOf={({ id }) => `/nodes/${id}${search()}`}
+            classOf={({ state }) => `edge-${state}`}
+            {...{ view, selected }}
+          />
+        )}
+        <Pages total={totals.total_items} />
+      </main>
+      {nodeId === undefined ? null : <NodePanel key={nodeId} nodeId={nodeId} />}
+    </>
+  );
+}
+
+/** Pending join requests. Renders nothing for users who may not approve them. */
+function JoinRequests() {
+  const { data, refresh } = useEndpoint('GET /nodes/requests');
+  const pending = useSignal<{
+    readonly request: JoinRequestView;
+    readonly verb: 'approve' | 'deny';
+  } | null>(null);
+  const waiting = (data.value ?? []).filter(
+    ({ state }) => state === 'opened' || state === 'revealed',
+  );
+  if (waiting.length === 0 && pending.value === null) return null;
+  const decide = (request: JoinRequestView, verb: 'approve' | 'deny') => {
+    pending.value = { request, verb };
+  };
+  return (
+    <section class="box warning-edge" aria-label="Join requests">
+      {waiting.map((request) => (
+        <div class="request" key={request.id}>
+          <div>
+            <b>{sanitise(request.name)}</b> at {sanitise(request.address)} is requesting to join
+            <div class="digits">{request.digits ?? '······'}</div>
+          </div>
+          <div class="buttons">
+            <button type="button" onClick={() => decide(request, 'deny')}>
+              Deny
+            </button>
+            <button
+              type="button"
+              class="primary"
+              disabled={request.digits === null}
+              onClick={() => decide(request, 'approve')}
+            >
+              Approve
+            </button>
+          </div>
+        </div>
+      ))}
+      {pending.value === null ? null : (
+        <DecisionDialog
+          {...pending.value}
+          onClose={() => {
+            pending.value = null;
+            refresh();
+          }}
+        />
+      )}
+    </section>
+  );
+}
+
+function DecisionDialog({
+  request,
+  verb,
+  onClose,
+}: {
+  readonly request: JoinRequestView;
+  readonly verb: 'approve' | 'deny';
+  readonly onClose: () => void;
+}) {
+  const isApproval = verb === 'approve';
+  const admission = useSignal(trustedAdmission);
+  return (
+    <Confirm
+      title={`${isApproval ? 'Approve' : 'Deny'} ${sanitise(request.name)}?`}
+      action={isApproval ? 'Approve' : 'Deny'}
+      onClose={onClose}
+      onConfirm={async () => {
+        const { id, digits } = request;
+        if (!isApproval) return void (await apiRequest('POST /nodes/requests/:id/deny', { id }));
+        const digitsField = digits === null ? {} : { digits };
+        const input = { id, ...admission.value, ...digitsField };
+        await apiRequest('POST /nodes/requests/:id/approve', input);
+      }}
+    >
+      {isApproval ? (
+        <>
+          <p>
+            Check that the machine shows the same verification digits:{' '}
+            <b class="digits">{request.digits}</b>. It will join as a worker node.
+          </p>
+          <AdmissionFields admission={admission} />
+        </>
+      ) : (
+        <p>The machine can send a new request.</p>
+      )}
+    </Confirm>
+  );
+}
+
+const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.allocation>[] = [
+  { key: 'name', isLong: true, title: 'Node', tooltip: 'Node name.' },
+  {
+    key: 'state',
+    title: 'State',
+    tooltip:
+      'Suspect: the control link is closed or silent, so the node gets no new tasks. Offline: the node is considered lost until it reconnects.',
+    cell: (node) => <NodeState node={node} />,
+  },
+  {
+    key: 'lent',
+    title: 'Lending',
+    tooltip: 'Whether the node’s lending rules currently allow tasks, and if not, why.',
+    isHiddenByDefault: true,
+    cell: ({ lending }) =>
+      lending?.is_open === false ? sanitise(`no: ${lending.reasons.join('; ')}`) : 'yes',
+  },
+  {
+    key: 'roles',
+    isLong: true,
+    title: 'Roles',
+    tooltip: 'Node roles: controller, worker, gateway or memory.',
+  },
+  {
+    key: 'labels',
+    isLong: true,
+    title: 'Labels',
+    tooltip: 'User-defined labels, set with muster nodes label.',
+    isHiddenByDefault: true,
+  },
+  {
+    key: 'address',
+    title: 'Address',
+    tooltip: 'Source address of the node’s control link.',
+    isHiddenByDefault: true,
+  },
+  {
+    key: 'cpus',
+    title: 'CPUs reserved',
+    tooltip: 'CPUs reserved by tasks, and total CPUs.',
+    isNumber: true,
+    cell: ({ cpus, cpus_reserved: reserved }) => `${reserved} / ${cpus}`,
+    share: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? null : (100 * reserved) / cpus),
+  },
+  {
+    key: 'memory',
+    title: 'RAM reserved GiB',
+    tooltip: 'Memory reserved by tasks, and total memory.',
+    isNumber: true,
+    cell: (node) => `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
+    share: (node) =>
+      node.memory_bytes === 0 ? null : (100 * node.memory_reserved_bytes) / node.memory_bytes,
+  },
+  {
+    key: 'gpus',
+    title: 'GPUs',
+    tooltip: 'GPUs reserved by tasks, and total GPUs.',
+    isNumber: true,
+    cell: (node) => (node.gpu_count === 0 ? '–' : `${node.gpus_reserved} / ${node.gpu_count}`),
+  },
+  {
+    key: 'cpu',
+    title: 'CPU %',
+    tooltip: 'Latest usage across all CPUs.',
+    isNumber: true,
+    cell: (node) => node.cpu_usage?.toFixed(0) ?? '–',
+    share: (node) => node.cpu_usage,
+  },
+  {
+    key: 'trend',
+    title: 'CPU (15 min)',
+    tooltip: 'CPU usage over the last 15 minutes (0–100 %). Sorts by the average.',
+    cell: ({ trend }) => <Sparkline label="CPU" values={trend} />,
+  },
+  {
+    key: 'used',
+    title: 'RAM %',
+    tooltip: 'Latest memory usage.',
+    isNumber: true,
+    cell: (node) => node.memory_usage?.toFixed(0) ?? '–',
+    share: (node) => node.memory_usage,
+  },
+  {
+    key: 'tasks',
+    title: 'Tasks',
+    tooltip: 'Number of running tasks.',
+    isNumber: true,
+  },
+  {
+    key: 'seen',
+    title: 'Last seen',
+    tooltip: 'When the node last reported.',
+    cell: (node) => ago(node.last_seen_at, Date.now()),
+  },
+  {
+    key: 'platform',
+    title: 'Platform',
+    tooltip: 'Operating system and CPU architecture.',
+    isHiddenByDefault: true,
+  },
+  {
+    key: 'tags',
+    title: 'Tags',
+    tooltip: 'Capabilities that tasks can require.',
+    isHiddenByDefault: true,
+    cell: ({ tags }) => sanitise(tags.join(' ')),
+  },
+  {
+    key: 'version',
+    title: 'Version',
+    tooltip: 'Muster version on the node.',
+    isHiddenByDefault: true,
+  },
+  {
+    key: 'id',
+    title: 'ID',
+    tooltip: 'Derived from the node’s key.',
+    isHiddenByDefault: true,
+  },
+];
+
+const nodeColumns: readonly Column<ListedNodeView>[] = definitions.map((column) => ({
+  ...column,
+  value: (node) => nodeListColumns.allocation[column.key]({ node, gpu: null }),
+}));

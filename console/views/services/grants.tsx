@@ -1,0 +1,92 @@
+/** The dialog that manages the grants on a service, volume, secret or share. */
+import { useSignal } from '@preact/signals';
+import {
+  type Access,
+  accessLevels,
+  accessText,
+  type GrantKind,
+} from '../../../src/cluster/accounts/model/grants.ts';
+import { request } from '../../api/api.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { useAction } from '../../api/use-action.ts';
+import { Dialog, DialogButton } from '../../components/dialog.tsx';
+import { ErrorMessage } from '../../components/feedback.tsx';
+import { Form, SelectField, TextField } from '../../components/form.tsx';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { sanitise } from '../../model/format.ts';
+
+interface Props {
+  readonly kind: GrantKind;
+  readonly name: string;
+}
+
+export function GrantsButton(props: Props) {
+  return (
+    <DialogButton label="Grants…">
+      {(onClose) => <Grants {...props} onClose={onClose} />}
+    </DialogButton>
+  );
+}
+
+function Grants({ kind, name, onClose }: Props & { readonly onClose: () => void }) {
+  const { data, error, refresh } = useEndpoint('GET /grants', { kind, name });
+  const caller = useEndpoint('GET /session').data.value?.actor;
+  const action = useAction();
+  const grantee = useSignal('');
+  const access = useSignal<Access>('read');
+  const options = accessLevels.flatMap((level) => {
+    const text = accessText[kind][level];
+    return text === undefined ? [] : [[level, `${level}: ${text}`] as const];
+  });
+  const button = (label: string, send: () => Promise<unknown>) => (
+    <button
+      type="button"
+      disabled={action.isBusy}
+      onClick={() => void action.run(() => send().then(refresh))}
+    >
+      {label}
+    </button>
+  );
+  const grant = async () => {
+    await request('POST /grants', {
+      kind,
+      name,
+      grantee: grantee.value.trim(),
+      access: access.value,
+    });
+    grantee.value = '';
+    refresh();
+  };
+  return (
+    <Dialog title={`Grants on ${sanitise(name)}`} onClose={onClose}>
+      <PlainTable
+        label="Grants"
+        rows={data.value ?? []}
+        keyOf={(row) => row.grantee}
+        columns={[
+          { title: 'Grantee', cell: (row) => sanitise(row.grantee) },
+          { title: 'Access', cell: (row) => row.access },
+          { title: 'State', cell: (row) => row.state },
+          { title: 'Owner', cell: (row) => sanitise(row.owner) },
+        ]}
+        actions={(row) => (
+          <>
+            {row.state === 'pending' &&
+              row.grantee === caller &&
+              button('Accept', () => request('POST /grants/accept', { kind, name }))}
+            {button('Revoke', () =>
+              request('POST /grants/revoke', { kind, name, grantee: row.grantee }),
+            )}
+          </>
+        )}
+        empty={<p class="muted">No grants.</p>}
+      />
+      <ErrorMessage error={action.error ?? error.value} />
+      <p class="muted">Revoking a grant stops the grantee’s work that relies on it.</p>
+      <Form action="Grant" cancel="Close" onCancel={onClose} onSubmit={grant}>
+        <TextField label="Grantee" name="grantee" value={grantee} hint="user:NAME or key:NAME" />
+        <SelectField label="Access" value={access} options={options} />
+      </Form>
+    </Dialog>
+  );
+}

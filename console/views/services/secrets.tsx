@@ -1,0 +1,83 @@
+/** The Secrets section of the Services page. */
+
+import { useSignal } from '@preact/signals';
+import type { SecretView } from '../../../src/client/client.ts';
+import { request } from '../../api/api.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
+import { TextField } from '../../components/form.tsx';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { sanitise } from '../../model/format.ts';
+import { GrantsButton } from './grants.tsx';
+
+const usedBy = {
+  title: 'Used by',
+  cell: ({ used_by: users }: SecretView) => users.join(', ') || '–',
+};
+
+export function Secrets() {
+  const { data, refresh } = useEndpoint('GET /secrets');
+  const secrets = data.value;
+  if (secrets === null) return null;
+  return (
+    <>
+      <div class="title second">
+        <h2>Secrets</h2>
+        <DialogButton label="Set secret…" onClosed={refresh}>
+          {(onClose) => <NewSecret onClose={onClose} />}
+        </DialogButton>
+      </div>
+      <PlainTable
+        label="Secrets"
+        rows={secrets}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Name', cell: ({ name }) => name },
+          usedBy,
+          { title: 'Owner', cell: ({ owner }) => sanitise(owner) },
+        ]}
+        actions={({ name }) => (
+          <>
+            <GrantsButton kind="secret" name={name} />
+            <RemoveButton
+              name={name}
+              remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
+            >
+              <p>The secret is permanently deleted. This cannot be undone.</p>
+            </RemoveButton>
+          </>
+        )}
+        empty={
+          <p class="muted">
+            No secrets. Use secrets to pass passwords and keys to services as environment variables.
+          </p>
+        }
+      />
+    </>
+  );
+}
+
+/** The dialog that creates or updates a secret. */
+function NewSecret({ onClose }: { readonly onClose: () => void }) {
+  const name = useSignal('');
+  const value = useSignal('');
+  return (
+    <Confirm
+      title="Set secret"
+      action="Save"
+      cancel="Cancel"
+      onClose={onClose}
+      onConfirm={() => request('POST /secrets', { name: name.value, value: value.value })}
+    >
+      <TextField label="Name" name="name" value={name} hint="e.g. DB_PASSWORD" />
+      <TextField
+        label="Value"
+        name="value"
+        value={value}
+        type="password"
+        autocomplete="new-password"
+        hint="Running tasks and services keep the old value until they restart."
+      />
+    </Confirm>
+  );
+}

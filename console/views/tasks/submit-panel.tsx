@@ -1,0 +1,367 @@
+/** The form that submits a task or a job array. */
+
+import { signal } from '@preact/signals';
+import type { ComponentChildren } from 'preact';
+import type { TaskSpec, TaskView } from '../../../src/client/client.ts';
+import { call, request, unwrapForm } from '../../api/api.ts';
+import { type InputFile, upload } from '../../api/files.ts';
+import { closePanel } from '../../api/keyboard.ts';
+import { navigate } from '../../api/location.ts';
+import { areNotificationsOn, canNotify, toggleNotifications } from '../../api/notifications.ts';
+import {
+  Checkbox,
+  Field,
+  type FieldValue,
+  FileLine,
+  Form,
+  SelectField,
+  TextField,
+} from '../../components/form.tsx';
+import { Panel } from '../../components/panel.tsx';
+import { Summary } from '../../components/summary.tsx';
+import { sanitise } from '../../model/format.ts';
+import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../../model/task-form.ts';
+import { useNodesNamed } from '../nodes/node-list.ts';
+import { AllowUntrusted } from '../nodes/node-trust.tsx';
+import { arrayHref } from './arrays.tsx';
+
+/** The main text fields: form key, API field name, label and placeholder. */
+const fields = [
+  ['name', 'name', 'Name', 'optional'],
+  ['image', 'image', 'Container image', 'none'],
+  ['cpus', 'cpus', 'CPUs', '1'],
+  ['memory', 'memory_bytes', 'Memory', '2g'],
+  ['gpus', 'gpus', 'GPUs', '0'],
+  ['gpuMemory', 'gpu_memory_bytes', 'GPU memory', '8g'],
+  ['node', 'node', 'Node', 'any'],
+  ['times', 'array', 'Number of tasks', '1'],
+] as const;
+/** The fields under "Advanced options". */
+const advancedFields = [
+  ['timeout', 'timeout_ms', 'Timeout', '90s, 5m, 2h'],
+  ['grace', 'grace_ms', 'Grace period', '10s'],
+  ['retries', 'max_retries', 'Retries', '0'],
+  ['checkpoint', 'checkpoint', 'Checkpoint directory', 'none'],
+  ['checkpointInterval', 'interval_ms', 'Checkpoint interval', '5m'],
+  ['verify', 'verify', 'Nodes that must agree', 'no verification'],
+] as const;
+/** The fields under "Multi-node job". */
+const multiNodeFields = [
+  ['nodes', 'nodes', 'Number of nodes', '2'],
+  ['processesPerNode', 'processes_per_node', 'Processes per node', 'one per GPU'],
+] as const;
+/** The fields under "Container settings". */
+const containerFields = [
+  ['user', 'user', 'User', '1000:1000'],
+  ['hostname', 'hostname', 'Host name', 'optional'],
+  ['capAdd', 'cap_add', 'Add capabilities', 'NET_ADMIN'],
+  ['capDrop', 'cap_drop', 'Drop capabilities', 'ALL'],
+] as const;
+const priorities = ['low', 'normal', 'high', 'urgent'].map((name) => [name, name] as const);
+const placements = [
+  ['', 'default'],
+  ['pack', 'pack'],
+  ['spread', 'spread'],
+] as const;
+
+/**
+ * Creates a draft with a fresh idempotency key, so that submitting it twice creates only one task.
+ */
+const draftOf = (form: TaskForm, files: readonly File[] = []) => ({
+  form,
+  /** Selected files that have not been uploaded yet. */
+  files,
+  idempotencyKey: crypto.randomUUID(),
+});
+
+/** The draft is module state so that it survives navigation until it is submitted. */
+const draft = signal(draftOf(emptyForm));
+
+/** Opens the form, prefilled from an existing task's spec. */
+export function editAndRun(spec: NonNullable<TaskView['spec']>): void {
+  // The two types differ only in being readonly, and the clone is mutable.
+  draft.value = draftOf(formOf(structuredClone(spec) as TaskSpec));
+  navigate('/tasks/new');
+}
+
+function set(change: Partial<TaskForm>): void {
+  draft.value = draftOf({ ...draft.value.form, ...change }, draft.value.files);
+}
+
+/** Binds an input to one of the draft's text fields. */
+const field = (key: StringKeys<TaskForm>): FieldValue => ({
+  get value() {
+    return draft.value.form[key];
+  },
+  set value(text) {
+    set({ [key]: text });
+  },
+});
+type StringKeys<Form> = { [Key in keyof Form]: Form[Key] extends string ? Key : never }[keyof Form];
+
+/** Uploads the input files, submits the draft, and opens the new task or job array. */
+async function submit(): Promise<void> {
+  const { form, files, idempotencyKey } = draft.value;
+  const { spec } = unwrapForm(specOf(form));
+  const inputs: InputFile[] = [...(form.extraSpec.inputs ?? [])];
+  for (const file of files) inputs.push(await upload(file));
+  const fullSpec = { ...spec, ...(inputs.length > 0 && { inputs }) };
+  const times = taskCountOf(form);
+  let href: string;
+  if (times === 1 && spec.nodes === undefined) {
+    const task = await call<TaskView>('POST', '/tasks', { body: fullSpec, idempotencyKey });
+    href = `/tasks/${task.id}`;
+  } else {
+    const array = times > 1 && { array: { first: 1, last: times } };
+    const submission = { spec: fullSpec, ...array, idempotency_key: idempotencyKey };
+    href = arrayHref((await request('POST /arrays', submission)).id);
+  }
+  draft.value = draftOf(emptyForm);
+  navigate(href);
+}
+
+/** The panel with the submission form. */
+export function SubmitPanel() {
+  const { form, files } = draft.value;
+  const nodes = useNodesNamed(form.node)?.nodes ?? [];
+  return (
+    <Panel title="Submit task">
+      <Form action="Submit" cancel="Close" onCancel={closePanel} onSubmit={submit}>
+        <TextField
+          label="Command"
+          name="command"
+          value={field('command')}
+          required={false}
+          rows={4}
+          placeholder="uname -a"
+        />
+        <Checkbox
+          label="Run in a shell (pipes, variables, &&)"
+          isOn={form.isShell}
+          onChange={(isShell) => set({ isShell })}
+        />
+        <Checkbox
+          label="Allow network access"
+          isOn={form.hasNetwork}
+          onChange={(hasNetwork) => set({ hasNetwork })}
+        />
+        <Checkbox
+          label="Use the host network (operators)"
+          isOn={form.hasHostNetwork}
+          onChange={(hasHostNetwork) => set({ hasHostNetwork })}
+        />
+        <AllowUntrusted
+          isOn={form.allowUntrusted}
+          onChange={(allowUntrusted) => set({ allowUntrusted })}
+        />
+        {canNotify ? (
+          <Checkbox
+            label="Notify me in this browser when it finishes"
+            isOn={form.shouldNotify}
+            onChange={(shouldNotify) => {
+              set({ shouldNotify });
+              if (shouldNotify && !areNotificationsOn.value) void toggleNotifications();
+            }}
+          />
+        ) : null}
+        <Files form={form} files={files} />
+        <TextField
+          label="Output files"
+          name="outputs"
+          value={field('results')}
+          required={false}
+          placeholder="result.csv out/*"
+        />
+        <TextField
+          label="Environment variables"
+          name="env"
+          value={field('variables')}
+          required={false}
+          rows={2}
+          placeholder="NAME=value"
+        />
+        <datalist id="node-names">
+          {nodes.map(({ id, name }) => (
+            <option key={id}>{sanitise(name)}</option>
+          ))}
+        </datalist>
+        <Fields fields={fields} />
+        <details
+          class="more"
+          open={
+            form.isPreemptible ||
+            form.shouldReuse ||
+            form.wantsReceipt ||
+            advancedFields.some(([key]) => form[key] !== '')
+          }
+        >
+          <Summary>Advanced options</Summary>
+          <Fields fields={advancedFields}>
+            <SelectField label="Priority" value={field('priority')} options={priorities} />
+            <SelectField label="Placement" value={field('placement')} options={placements} />
+          </Fields>
+          <Checkbox
+            label="Preemptible: urgent tasks may stop and requeue it"
+            isOn={form.isPreemptible}
+            onChange={(isPreemptible) => set({ isPreemptible })}
+          />
+          <Checkbox
+            label="Reuse the result of an identical task"
+            isOn={form.shouldReuse}
+            onChange={(shouldReuse) => set({ shouldReuse })}
+          />
+          <Checkbox
+            label="Sign a receipt, even without outputs"
+            isOn={form.wantsReceipt}
+            onChange={(wantsReceipt) => set({ wantsReceipt })}
+          />
+        </details>
+        <details
+          class="more"
+          open={form.usesMpi || multiNodeFields.some(([key]) => form[key] !== '')}
+        >
+          <Summary>Multi-node job</Summary>
+          <Fields fields={multiNodeFields} />
+          <Checkbox
+            label="Launch with MPICH"
+            isOn={form.usesMpi}
+            onChange={(usesMpi) => set({ usesMpi })}
+          />
+        </details>
+        <ContainerSettings form={form} />
+        <CopiedSettings form={form} />
+      </Form>
+    </Panel>
+  );
+}
+
+/** The most common container settings. They are shown if the form has an image, or one of them is set. */
+function ContainerSettings({ form }: { readonly form: TaskForm }) {
+  const { isReadOnly, hasInit, allowPrivileged } = form;
+  const isSet =
+    isReadOnly || hasInit || allowPrivileged || containerFields.some(([key]) => form[key] !== '');
+  if (form.image.trim() === '' && !isSet) return null;
+  return (
+    <details class="more" open={isSet}>
+      <Summary>Container settings</Summary>
+      <Fields fields={containerFields} />
+      <Checkbox
+        label="Read-only root file system"
+        isOn={isReadOnly}
+        onChange={(isOn) => set({ isReadOnly: isOn })}
+      />
+      <Checkbox
+        label="Run an init process"
+        isOn={hasInit}
+        onChange={(isOn) => set({ hasInit: isOn })}
+      />
+      <Checkbox
+        label="Allow privileged settings (admins)"
+        isOn={allowPrivileged}
+        onChange={(isOn) => set({ allowPrivileged: isOn })}
+      />
+    </details>
+  );
+}
+
+/** A grid of optional text fields. */
+function Fields({
+  fields: shown,
+  children,
+}: {
+  readonly fields:
+    | typeof fields
+    | typeof advancedFields
+    | typeof multiNodeFields
+    | typeof containerFields;
+  readonly children?: ComponentChildren;
+}) {
+  return (
+    <div class="grid">
+      {shown.map(([key, name, label, placeholder]) => (
+        <TextField
+          key={key}
+          value={field(key)}
+          required={false}
+          list={key === 'node' ? 'node-names' : undefined}
+          {...{ name, label, placeholder }}
+        />
+      ))}
+      {children}
+    </div>
+  );
+}
+
+/** The input files, which are copied to the task's working directory. */
+function Files({ form, files }: { readonly form: TaskForm; readonly files: readonly File[] }) {
+  const inputs = form.extraSpec.inputs ?? [];
+  const choose = (selected: readonly File[]) => {
+    const names = new Set(selected.map(({ name }) => name));
+    const others = inputs.filter(({ path }) => !names.has(path));
+    const extraSpec = { ...form.extraSpec, inputs: others };
+    draft.value = draftOf({ ...form, extraSpec }, [
+      ...files.filter(({ name }) => !names.has(name)),
+      ...selected,
+    ]);
+  };
+  return (
+    <>
+      <Field label="Input files" name="inputs">
+        {(control) => (
+          <input
+            {...control}
+            type="file"
+            multiple
+            onChange={(event) => {
+              choose([...(event.currentTarget.files ?? [])]);
+              // Clear the input, which would otherwise show only the latest selection.
+              event.currentTarget.value = '';
+            }}
+          />
+        )}
+      </Field>
+      <ul class="plain">
+        {inputs.map((file) => (
+          <FileLine
+            key={file.path}
+            name={file.path}
+            bytes={file.size_bytes}
+            onRemove={() =>
+              set({
+                extraSpec: { ...form.extraSpec, inputs: inputs.filter((other) => other !== file) },
+              })
+            }
+          />
+        ))}
+        {files.map((file) => (
+          <FileLine
+            key={file.name}
+            name={file.name}
+            bytes={file.size}
+            onRemove={() => {
+              draft.value = draftOf(
+                form,
+                files.filter((other) => other !== file),
+              );
+            }}
+          />
+        ))}
+      </ul>
+    </>
+  );
+}
+
+/** Lists the settings that are copied from the original task but have no field in the form. */
+function CopiedSettings({ form: { extraSpec } }: { readonly form: TaskForm }) {
+  const { inputs = [], ...others } = extraSpec;
+  const names = Object.keys(others).map((name) => name.replaceAll('_', ' '));
+  if (names.length === 0) return null;
+  return (
+    <p class="muted">
+      Also copied from the original task: {names.join(', ')}.{' '}
+      <button type="button" class="small" onClick={() => set({ extraSpec: { inputs } })}>
+        Clear
+      </button>
+    </p>
+  );
+}

@@ -1,0 +1,166 @@
+/** The replications on the Volumes page, and the dialogs that set up and promote them. */
+import { useSignal } from '@preact/signals';
+import {
+  failoverWarning,
+  lossText,
+  promotionText,
+  roundedDuration,
+} from '../../../src/apps/volumes/model/replication-text.ts';
+import type { VolumeView } from '../../../src/client/client.ts';
+import { parseDuration } from '../../../src/lib/duration.ts';
+import { request } from '../../api/api.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { Confirm, DialogButton } from '../../components/dialog.tsx';
+import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { State } from '../../components/state.tsx';
+import { sanitise } from '../../model/format.ts';
+
+type Replication = NonNullable<VolumeView['replication']>;
+
+interface DialogProps {
+  readonly replication: Replication;
+  readonly onClose: () => void;
+}
+
+export function Replications() {
+  const { data, refresh } = useEndpoint('GET /volume-replications');
+  const dialogs = [
+    ['Promote…', Promote],
+    ['Change…', Replicate],
+    ['Turn off…', TurnOff],
+  ] as const;
+  return (
+    <>
+      <div class="title second">
+        <h2>Replication</h2>
+        <DialogButton label="Replicate…" onClosed={refresh}>
+          {(onClose) => <Replicate onClose={onClose} />}
+        </DialogButton>
+      </div>
+      <PlainTable
+        label="Replications"
+        rows={data.value ?? []}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Name', isLong: true, cell: ({ name }) => name },
+          {
+            title: 'Data',
+            isLong: true,
+            cell: ({ volumes, paths }) => sanitise([...volumes, ...paths].join(', ')),
+          },
+          {
+            title: 'Copy',
+            isLong: true,
+            cell: ({ state, age_ms: ageMs, error }) => (
+              <div>
+                <State
+                  state={state}
+                  {...(ageMs !== null && { note: `${roundedDuration(ageMs)} old` })}
+                />
+                {error === null ? null : <div>{sanitise(error)}</div>}
+              </div>
+            ),
+          },
+          { title: 'Failover', isLong: true, cell: (it) => sanitise(lossText(it)) },
+          {
+            title: 'Last promotion',
+            isLong: true,
+            cell: (it) => sanitise(it.last_promotion ?? '–'),
+          },
+        ]}
+        actions={(replication) =>
+          dialogs.map(([label, Content]) => (
+            <DialogButton key={label} label={label} onClosed={refresh}>
+              {(onClose) => <Content replication={replication} onClose={onClose} />}
+            </DialogButton>
+          ))
+        }
+        empty={<p class="muted">No volume has a copy on a second node.</p>}
+      />
+    </>
+  );
+}
+
+function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogProps, 'onClose'>) {
+  const name = useSignal(replication?.name ?? '');
+  const to = useSignal(replication?.to ?? '');
+  const every = useSignal(replication ? `${replication.every_ms / 1000}s` : '5m');
+  const failover = useSignal(replication?.failover ?? 'manual');
+  const send = async () =>
+    await request('POST /volumes/:id/replication', {
+      id: name.value,
+      to: to.value,
+      every_ms: parseDuration(every.value),
+      failover: failover.value,
+    });
+  return (
+    <Confirm title="Replicate" action="Replicate" onClose={onClose} onConfirm={send}>
+      <TextField
+        label="Volume, project or service"
+        name="id"
+        value={name}
+        hint="All data of its project is copied at one instant."
+      />
+      <TextField label="Node for the copy" name="to" value={to} />
+      <TextField
+        label="Interval"
+        name="every_ms"
+        value={every}
+        hint="A failover loses the writes since the last copy."
+      />
+      <SelectField
+        label="Failover"
+        value={failover}
+        options={[
+          ['manual', 'Manual'],
+          ['auto', 'Automatic (needs three controllers)'],
+        ]}
+      />
+      {failover.value === 'auto' && <p>Warning: {failoverWarning}</p>}
+    </Confirm>
+  );
+}
+
+function Promote({ replication, onClose }: DialogProps) {
+  const { name: id, is_source_online: isOnline } = replication;
+  const skipsFinalCopy = useSignal(false);
+  const isForced = useSignal(false);
+  const usesLastCopy = skipsFinalCopy.value || !isOnline;
+  const send = () =>
+    request('POST /volumes/:id/promote', { id, last_copy: usesLastCopy, force: isForced.value });
+  return (
+    <Confirm
+      title={`Promote the copy of ${id}?`}
+      action="Promote"
+      name={id}
+      onClose={onClose}
+      onConfirm={send}
+    >
+      <p>{sanitise(promotionText(replication, usesLastCopy, isForced.value))}</p>
+      {!isOnline && (
+        <Checkbox
+          label="Force: the node is switched off"
+          isOn={isForced.value}
+          onChange={(isOn) => (isForced.value = isOn)}
+        />
+      )}
+      {isOnline && (
+        <Checkbox
+          label="Take no final copy"
+          isOn={skipsFinalCopy.value}
+          onChange={(isOn) => (skipsFinalCopy.value = isOn)}
+        />
+      )}
+    </Confirm>
+  );
+}
+
+function TurnOff({ replication: { name: id }, onClose }: DialogProps) {
+  const send = () => request('DELETE /volumes/:id/replication', { id });
+  return (
+    <Confirm title={`Stop replicating ${id}?`} action="Turn off" onClose={onClose} onConfirm={send}>
+      <p>The copy is deleted. Services with automatic failover restart once.</p>
+    </Confirm>
+  );
+}

@@ -1,0 +1,383 @@
+/** API schemas and endpoints for Compose projects. */
+
+import { ChangePlan, FieldChanges, planFields } from '../../domain/changes/plan.ts';
+import { PathAccess } from '../../domain/nodes/lending-rules.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { FileRef, SeedAttributes, TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
+import { pick } from '../../lib/pick.ts';
+import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
+import {
+  actionEndpointsFor,
+  closed,
+  defineEndpoints,
+  endpoint,
+  Id,
+  listEndpoint,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
+import { GatewaySettings } from '../gateway/model/settings.ts';
+import { adopt, allowStorageChange, History, Service } from '../services/api.ts';
+import { serviceLimits } from '../services/limits.ts';
+import { serviceStates } from '../services/model/service.ts';
+import { sourceOptions } from '../services/projects/model/project.ts';
+
+export const Project = namedObject('Project', {
+  name: Type.String(),
+  state: Type.Enum([...serviceStates], {
+    description: 'the state that most needs attention among the services',
+  }),
+  node: nullable(
+    Type.String({
+      description: 'the node that runs the services without replicas or placement rules',
+    }),
+  ),
+  owner: Type.String(),
+  services: Type.Array(
+    Type.Object({
+      key: Type.String({ description: 'name in the Compose file' }),
+      service: refTo(Service),
+    }),
+  ),
+  volumes: Type.Array(
+    Type.Object({
+      name: Type.String(),
+      is_copy: Type.Boolean({
+        description: 'a read-only copy of a directory, which holds no data of its own',
+      }),
+    }),
+  ),
+  bind_volumes: Type.Array(Type.String(), {
+    description:
+      'the volumes that hold the data of bind mounts; they outlive the project, so `volumes` omits them',
+  }),
+  secrets: Texts,
+  created_at: Time,
+  deployed_at: Time,
+});
+export type ProjectView = Wire<typeof Project>;
+
+const Diagnostics = (description: string) =>
+  Type.Array(
+    Type.Object({
+      file: Type.String(),
+      line: Type.Integer(),
+      key: Type.String({ description: 'such as `services.web.ports`; may be empty' }),
+      message: Type.String(),
+    }),
+    { description },
+  );
+
+export const ProjectPlan = namedObject('ProjectPlan', {
+  name: Type.String(),
+  plan_id: ChangePlan.properties.plan_id,
+  losses: ChangePlan.properties.losses,
+  is_source_changed: Type.Boolean({
+    description: 'whether the files, options or secrets differ from those of the last deployment',
+  }),
+  verdict: Type.Enum(['deployable', 'needs_permissions', 'invalid']),
+  node: nullable(Type.String({ description: 'the node that runs the colocated services' })),
+  services: Type.Array(
+    Type.Object({
+      key: Type.String({ description: 'name in the Compose file' }),
+      name: Type.String({ description: 'name in the cluster' }),
+      action: Type.Enum(['create', 'update', 'keep', 'remove']),
+      changes: FieldChanges,
+      image: nullable(
+        Type.String({ description: 'null if the image is built, or if there is none' }),
+      ),
+      is_built: Type.Boolean(),
+      is_colocated: Type.Boolean(),
+      replicas: nullable(Type.Integer({ description: 'null for one replica on each node' })),
+      restart: Type.String(),
+      ports: Type.Array(Type.String(), { description: 'published ports, as in Compose' }),
+      volumes: Texts,
+      url: nullable(
+        Type.String({
+          description:
+            'null if the service has no public port, or is removed; assumes port 443 if no gateway runs yet',
+        }),
+      ),
+      ...GatewaySettings.properties,
+    }),
+    { description: 'in the order in which they start' },
+  ),
+  problems: Diagnostics('why the project cannot be deployed'),
+  notes: Diagnostics('where Muster differs from Docker Compose'),
+  permissions: Type.Array(
+    Type.Object({
+      reason: Type.String(),
+      node: nullable(
+        Type.String({ description: 'where to run the command; null for any machine' }),
+      ),
+      command: Type.String({ description: 'the command that grants the permission' }),
+      grant: Type.Optional(
+        Type.Object(
+          { privileged: Type.Boolean(), paths: PathAccess },
+          { description: 'what the node’s owner confirms with the command, for this project only' },
+        ),
+      ),
+    }),
+  ),
+  digest: Type.String({
+    description: 'identifies the content of the request, for `muster lend confirm`',
+  }),
+  outside_access: Type.Array(Type.String(), {
+    description:
+      'what the project newly uses outside its directory, such as the host network or another owner’s secret; each entry must be in `confirmed_access`',
+  }),
+  new_volumes: Type.Array(Type.Object({ name: Type.String(), node: Type.String() }), {
+    description: 'the named and anonymous volumes that start empty, unless they are imported first',
+  }),
+  uploads: Type.Array(Type.String(), {
+    description: 'the entries of `paths` that need their `files` for a deployment',
+  }),
+});
+export type ProjectPlanView = Wire<typeof ProjectPlan>;
+
+const path = Type.String({ minLength: 1, maxLength: 4096 });
+const absolutePath = (description: string) =>
+  Type.String({ maxLength: 4096, pattern: '^/[^\\u0000]*$', description });
+const list = (description: string) =>
+  Type.Array(path, { maxItems: serviceLimits.projectServicesMax, description });
+const entriesMax = 2000;
+const names = Type.Array(path, { maxItems: entriesMax });
+
+const source = {
+  files: Type.Record(Type.String(), Type.String({ maxLength: serviceLimits.composeFileBytesMax }), {
+    maxProperties: entriesMax,
+    description:
+      'the text of the Compose files, `.env`, environment files and secret files, by absolute or relative path',
+  }),
+  ...optional({
+    name: Type.String({
+      pattern: '^[a-z0-9][a-z0-9_-]*$',
+      maxLength: 100,
+      description:
+        'project name; default: `COMPOSE_PROJECT_NAME`, the top-level `name`, or the name of `directory`',
+    }),
+    directory: absolutePath('project directory, against which relative paths are resolved'),
+    compose_files: list('the files to merge, in order; default: `compose.yaml`'),
+    env_files: list('the files to read instead of `.env`'),
+    profiles: list('profiles to enable'),
+    services: list('deploy only these services and their dependencies'),
+    environment: Type.Record(
+      Type.String(),
+      Type.String({ maxLength: taskLimits.argumentBytesMax }),
+      {
+        maxProperties: entriesMax,
+        description: 'variables for interpolation, which take precedence over `.env`',
+      },
+    ),
+    paths: Type.Record(
+      Type.String(),
+      Type.Object(
+        {
+          type: Type.Enum(['file', 'directory']),
+          attributes: Type.Optional(SeedAttributes),
+          is_too_large: Type.Optional(
+            Type.Boolean({
+              description: 'the node must share the path, because it cannot be copied',
+            }),
+          ),
+          files: Type.Optional(
+            Type.Array(TreeEntry, {
+              maxItems: serviceLimits.copiedFilesMax,
+              description: 'the uploaded content',
+            }),
+          ),
+        },
+        closed,
+      ),
+      {
+        maxProperties: entriesMax,
+        description: 'the sources of bind mounts, configs and builds that exist on the client',
+      },
+    ),
+    build_contexts: Type.Record(
+      Type.String(),
+      Type.Object(
+        { sha256: FileRef.properties.sha256, size_bytes: FileRef.properties.size_bytes },
+        closed,
+      ),
+      {
+        maxProperties: serviceLimits.projectServicesMax,
+        description: 'the uploaded tar archive of each service that has `build`',
+      },
+    ),
+    node: Type.String({
+      minLength: 1,
+      maxLength: 256,
+      description: 'name or selector of the node for the project',
+    }),
+    gateway: Type.Object(optional(GatewaySettings.properties), {
+      ...closed,
+      description:
+        'settings for the services that serve HTTP, which take precedence over `x-muster`; `domains` and `models` need exactly one such service',
+    }),
+    allow_privileged: Type.Boolean({
+      description: 'allow builds and the keys that give power over the host',
+    }),
+    confirmed_access: Type.Array(Type.String({ maxLength: 8192 }), {
+      maxItems: entriesMax,
+      description: 'the entries of the plan’s `outside_access` that the caller allows',
+    }),
+    force_recreate: Type.Boolean({
+      description: 're-create unchanged containers too, which discards their files',
+    }),
+    image_volumes: Type.Record(
+      Type.String(),
+      Type.Array(absolutePath('a mount point'), { maxItems: 64 }),
+      {
+        maxProperties: serviceLimits.projectServicesMax,
+        description:
+          'for each new service, the `VOLUME` paths of its image whose data the client will import; see `new_volumes`',
+      },
+    ),
+    allow_untrusted: Type.Boolean({ description: 'allow untrusted nodes' }),
+    origin: Type.Object(
+      {
+        node_id: Type.String({ maxLength: 64 }),
+        data_directory: absolutePath('the node’s data directory'),
+        real_paths: Type.Record(Type.String(), absolutePath('the source without symbolic links'), {
+          maxProperties: entriesMax,
+        }),
+      },
+      {
+        ...closed,
+        description:
+          'the node on which the client runs; bind mounts use its own paths once its owner has confirmed them',
+      },
+    ),
+    node_directory: absolutePath('the directory on the node to which relative bind mounts refer'),
+    copy: Type.Boolean({ description: 'copy the sources of relative bind mounts in any case' }),
+    ignore_edits: Type.Boolean({
+      description:
+        'deploy although a directory has changed since it was copied to a writable volume',
+    }),
+    pull: Type.Boolean({
+      description: 'look up the tags of images again; by default, services keep their digests',
+    }),
+    adopt,
+    allow_storage_change: allowStorageChange,
+    service_settings: Type.Record(
+      Type.String(),
+      Type.Object(optional({ ...GatewaySettings.properties, stopped: Type.Boolean() }), closed),
+      {
+        maxProperties: serviceLimits.projectServicesMax,
+        description: 'settings of single services, which take precedence over `x-muster`',
+      },
+    ),
+    withheld: Type.Object(optional({ files: names, variables: names, secrets: names }), {
+      ...closed,
+      description:
+        'what keeps the value that it has in the cluster, unless the request supplies one',
+    }),
+  }),
+  ...planFields,
+};
+
+/** The part of a deployment request that describes the project, except for its files and variables. */
+export const projectOptions = pick(source, [...sourceOptions, 'service_settings', 'withheld']);
+
+const ProjectSource = Type.Object({
+  ...projectOptions,
+  ...pick(source, ['files', 'environment']),
+  name: Type.String(),
+});
+export type ProjectSourceView = Wire<typeof ProjectSource>;
+
+const change = actionEndpointsFor('project', refTo(Project));
+
+export const projects = defineEndpoints('services', {
+  list: listEndpoint({
+    route: 'GET /projects',
+    summary: 'List Compose projects',
+    role: 'viewer',
+    output: refTo(Project),
+  }),
+  show: endpoint({
+    route: 'GET /projects/:id',
+    summary: 'Show a Compose project, by name',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Project),
+  }),
+  source: endpoint({
+    route: 'GET /projects/:id/source',
+    summary: 'Get the request that deploys a Compose project again, with its files',
+    description:
+      'Only for callers who may read its specs and deploy it again. The values of secrets are always withheld.',
+    role: 'owner',
+    input: {
+      id: Id,
+      show_values: Type.Optional(
+        Type.Boolean({ description: 'include environment files and shell variables' }),
+      ),
+    },
+    output: ProjectSource,
+  }),
+  history: endpoint({
+    route: 'GET /projects/:id/history',
+    summary: 'List the changes to the services of a project, newest first',
+    role: 'owner',
+    input: { id: Id, show_values: planFields.show_values },
+    output: History,
+  }),
+  plan: endpoint({
+    route: 'POST /projects/plan',
+    summary: 'Plan the deployment of a Compose project',
+    description:
+      'Changes nothing, and needs no images or uploads. Problems in the files are part of a successful response. ' +
+      'A pasted file needs only `{ "name": "shop", "files": { "compose.yaml": "…" } }`.',
+    role: 'owner',
+    input: source,
+    output: refTo(ProjectPlan),
+  }),
+  deploy: endpoint({
+    route: 'POST /projects',
+    summary: 'Deploy a Compose project',
+    description:
+      'Creates, updates and removes services and secrets in one transaction, and does not wait for them to start. ' +
+      'Fails with 400 if the plan has problems, and with 403 if it lacks permissions.',
+    role: 'owner',
+    input: source,
+    output: Type.Object({ plan: refTo(ProjectPlan), project: refTo(Project) }),
+    audit: ({ name = '' }) => ({ action: 'project.deploy', subject: name }),
+  }),
+  oneOff: endpoint({
+    route: 'GET /projects/:id/one-off',
+    summary: 'Get the spec of a one-off task for a service of a project',
+    description:
+      'The task has the image, variables, storage and networks of the service, but no ports. Set its `command`, and submit it to POST /api/v1/tasks.',
+    role: 'owner',
+    input: {
+      id: Id,
+      service: Type.String({ maxLength: 256, description: 'name in the Compose file' }),
+      directory: Type.Optional(
+        absolutePath('the directory from which the project name was derived'),
+      ),
+    },
+    output: Type.Object({
+      spec: TaskSpec,
+      dependencies: Type.Array(Type.String(), {
+        description: 'the cluster’s names of the services that it needs, also indirectly',
+      }),
+    }),
+  }),
+  stop: change('POST /projects/:id/stop', 'Stop the services of a project, dependants first'),
+  start: change('POST /projects/:id/start', 'Start the services of a project'),
+  restart: change(
+    'POST /projects/:id/restart',
+    'Replace the replicas of a project, dependencies first',
+  ),
+  remove: endpoint({
+    route: 'DELETE /projects/:id',
+    summary: 'Remove a project with its services and secrets',
+    description: 'The volumes remain. The response lists them.',
+    role: 'owner',
+    input: { id: Id, keep_secrets: Type.Optional(Type.Boolean()) },
+    output: refTo(Project),
+    audit: ({ id }) => ({ action: 'project.remove', subject: id }),
+  }),
+});

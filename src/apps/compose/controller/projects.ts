@@ -1,0 +1,229 @@
+/** Handlers for the project endpoints. */
+
+import { randomUUID } from 'node:crypto';
+import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { compareNames } from '../../../lib/compare-names.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
+import { noSuch } from '../../../platform/store/controller/collection.ts';
+import { historyView } from '../../services/controller/operations.ts';
+import {
+  type ServiceRecord,
+  type ServiceState,
+  withNewVersion,
+} from '../../services/model/service.ts';
+import { checkServiceRemoval } from '../../services/projects/admission.ts';
+import { volumeNamesOf } from '../../services/projects/controller.ts';
+import { allDependenciesOf, oneOffSpec } from '../../services/projects/model/one-off.ts';
+import type { ProjectRecord } from '../../services/projects/model/project.ts';
+import type { projects as endpoints, ProjectView } from '../api.ts';
+import { isBindVolume } from '../model/bind-volumes.ts';
+import type { ProjectDeps } from './project-deps.ts';
+import { checkSourceAccess, sourceView } from './source.ts';
+
+/** A project has the first of these states that any of its services has. */
+const statesByUrgency: readonly ServiceState[] = [
+  'failed',
+  'failing',
+  'updating',
+  'starting',
+  'running',
+  'sleeping',
+  'stopped',
+  'completed',
+];
+
+export class ProjectOperations {
+  readonly #deps: ProjectDeps;
+
+  constructor(deps: ProjectDeps) {
+    this.#deps = deps;
+  }
+
+  readonly endpoints: Operations<typeof endpoints, Call> = {
+    list: async (page, { caller }) => {
+      const { items, total } = pageOf(
+        this.#deps.services.projects.toSorted((a, b) => compareNames(a.name, b.name)),
+        page,
+      );
+      return {
+        total,
+        items: await Promise.all(items.map((project) => this.#view(caller, project))),
+      };
+    },
+    show: ({ id }, { caller }) => this.#view(caller, this.#find(id)),
+    source: ({ id, show_values: showsValues = false }, { caller }) => {
+      const project = this.#findAuthorised(caller, id);
+      checkSourceAccess(this.#deps, caller, project);
+      return sourceView(this.#deps, project, showsValues);
+    },
+    history: ({ id, show_values: wantsValues }, { caller }) => {
+      const { services, operations } = this.#deps;
+      const project = this.#findAuthorised(caller, id);
+      return historyView(
+        services.historyOf({ name: id, project }),
+        operations.showsValues(caller, [project, ...services.inProject(id)], wantsValues),
+      );
+    },
+    // The YAML parser is loaded on first use, because most controllers never need it.
+    plan: async (request, { caller }) => {
+      const { Deployment } = await import('./deployment.ts');
+      return await new Deployment(this.#deps, request, caller).plan();
+    },
+    deploy: async (request, { caller, commit }) => {
+      const { Deployment } = await import('./deployment.ts');
+      const plan = await new Deployment(this.#deps, request, caller).apply(commit);
+      return { plan, project: await this.#view(caller, this.#find(plan.name)) };
+    },
+    oneOff: ({ id, service: key, directory }, { caller }) => {
+      const { nodeId, directory: deployedFrom = directory } = this.#findAuthorised(caller, id);
+      if (directory !== undefined && directory !== deployedFrom) {
+        throw new MusterError('CONFLICT', `the project ${id} was deployed from ${deployedFrom}`, {
+          suggestion: `if that is the project that you mean, pass --project ${id}`,
+        });
+      }
+      const members = this.#deps.services.inProject(id);
+      const service = members.find(({ member }) => member?.key === key);
+      if (service === undefined) {
+        throw new MusterError('NOT_FOUND', `the project ${id} has no service ${key}`, {
+          details: `its services: ${members.map(({ member, name }) => member?.key ?? name).join(', ')}`,
+          suggestion: 'deploy the service first; with `scale: 0`, it does not start',
+        });
+      }
+      this.#deps.access.require(caller, 'service.readSpec', service);
+      const node = (service.member?.isColocated ? nodeId : null) ?? service.dataNode?.nodeId;
+      return {
+        spec: oneOffSpec(service, node, randomUUID().slice(0, 8)),
+        dependencies: allDependenciesOf(service, members),
+      };
+    },
+    stop: ({ id }, call) =>
+      this.#change(id, call, (service) => ({ ...service, isStopped: true, isAsleep: false })),
+    start: ({ id }, call) =>
+      this.#change(id, call, (service) => {
+        this.#deps.operations.checkStart(call.caller, service);
+        this.#checkVolumesAreLocal(this.#find(id), service);
+        return { ...service, isStopped: false, exits: [] };
+      }),
+    restart: ({ id }, call) =>
+      this.#change(id, call, (service) => {
+        const next = withNewVersion(service, service.spec, service.image ?? null);
+        this.#deps.operations.checkStart(call.caller, next);
+        this.#checkVolumesAreLocal(this.#find(id), next);
+        return { ...next, isAsleep: false };
+      }),
+    remove: async ({ id, keep_secrets: keepsSecrets }, { caller, commit }) => {
+      const { services, secrets, queue } = this.#deps;
+      const project = this.#findAuthorised(caller, id);
+      const removed = services.inProject(id);
+      const names = new Set(removed.map(({ name }) => name));
+      for (const name of names)
+        checkServiceRemoval({ services, tasks: queue.dispatcher }, name, { caller });
+      const unused = project.secrets.filter((name) => {
+        const secret = secrets.find(name);
+        return (
+          secret !== undefined &&
+          this.#deps.access.may(caller, 'secret.manage', secret) &&
+          secrets.usersOf(name).every((user) => names.has(user))
+        );
+      });
+      const related = keepsSecrets ? [] : unused.map((name) => secrets.deletion(name));
+      await services.saveProject(id, null, { removed, related }, commit);
+      return await this.#view(
+        caller,
+        project,
+        removed.map((service) => ({ ...service, isStopped: true })),
+      );
+    },
+  };
+
+  async #change(
+    id: string,
+    { caller, commit }: Call,
+    change: (service: ServiceRecord) => ServiceRecord,
+  ): Promise<ProjectView> {
+    const { services } = this.#deps;
+    const project = this.#findAuthorised(caller, id);
+    await services.saveProject(id, project, { saved: services.inProject(id).map(change) }, commit);
+    return await this.#view(caller, project);
+  }
+
+  /** Throws CONFLICT if a volume has left the project's node, because the service would wait forever. */
+  #checkVolumesAreLocal({ name, nodeId }: ProjectRecord, { member, spec }: ServiceRecord): void {
+    if (!member?.isColocated) return;
+    const { volumes, queue } = this.#deps;
+    const moved = mountedVolumesOf(spec)
+      .map((volume) => volumes.find(volume))
+      .find((volume) => volume !== undefined && volume.nodeId !== nodeId);
+    if (moved === undefined) return;
+    const nameOf = (id: string | null) => queue.dispatcher.node(id ?? '')?.name ?? 'a removed node';
+    throw new MusterError(
+      'CONFLICT',
+      `the project ${name} runs on ${nameOf(nodeId)}, but its volume ${moved.name} is on ${nameOf(moved.nodeId)}`,
+      { suggestion: 'move all of its volumes to one node, and then run muster deploy -f again' },
+    );
+  }
+
+  #find(name: string): ProjectRecord {
+    const { services } = this.#deps;
+    const project = services.findProject(name);
+    if (project !== undefined) return project;
+    throw noSuch(
+      'project',
+      name,
+      services.projects.map((one) => one.name),
+    );
+  }
+
+  /**
+   * Returns a project if the caller may manage each of its services. An operator may have added
+   * services with another owner.
+   */
+  #findAuthorised(caller: AuthenticatedCaller, name: string): ProjectRecord {
+    const project = this.#find(name);
+    const parts = [project, ...this.#deps.services.inProject(name)];
+    for (const part of parts) this.#deps.access.require(caller, 'project.manage', part);
+    return project;
+  }
+
+  async #view(
+    caller: AuthenticatedCaller,
+    project: ProjectRecord,
+    records = this.#deps.services.inProject(project.name),
+  ): Promise<ProjectView> {
+    const { operations, volumes, secrets, queue } = this.#deps;
+    const { name, owner, nodeId, copies } = project;
+    const views = await operations.detailedViews(caller, records);
+    const ofImages = records.flatMap((service) =>
+      volumeNamesOf(service).filter((volume) =>
+        service.imageVolumes?.some((one) => volume.startsWith(one)),
+      ),
+    );
+    const own = [...new Set([...project.volumes, ...ofImages])].filter(
+      (volume) => volumes.find(volume)?.project?.name === name,
+    );
+    const specs = records.map(({ spec }) => spec);
+    const binds = own.filter((volume) => !copies.includes(volume) && isBindVolume(volume, specs));
+    return {
+      name,
+      state:
+        statesByUrgency.find((state) => views.some((view) => view.state === state)) ?? 'stopped',
+      node: queue.dispatcher.node(nodeId ?? '')?.name ?? null,
+      owner,
+      services: views.map((service, at) => ({
+        key: records[at]?.member?.key ?? service.name,
+        service,
+      })),
+      volumes: own
+        .filter((volume) => !binds.includes(volume))
+        .map((volume) => ({ name: volume, is_copy: copies.includes(volume) })),
+      bind_volumes: binds,
+      secrets: project.secrets.filter((secret) => secrets.find(secret) !== undefined),
+      created_at: isoTime(project.createdAt),
+      deployed_at: isoTime(project.deployedAt),
+    };
+  }
+}

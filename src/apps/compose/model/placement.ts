@@ -1,0 +1,289 @@
+/** Chooses the node of a project, and finds the permissions that its services lack there. */
+
+import type { Candidate } from '../../../core/scheduler/placement/candidate.ts';
+import type { Demand } from '../../../core/scheduler/placement/demand.ts';
+import { freeMemory, rules } from '../../../core/scheduler/placement/rules.ts';
+import { hostPathOf, missingShare, overlaps } from '../../../domain/nodes/shares.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { suggestionFor } from '../../../lib/suggestions.ts';
+import { firewallWarnings } from '../../services/model/published-ports.ts';
+import { type Grant, grantFor, missingConfirmation, type ProjectVersion } from './confirmation.ts';
+import { type BindOptions, hostPathFor } from './host-paths.ts';
+import { directoryOf } from './loader/paths.ts';
+import { type Completed, completeSpec, type Surroundings } from './specs.ts';
+import type { Bind, Draft, Scope } from './translate/draft.ts';
+import { hasImage } from './translate/storage.ts';
+
+/** Something that a deployment needs and that a person can grant. */
+export interface Permission {
+  readonly reason: string;
+  /** The node on which the command must be run, or null for any machine. */
+  readonly node: string | null;
+  readonly command: string;
+  /** Set if the command is a confirmation by the node's owner. */
+  readonly grant?: Grant;
+}
+
+export interface Cluster {
+  /** The nodes that are online. */
+  readonly nodes: readonly Candidate[];
+  /** What placement checks for this spec of a service. */
+  demandFor(service: string, spec: TaskSpec): Demand;
+  /** The node on which the project runs now. */
+  readonly currentNodeId: string | null;
+  /** The colocated services must stay on the current node, which has their data. */
+  readonly isTied: boolean;
+  /** A node selector that all colocated services must match. */
+  readonly selector: string | undefined;
+  /** The networks of the project's services that this deployment leaves as they are. */
+  readonly keptNetworks: readonly NonNullable<TaskSpec['project_network']>[];
+  readonly surroundings: Omit<Surroundings, 'hostPath'>;
+  readonly binds: BindOptions;
+  readonly version: ProjectVersion;
+  /** Applies the deployment's flags to a spec. */
+  adjust(spec: TaskSpec, node: Candidate): TaskSpec;
+}
+
+export interface Placement {
+  /** Null if no service is colocated, or if there is no node. */
+  readonly node: Candidate | null;
+  readonly services: readonly (Completed & {
+    readonly isColocated: boolean;
+    readonly node: Candidate;
+  })[];
+  readonly permissions: readonly Permission[];
+}
+
+const permanentRules = rules.filter(({ isPermanent }) => isPermanent);
+
+const maySpread = ({ replicas, constraints }: Draft) =>
+  replicas === 'each' || replicas > 1 || constraints.length > 0;
+
+/** Whether the node cannot run a project's router, and Docker's networks offer all that the project needs. */
+function usesEngineNetworks({ features }: Candidate, scope: Scope, cluster: Cluster): boolean {
+  const isWanted =
+    cluster.keptNetworks.length > 0
+      ? cluster.keptNetworks.some(({ engine }) => engine)
+      : features.has('engine_networks') && !features.has('project_network');
+  const fits = (draft: Draft) => {
+    const { project_network: network } = draft.spec;
+    if (network === undefined) return true;
+    const isPlain = network.project === scope.project.name && network.addresses === undefined;
+    return isPlain && hasImage(draft) && !maySpread(draft);
+  };
+  return isWanted && scope.drafts.values().every(fits);
+}
+
+/** How well a group of services fits one node. */
+function evaluate(
+  node: Candidate,
+  drafts: readonly Draft[],
+  scope: Scope,
+  cluster: Cluster,
+  selector = '',
+) {
+  const home = { project: scope.project.name, directory: scope.source.directory };
+  // A service for every node cannot depend on the files of one.
+  const origin = drafts.some(({ replicas }) => replicas === 'each')
+    ? undefined
+    : cluster.binds.origin;
+  const ofImages = new Set(drafts.flatMap((draft) => (hasImage(draft) ? draft.binds : [])));
+  const hostPath = (bind: Bind) =>
+    hostPathFor(bind, node, home, { ...cluster.binds, origin, isForImage: ofImages.has(bind) });
+  const { shares = {} } = node;
+  const permissions: Permission[] = [];
+  const obstacles: { readonly draft: Draft; readonly text: string }[] = [];
+  const warnings: typeof obstacles = [];
+  const reserved = { milliCpus: 0, memoryBytes: 0, gpus: 0 };
+  let preference = 0;
+  let isHeld = false;
+  let isSelected = true;
+  const engine = usesEngineNetworks(node, scope, cluster);
+  const services = drafts.map((draft) => {
+    const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath });
+    const { project_network: network } = completed.spec;
+    const onEngine = engine && network && { project_network: { ...network, engine } };
+    const adjusted = cluster.adjust({ ...completed.spec, ...onEngine }, node);
+    if (network && !engine && cluster.keptNetworks.some((it) => it.engine))
+      obstacles.push({ draft, text: 'the other services use Docker’s networks: deploy them too' });
+    const where = `${adjusted.requirements?.node ?? ''} ${selector}`.trim();
+    const spec =
+      where === ''
+        ? adjusted
+        : { ...adjusted, requirements: { ...adjusted.requirements, node: where } };
+    const demand = cluster.demandFor(draft.name, spec);
+    preference += demand.policy?.preference(node) ?? 0;
+    isHeld ||= Boolean(demand.policy?.refusal(node));
+    const grant = (reason: string, command: string) =>
+      permissions.push({
+        reason: `${draft.key} ${reason}`,
+        node: node.name,
+        command,
+      });
+    for (const rule of permanentRules.filter((one) => !one.passes(node, demand))) {
+      if (rule.name === 'node') isSelected = false;
+      if (rule.name === 'mounts') {
+        for (const { source, writable = false, project } of hostMountsOf(spec)) {
+          if (project || missingShare(shares, { source, writable }) === undefined) continue;
+          const path = hostPathOf(shares, source) ?? source;
+          const isFile = scope.source.describe(path)?.type === 'file';
+          const directory = isFile ? directoryOf(path) : path;
+          grant(
+            `${writable ? 'writes to' : 'reads'} ${source}`,
+            shellWords(['muster', 'shares', 'create', directory, ...(writable ? ['--write'] : [])]),
+          );
+        }
+      } else if (rule.name === 'privileged') {
+        // A missing admin role or confirmation is reported for the whole project.
+      } else if (rule.name === 'isolation' && draft.build) {
+        // A missing admin role is reported for the whole project.
+        if (!node.isolationLevels.has('container'))
+          obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
+      } else obstacles.push({ draft, text: rule.describe(node, demand) });
+    }
+    for (const text of demand.policy?.warnings ?? [])
+      warnings.push({ draft, text: `policy warning: ${text}` });
+    for (const text of firewallWarnings(spec, [node])) warnings.push({ draft, text });
+    if (draft.replicas === 0) return { ...completed, spec, node };
+    reserved.milliCpus += demand.resources.milliCpus;
+    reserved.memoryBytes += demand.resources.memoryBytes;
+    if (demand.gpus?.memoryBytes === null) reserved.gpus += demand.gpus.count;
+    const { milliCpus, memoryBytes } = node.capacity;
+    if (
+      obstacles.length === 0 &&
+      (reserved.milliCpus > milliCpus || reserved.memoryBytes > memoryBytes)
+    ) {
+      obstacles.push({
+        draft,
+        text: 'together, the services reserve more CPUs or memory than the node has',
+      });
+    } else if (obstacles.length === 0 && reserved.gpus > node.gpus.count) {
+      obstacles.push({
+        draft,
+        text: 'the node has too few GPUs; to share one, set x-muster.gpu_memory',
+      });
+    }
+    return { ...completed, spec, node };
+  });
+  const directMounts = services.reduce((sum, { spec }) => sum + hostMountsOf(spec).length, 0);
+  const isClosed = node.draining || node.closedReason !== null;
+  const specs = services.map(({ spec }) => spec);
+  const isUnconfirmed =
+    missingConfirmation(node, cluster.version, grantFor(node, specs)) !== undefined;
+  const isOrigin = node.id === origin?.node_id;
+  const isOwnPath = ({ access, source }: Bind) =>
+    access === 'either' || scope.source.describe(source);
+  const hasOwnFiles =
+    isOrigin &&
+    !node.draining &&
+    cluster.binds.nodeDirectory === undefined &&
+    (cluster.currentNodeId ?? node.id) === node.id &&
+    services.some(({ direct }) => direct.some(isOwnPath));
+  // In order of importance; lower is better.
+  const costs = [
+    // Report the obstacles on the node that the user chose, even if another node has fewer.
+    Number(!isSelected),
+    // The same holds for the machine with the user's files, because any other would get only copies.
+    Number(!hasOwnFiles),
+    obstacles.length,
+    Number(isClosed),
+    Number(node.id !== cluster.currentNodeId),
+    Number(isHeld),
+    permissions.length + Number(isUnconfirmed),
+    Number(isUnconfirmed || permissions.length > 0) * Number(!isOrigin),
+    -preference,
+    Number(engine),
+    -directMounts,
+    -freeMemory(node),
+  ];
+  return { node, services, permissions, obstacles, warnings, costs, isSelected };
+}
+
+function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector?: string) {
+  const [chosen] = cluster.nodes
+    .map((node) => evaluate(node, drafts, scope, cluster, selector))
+    .toSorted((a, b) => a.costs.map((cost, at) => cost - (b.costs[at] ?? 0)).find(Boolean) ?? 0);
+  if (chosen === undefined)
+    scope.project.root.problem(
+      `${cluster.isTied ? 'the node with the project’s data is offline' : 'no worker is online'}: see muster nodes list`,
+    );
+  if (
+    chosen?.isSelected === false &&
+    selector &&
+    drafts.every((it) => it.constraints.length === 0)
+  ) {
+    const names = cluster.nodes.map(({ name }) => name);
+    const hint = suggestionFor(selector, names, 'see muster nodes list');
+    scope.project.root.problem(`no online node matches ${selector}; ${hint}`);
+    return chosen;
+  }
+  for (const { draft, text } of chosen?.obstacles ?? []) {
+    draft.at.problem(
+      `no node can run the service. On the closest match, ${chosen?.node.name}: ${text}`,
+    );
+  }
+  for (const { draft, text } of chosen?.warnings ?? []) draft.at.note(text);
+  for (const service of chosen?.services ?? []) service.report();
+  const { name, isolationLevels, policy } = chosen?.node ?? {};
+  if (chosen?.services.some(({ spec }) => spec.project_network?.engine))
+    scope.project.root.note(
+      `on ${name}, the project uses Docker’s networks, so its services see every client as 192.0.0.8; muster doctor there names what Muster’s own networks need`,
+    );
+  const usesEngine = ({ draft, spec }: Completed) =>
+    isolationLevels?.has('container') &&
+    cluster.demandFor(draft.name, spec).isolationLevels?.includes('container');
+  if (
+    policy &&
+    chosen?.services.some((service) => hasImage(service.draft) && !usesEngine(service)) &&
+    !policy.oci_features?.includes('container')
+  )
+    scope.project.root.note(
+      `${name} runs images in a sandbox, which loses the files outside its mounts at every restart and cannot set setgid bits; for Docker’s behaviour, start the node as root and install runc`,
+    );
+  return chosen;
+}
+
+/** Services that exchange data through a directory need the same one, and not a copy of it. */
+function reportSplitBinds(services: readonly Completed[]): void {
+  const written = services.flatMap(({ direct }) => direct).filter(({ isReadOnly }) => !isReadOnly);
+  for (const { draft, direct } of services) {
+    for (const { at, access, source } of draft.binds.filter((bind) => !direct.includes(bind))) {
+      if (access === 'either' && written.some((other) => overlaps(other.source, source)))
+        at.problem(
+          `this mount would be a copy of ${source}, but another one writes to the original: run the services on the node that has it`,
+        );
+    }
+  }
+}
+
+/** Places the services of a project. Problems and notes go to the project's diagnostics. */
+export function placeProject(scope: Scope, cluster: Cluster): Placement {
+  const drafts = [...scope.drafts.values()];
+  const sharesNetwork = ({ key, spec }: Draft) =>
+    spec.project_network?.share !== undefined ||
+    drafts.some(
+      (other) => other.spec.project_network?.share === (spec.project_network?.names[0] ?? key),
+    );
+  const apart = drafts.filter((draft) => maySpread(draft) && !sharesNetwork(draft));
+  const together = drafts.filter((draft) => !apart.includes(draft));
+  const nodes = cluster.nodes.filter(({ id }) => !cluster.isTied || id === cluster.currentNodeId);
+  const home =
+    together.length > 0
+      ? best(together, scope, { ...cluster, nodes }, cluster.selector)
+      : undefined;
+  const groups = [home, ...apart.map((draft) => best([draft], scope, cluster))].flatMap(
+    (group) => group ?? [],
+  );
+  const completed = groups.flatMap(({ services }) => services);
+  reportSplitBinds(completed);
+  return {
+    node: home?.node ?? null,
+    services: drafts.flatMap((draft) => {
+      const service = completed.find((one) => one.draft === draft);
+      return service ? { ...service, isColocated: together.includes(draft) } : [];
+    }),
+    permissions: groups.flatMap(({ permissions }) => permissions),
+  };
+}

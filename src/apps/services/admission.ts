@@ -1,0 +1,54 @@
+/** The admission steps for the services that a spec links to. */
+import type { Authoriser } from '../../cluster/access/controller.ts';
+import {
+  type AdmissionRequest,
+  type CheckStep,
+  ownerOf,
+} from '../../core/tasks/admission/admission.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { type SpecUsersDeps, specUsers } from './controller/spec-references.ts';
+import type { GrantedAccess } from './grants/controller.ts';
+
+interface LinkStepDeps extends SpecUsersDeps {
+  readonly access: Authoriser;
+  readonly granted: GrantedAccess;
+}
+
+/**
+ * Returns the links whose name has an owner. That is the owner of the service if it exists, and otherwise
+ * the owner of the first work that links to the name.
+ */
+function linksOf(deps: LinkStepDeps, { links = {} }: TaskSpec, request: AdmissionRequest) {
+  return Object.keys(links).flatMap((name) => {
+    const service = deps.services.all.find((each) => each.name === name);
+    const target = service ?? [...specUsers(deps, 'links', name).take(1)][0];
+    const reference = { kind: 'service', name, access: 'read' } as const;
+    return target ? { name, use: deps.granted.useOf(target, reference, request) } : [];
+  });
+}
+
+export function checkLinks(deps: LinkStepDeps): CheckStep {
+  return (spec, request) => {
+    for (const { name, use } of linksOf(deps, spec, request)) {
+      if (deps.access.may(request.caller, 'service.link', use)) continue;
+      throw new MusterError('PERMISSION_DENIED', `you may not link to the service ${name}`, {
+        details: `the name belongs to ${use.owner}; a link requires the same owner, a grant or the operator role`,
+        suggestion: 'link to a service of your own, or ask an operator to run this work',
+      });
+    }
+  };
+}
+
+/** Rejects a link that would give the owner of existing work access to another owner's service. */
+export function checkLinksOfOwner(deps: LinkStepDeps): CheckStep {
+  return (spec, request) => {
+    for (const { name, use } of linksOf(deps, spec, request)) {
+      if (deps.access.may(request.caller, 'workload.receive', use)) continue;
+      throw new MusterError('CONFLICT', `${ownerOf(request)} may not link to the service ${name}`, {
+        details: `the service belongs to ${use.owner}`,
+        suggestion: 'remove the link, or run this work under your own account',
+      });
+    }
+  };
+}

@@ -1,0 +1,159 @@
+/** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
+
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { Queue } from '../../core/tasks/controller/queue.ts';
+import { isGateway } from '../../domain/nodes/node-record.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
+import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
+import { isBelowOwnerQuota } from '../../platform/store/controller/collection.ts';
+import { type ServiceRoutes, tunnelRoutes, workerRoutes } from '../gateway/model/routes.ts';
+import { replicaAccessOn } from '../gateway/model/tunnel-access.ts';
+import { isWebPort } from '../gateway/model/web-ports.ts';
+import { services as serviceEndpoints } from './api.ts';
+import {
+  type ImageByDigest,
+  ServiceOperations,
+  type ServiceOperationsDeps,
+} from './controller/operations.ts';
+import { Services } from './controller/services.ts';
+import type { ServiceSecrets, ServiceVolumes } from './controller/storage.ts';
+import { imageUpdates as imageEndpoints } from './image-updates/api.ts';
+import { ImageUpdates } from './image-updates/controller.ts';
+
+export interface ServicesAdapters {
+  readonly imageByDigest: ImageByDigest;
+}
+
+interface ServicesDeps {
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly volumes: ServiceVolumes;
+  onRoutesChanged(this: void): void;
+  later(): {
+    readonly queue: Queue;
+    readonly secrets: ServiceSecrets;
+  } & Pick<
+    ServiceOperationsDeps,
+    | 'access'
+    | 'admission'
+    | 'granted'
+    | 'blobAccess'
+    | 'arrays'
+    | 'schedules'
+    | 'identities'
+    | 'gateways'
+    | 'hosts'
+    | 'acme'
+    | 'isVolumeEmpty'
+  >;
+}
+
+export function servicesModule(
+  context: ControllerContext & ServicesAdapters,
+  { nodeDirectory, links, volumes, onRoutesChanged, later }: ServicesDeps,
+) {
+  const { store, clock, random, imageByDigest } = context;
+  const services = new Services({
+    store,
+    clock,
+    random,
+    wake: () => later().queue.wake(),
+    addressOf: (nodeId) => nodeDirectory.addressOf(nodeId),
+    mayCreateVolumes: (owner) => isBelowOwnerQuota(volumes.all, owner, taskLimits.volumesMax),
+    replicaRule: (service, all) => volumes.replicaRule(service, all),
+    publishContainers() {
+      for (const nodeId of links.nodeIds)
+        for (const message of containersFor(nodeId)) links.get(nodeId)?.send(message);
+    },
+    publishRoutes(nodeIds) {
+      (nodeIds ?? links.nodeIds).forEach(sendRoutes);
+      if (nodeIds === undefined) onRoutesChanged();
+    },
+  });
+
+  /** The ids of the nodes with the gateway role, or null if they must be looked up again. */
+  let cachedGateways: string[] | null = null;
+  const gateways = () =>
+    (cachedGateways ??= nodeDirectory
+      .records()
+      .flatMap((node) => (isGateway(node) ? node.id : [])));
+
+  /** The part of the table that a node may have. */
+  function visibleRoutes(routes: ServiceRoutes, nodeId: string): ServiceRoutes {
+    const node = nodeDirectory.live(nodeId);
+    if (node === undefined || node.isUntrusted || node.isEphemeral)
+      return tunnelRoutes(routes, nodeId);
+    return gateways().includes(nodeId) ? routes : workerRoutes(routes);
+  }
+
+  function routesFor(nodeId: string): OutgoingMessage[] {
+    const { routes, placedLinks } = services;
+    if (routes === null) return [];
+    const visible = visibleRoutes(routes, nodeId);
+    const data = {
+      ...visible,
+      ...(visible.services.some(isWebPort) && { reserved_hosts: later().hosts.reservedNames() }),
+      tunnel_access: {
+        gateways: gateways(),
+        replicas: replicaAccessOn(nodeId, routes, placedLinks.all),
+      },
+    };
+    return [{ message_type: 'service_routes', data }];
+  }
+
+  function containersFor(nodeId: string): OutgoingMessage[] {
+    const ids = services.keptContainersOn(nodeId);
+    return ids ? [{ message_type: 'kept_containers', data: { ids } }] : [];
+  }
+
+  function sendRoutes(nodeId: string): void {
+    for (const message of routesFor(nodeId)) links.get(nodeId)?.send(message);
+  }
+
+  const imageUpdates = new ImageUpdates({
+    ...{ store, clock, services, imageByDigest },
+    openSecret: (name) => later().secrets.open(name),
+    mayManage: (caller, service) => later().access.may(caller, 'service.manage', service),
+    onError: (error) =>
+      context.log.warn('the check for image updates failed', { problem: String(error) }),
+  });
+
+  let created: ServiceOperations | undefined;
+  /** Available once all modules have been constructed. */
+  const operations = (): ServiceOperations =>
+    (created ??= new ServiceOperations({
+      ...later(),
+      nodeDirectory,
+      services,
+      volumes,
+      clock,
+      imageByDigest,
+      openSecret: (name) => later().secrets.open(name),
+      digestOf: (text) => later().secrets.digestOf(text),
+      stableName: context.stableName,
+    }));
+
+  const module: ControllerModule = {
+    async start() {
+      await services.start();
+      await imageUpdates.start();
+    },
+    stop: () => imageUpdates.stop(),
+    addEndpoints(endpoints) {
+      endpoints.add(imageEndpoints, imageUpdates.endpoints);
+      endpoints.add(serviceEndpoints, operations().endpoints);
+    },
+    linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
+    onRegister: (nodeId) => [...routesFor(nodeId), ...containersFor(nodeId)],
+    onNodeChanged(node) {
+      const hasRole = node.state === 'active' && isGateway(node);
+      if (cachedGateways === null || cachedGateways.includes(node.id) === hasRole)
+        return sendRoutes(node.id);
+      cachedGateways = null;
+      links.nodeIds.forEach(sendRoutes);
+    },
+  };
+  return { ...module, services, operations };
+}

@@ -1,0 +1,37 @@
+/** The view of a service for a caller who may not read it. */
+import { pick } from '../../../lib/pick.ts';
+import type { ServiceView } from '../api.ts';
+
+/** The fields that every viewer may see. The gateway settings tell a client how to reach the service. */
+const summaryFields = [
+  'name',
+  'state',
+  'replicas',
+  'each_node',
+  'ready',
+  'version',
+  'owner',
+  'project',
+  'created_at',
+  'usage',
+  'url',
+  'models_url',
+  'auth',
+  'domains',
+  'models',
+  'idle_ms',
+  'sticky',
+] as const;
+
+const replicaFields = ['id', 'version', 'state', 'is_ready', 'node', 'restarts'] as const;
+
+/** Omits the reasons too, because they can quote the output of a replica. */
+export function serviceSummary(service: ServiceView): ServiceView {
+  const tasks = service.tasks?.map((task) => ({ ...pick(task, replicaFields), reason: null }));
+  return {
+    ...pick(service, summaryFields),
+    ...{ reason: null, image: null, command: [], private_ports: [], failure: null },
+    ...(tasks && { tasks }),
+    is_summary: true,
+  };
+}

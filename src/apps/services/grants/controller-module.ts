@@ -1,0 +1,168 @@
+/** Controller module for the grants on services, volumes, secrets and shared directories. */
+
+import type { Authoriser } from '../../../cluster/access/controller.ts';
+import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
+import {
+  accessText,
+  type GrantKind,
+  type GrantRecord,
+  isSameResource,
+  type Resource,
+} from '../../../cluster/accounts/model/grants.ts';
+import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
+import { compareNames } from '../../../lib/compare-names.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import type { Call, ControllerModule } from '../../../platform/controller.ts';
+import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
+import { grants as endpoints, type GrantView } from './api.ts';
+import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
+
+interface GrantsDeps extends Workloads {
+  readonly access: Authoriser;
+  readonly grants: Grants;
+  readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
+}
+
+export function grantsModule(deps: GrantsDeps): ControllerModule {
+  return {
+    // The previous controller may have failed after it stored a revocation, but before it stopped the work.
+    async start() {
+      await stopRevokedWork(deps, new Set(deps.grants.all.map(({ grantee }) => grantee)));
+    },
+    addEndpoints: (handlers) => handlers.add(endpoints, grantOperations(deps)),
+  };
+}
+
+function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
+  const { grants, granted, queue } = deps;
+  const exists = ({ resource }: GrantRecord) =>
+    isSameResource(resource, granted.resourceOf(resource.kind, resource.name));
+
+  /**
+   * Whether a grant can be deleted. A revoked grant is kept while the grantee's work refers to the
+   * resource, so that the work cannot restart.
+   */
+  function isObsolete(record: GrantRecord): boolean {
+    if (!exists(record)) return true;
+    if (record.offered !== null) return false;
+    const { kind, name } = record.resource;
+    // A share is never removed from the cluster, so a revoked grant on it is kept.
+    if (kind === 'share') return false;
+    const users = specUsers({ ...deps, tasks: queue.dispatcher }, specFields[kind], name);
+    return !users.some(({ owner }) => owner === record.grantee);
+  }
+
+  function find(kind: GrantKind, name: string): Resource {
+    const resource = granted.resourceOf(kind, name);
+    if (resource !== undefined) return resource;
+    throw new MusterError('NOT_FOUND', `there is no such ${kind}`, {
+      details: `no ${kind} is named ${JSON.stringify(name)}`,
+      suggestion: `see: muster ${kind}s list`,
+    });
+  }
+
+  /** A grant on a part of a share would not hold, because a symbolic link can lead to the rest. */
+  function requireShared(name: string): void {
+    const names = deps.nodeDirectory
+      .list()
+      .flatMap(({ lending }) => [
+        ...(lending?.rules.directories ?? []),
+        ...Object.keys(lending?.rules.named_directories ?? {}),
+      ]);
+    if (names.includes(name)) return;
+    throw new MusterError('NOT_FOUND', `no node shares ${JSON.stringify(name)}`, {
+      details: `shares: ${[...new Set(names)].join(', ') || 'none'}`,
+      suggestion: 'name a whole share, or create it on its node: muster shares create DIR',
+    });
+  }
+
+  function stateOf(record: GrantRecord): GrantView['state'] {
+    if (record.offered === null) return 'revoked';
+    if (!grants.hasGrantee(record)) return 'orphaned';
+    return record.accepted === record.offered ? 'active' : 'pending';
+  }
+
+  function view(record: GrantRecord): GrantView {
+    const { kind, name, owner } = record.resource;
+    return {
+      kind,
+      name,
+      owner,
+      grantee: record.grantee,
+      access: record.offered ?? 'none',
+      state: stateOf(record),
+      granted_by: record.grantedBy,
+      granted_at: isoTime(record.grantedAt),
+    };
+  }
+
+  async function save(record: GrantRecord, commit: Call['commit']) {
+    await grants.save(record, isObsolete, commit);
+    const stopped = await stopRevokedWork(deps, new Set([record.grantee]));
+    return { ...view(record), stopped: stopped.slice(0, listedUsersMax) };
+  }
+
+  return {
+    list({ kind, name }) {
+      if (kind !== undefined && name !== undefined) find(kind, name);
+      return grants.all
+        .filter((record) => record.offered !== null && exists(record))
+        .map(view)
+        .filter((one) => one.kind === (kind ?? one.kind) && one.name === (name ?? one.name))
+        .toSorted((a, b) => compareNames(a.name, b.name) || compareNames(a.grantee, b.grantee));
+    },
+    async grant({ kind, name, grantee, access = 'read' }, { caller, commit }) {
+      const resource = find(kind, name);
+      deps.access.require(caller, 'grant.offer', resource);
+      if (kind === 'share') requireShared(name);
+      if (accessText[kind][access] === undefined) {
+        throw new MusterError(
+          'INVALID_ARGUMENT',
+          `a ${kind} cannot be granted with ${access} access`,
+          {
+            details: 'the grantee could change what the owner’s workloads receive',
+            suggestion: 'grant read access',
+          },
+        );
+      }
+      const { actor, credential = actor } = caller.principal;
+      const record = grants.offer(resource, grantee, access, credential);
+      if (grants.isOwnedByGrantee(record, resource)) {
+        throw new MusterError('INVALID_ARGUMENT', `${grantee} already owns the ${kind} ${name}`, {
+          suggestion: 'name another user or API key',
+        });
+      }
+      const isAccepted = deps.access.may(caller, 'grant.skipAcceptance');
+      return await save(isAccepted ? { ...record, accepted: access } : record, commit);
+    },
+    async accept({ kind, name }, { caller, commit }) {
+      const resource = find(kind, name);
+      const { actor } = caller.principal;
+      const record = grants.find(resource, actor);
+      if (!record?.offered || !grants.hasGrantee(record)) throw noSuchGrant(resource, actor);
+      const details = `${record.offered} access from ${resource.owner}`;
+      return await save(
+        { ...record, accepted: record.offered },
+        commit.withAuditFields({ details }),
+      );
+    },
+    async revoke({ kind, name, grantee }, { caller, commit }) {
+      const resource = find(kind, name);
+      const record = grants.find(resource, grantee);
+      const holder = record && grants.hasGrantee(record) ? grantee : undefined;
+      deps.access.require(caller, 'grant.revoke', { ...resource, grantee: holder });
+      if (record === undefined) throw noSuchGrant(resource, grantee);
+      return await save({ ...record, offered: null, accepted: null }, commit);
+    },
+  };
+}
+
+function noSuchGrant({ kind, name }: Resource, grantee: string): MusterError {
+  return new MusterError('NOT_FOUND', `${grantee} has no grant on the ${kind} ${name}`, {
+    suggestion: `see: muster ${kind}s list-grants ${name}`,
+  });
+}

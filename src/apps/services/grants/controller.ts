@@ -1,0 +1,284 @@
+/** Applies grants to the references in specs, and stops the work whose owner has lost a grant. */
+
+import { type Actor, type Authoriser, promotionOf } from '../../../cluster/access/controller.ts';
+import type { Use } from '../../../cluster/access/model/conditions.ts';
+import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
+import { type GrantKind, type Resource } from '../../../cluster/accounts/model/grants.ts';
+import { placementRole } from '../../../core/scheduler/placement/demand.ts';
+import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
+import { isConfirmedFor, type MountRequest } from '../../../domain/nodes/shares.ts';
+import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { type Owned, ownedBy, principalId } from '../../../lib/principals.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
+import { stopBatchWork, type WorkSources } from '../controller/owned-work.ts';
+import type { Services } from '../controller/services.ts';
+import { type Reference, referencesOf } from '../controller/spec-references.ts';
+import type { ServiceSecrets, ServiceVolumes } from '../controller/storage.ts';
+import { existingPathsOf } from '../model/created-paths.ts';
+import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
+
+interface GrantedAccessDeps {
+  readonly access: Authoriser;
+  readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'isTrustedMachine'>;
+  readonly services: Pick<Services, 'find'>;
+  readonly volumes: Pick<ServiceVolumes, 'find'>;
+  readonly secrets: Pick<ServiceSecrets, 'find'>;
+}
+
+/** The field of a spec that refers to each kind of resource. */
+export const specFields = { service: 'links', volume: 'volumes', secret: 'secrets' } as const;
+
+/**
+ * Returns the share with this directory or name, on every node that has it. The controllers' local users own
+ * all shares, so only they and operators can grant one.
+ */
+export function shareNamed(name: string): Resource {
+  return { kind: 'share', name, owner: 'local', ownerId: principalId('local', 0), createdAt: 0 };
+}
+
+function shareReferenceOf({ source, writable, create }: MountRequest): Reference {
+  return { kind: 'share', name: source, access: writable || create ? 'write' : 'read' };
+}
+
+/** Looks up the access that grants give to work. */
+export class GrantedAccess {
+  readonly #deps: GrantedAccessDeps;
+
+  constructor(deps: GrantedAccessDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the resource that has a name now. */
+  resourceOf(kind: GrantKind, name: string): Resource | undefined {
+    if (kind === 'share') return shareNamed(name);
+    const found = this.#deps[`${kind}s`].find(name);
+    if (found === undefined) return undefined;
+    const { owner, ownerId, createdAt } = found;
+    return { kind, name, owner, ownerId, createdAt };
+  }
+
+  /**
+   * Whether a grant gives work this access. Only a grant to the work's owner counts, so that a grantee
+   * cannot pass a resource on, and revoking the grant finds all work that relies on it.
+   */
+  isGranted({ kind, name, access }: Reference, request: AdmissionRequest): boolean {
+    const resource = this.resourceOf(kind, name);
+    return resource !== undefined && this.#deps.grants.allows(resource, workOf(request), access);
+  }
+
+  /**
+   * Decides whether the owner of work may use a host path now, and returns the error if not. Admission, each
+   * assignment and each copy call this, because a stored spec proves nothing about its owner's rights. The
+   * node checks separately that it still offers the path.
+   * @param nodeId Undefined until the work has a node.
+   */
+  hostPathRefusal(
+    work: Owned,
+    spec: TaskSpec,
+    mount: MountRequest,
+    nodeId?: string,
+  ): MusterError | undefined {
+    const { access, grants, identities } = this.#deps;
+    const { source, project } = mount;
+    if (project !== undefined) {
+      if (isConfirmedFor(project, spec.confirmation, nodeId)) return undefined;
+      return new MusterError(
+        'PERMISSION_DENIED',
+        `only a confirmed deployment of the project ${project} may use ${source}`,
+        {
+          suggestion:
+            'deploy the project on the node that has the path, or mount a shared directory',
+        },
+      );
+    }
+    const role = identities.roleOfAnyOwner(work.owner);
+    // Work outlives the session or key that started it. A machine cannot hold a grant, and its work must not
+    // stop when the cluster gets its first user. Both keep the paths that `requireShare` has admitted.
+    const keepsAccess = role === null || identities.isTrustedMachine(work.owner);
+    const isWithdrawn = enclosingShareNames(source).some((name) =>
+      grants.hasWithdrawn(shareNamed(name), work.owner, shareReferenceOf(mount).access),
+    );
+    if (keepsAccess && !isWithdrawn) return undefined;
+    return this.#shareRefusal(
+      access.ownerOf(work, placementRole(spec, role ?? 'submitter')),
+      work,
+      mount,
+    );
+  }
+
+  /** Throws PERMISSION_DENIED unless the caller, whose role may be below the owner's, may use a share. */
+  requireShare(mount: MountRequest, request: AdmissionRequest): void {
+    const refusal = this.#shareRefusal(request.caller, workOf(request), mount);
+    if (refusal) throw refusal;
+  }
+
+  #shareRefusal(actor: Actor, work: Owned, mount: MountRequest): MusterError | undefined {
+    const { name, access } = shareReferenceOf(mount);
+    const isGranted = this.#coversMount(work, mount);
+    if (this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted }))
+      return undefined;
+    const grantee = work.owner;
+    const command = /^(user|key):/.test(grantee)
+      ? `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`
+      : promotionOf(grantee);
+    return new MusterError(
+      'PERMISSION_DENIED',
+      `using the shared directory ${name} requires a grant or the operator role`,
+      {
+        details: `${grantee} has no grant for ${access} access to a share that contains it`,
+        suggestion: `an admin can run: ${command}`,
+      },
+    );
+  }
+
+  #coversMount(work: Owned, mount: MountRequest): boolean {
+    const { access } = shareReferenceOf(mount);
+    return enclosingShareNames(mount.source).some((name) =>
+      this.#deps.grants.allows(shareNamed(name), work, access),
+    );
+  }
+
+  /** Whether the caller has a grant on the service. */
+  coversService({ principal }: Actor, name: string): boolean {
+    const service = this.resourceOf('service', name);
+    const grantee = { ...ownedBy(principal), createdAt: 0 };
+    return service !== undefined && this.#deps.grants.allows(service, grantee, 'read');
+  }
+
+  /** Whether the task is a replica of a service on which the caller has a grant. */
+  coversReplica(caller: Actor, { spec, group }: Pick<TaskRecord, 'spec' | 'group'>): boolean {
+    const service = this.#deps.services.find(spec.name ?? '');
+    return (
+      service !== undefined && service.id === group?.id && this.coversService(caller, service.name)
+    );
+  }
+
+  /** Returns the facts that the access rules read about a reference to `target`. */
+  useOf(
+    target: Owned,
+    reference: Reference<keyof typeof specFields>,
+    request: AdmissionRequest,
+  ): Use {
+    return {
+      ...target,
+      work: request.work,
+      isGranted: this.isGranted(reference, request),
+      isAlreadyUsed: request.alreadyUses?.(specFields[reference.kind], reference.name) ?? false,
+    };
+  }
+
+  /** The error for a caller who may not use another owner's secret or volume. */
+  refusal(
+    caller: AuthenticatedCaller,
+    target: Owned,
+    { kind, name, access }: Reference,
+  ): MusterError {
+    const isReadable =
+      access === 'write' && this.isGranted({ kind, name, access: 'read' }, { caller });
+    return new MusterError(
+      'PERMISSION_DENIED',
+      `using the ${kind} ${name} requires a grant or the operator role`,
+      {
+        details: `the ${kind} belongs to ${target.owner}, and ${caller.principal.actor} has no accepted grant for ${access} access`,
+        suggestion: isReadable
+          ? `mount the whole volume read-only with --volume ${name}:PATH:ro, or get a grant with --write`
+          : `choose another name, get a grant from the owner, or accept a pending grant with: muster ${kind}s accept ${name}`,
+      },
+    );
+  }
+
+  /** Returns a reference in the spec for which the grant to the work's owner was revoked or reduced. */
+  revokedReference(work: Owned, spec: TaskSpec): Reference | undefined {
+    const { access, grants, identities } = this.#deps;
+    const shares = hostMountsOf(spec)
+      .filter((mount) => mount.project === undefined && !this.#coversMount(work, mount))
+      .flatMap((mount) =>
+        enclosingShareNames(mount.source).map((name) => ({ ...shareReferenceOf(mount), name })),
+      );
+    return [...referencesOf(spec), ...shares].find((reference) => {
+      const resource = this.resourceOf(reference.kind, reference.name);
+      if (!resource || !grants.hasWithdrawn(resource, work.owner, reference.access)) return false;
+      const role = placementRole(spec, identities.roleOfAnyOwner(work.owner) ?? 'submitter');
+      return !access.may(access.ownerOf(work, role), 'grant.ignoreRevocation', resource);
+    });
+  }
+}
+
+export function hostPathTerms(
+  granted: GrantedAccess,
+  services: readonly ServiceRecord[],
+  task: TaskRecord,
+  nodeId: string,
+): HostPathTerms {
+  const [error] = hostMountsOf(task.spec).flatMap(
+    (mount) => granted.hostPathRefusal(task, task.spec, mount, nodeId) ?? [],
+  );
+  return {
+    existing: existingPathsOf(services, task, nodeId),
+    ...(error && { refusal: `${error.message}; ${error.suggestion}` }),
+  };
+}
+
+export interface Workloads extends WorkSources {
+  readonly granted: GrantedAccess;
+}
+
+function isRevoked(granted: GrantedAccess, service: ServiceRecord, spec: TaskSpec): boolean {
+  return replicaSpecs({ spec, replicas: service.replicas }).some(
+    (one) => granted.revokedReference(service, one) !== undefined,
+  );
+}
+
+/**
+ * Drops the version history if the previous version relies on a revoked grant, because an automatic rollback
+ * checks no access. An older version must not take its place: the names that it uses are not reserved.
+ */
+export function withoutRevokedVersions(
+  granted: GrantedAccess,
+  service: ServiceRecord,
+): ServiceRecord {
+  const [previous] = service.earlier;
+  return previous && isRevoked(granted, service, previous.spec)
+    ? { ...service, earlier: [] }
+    : service;
+}
+
+/**
+ * Stops the services, pauses the schedules, and cancels the job arrays and tasks of these owners that rely
+ * on a revoked grant. Resolves with their names or ids. It is idempotent.
+ */
+export async function stopRevokedWork(
+  workloads: Workloads,
+  owners: ReadonlySet<string>,
+): Promise<string[]> {
+  const { services, granted } = workloads;
+  const reasonFor = (work: Owned & { readonly spec: TaskSpec }) => {
+    const revoked = owners.has(work.owner) ? granted.revokedReference(work, work.spec) : undefined;
+    return revoked && `the grant on the ${revoked.kind} ${revoked.name} was revoked`;
+  };
+  const stopped: string[] = [];
+  // Each save changes memory at once. Awaiting one in a loop would make the remaining records stale.
+  const saves: Promise<unknown>[] = [];
+  for (const service of services.all.filter(({ owner }) => owners.has(owner))) {
+    const next = withoutRevokedVersions(granted, service);
+    const stops = !service.isStopped && isRevoked(granted, service, service.spec);
+    if (stops) stopped.push(service.name);
+    if (stops || next !== service)
+      saves.push(services.save({ ...next, isStopped: service.isStopped || stops }, commitWith()));
+  }
+  const [others] = await Promise.all([stopBatchWork(workloads, reasonFor), ...saves]);
+  return [...stopped, ...others];
+}
+
+/** Returns the names of the shares that could contain a source: the source and each of its parents. */
+function enclosingShareNames(source: string): readonly string[] {
+  const parts = source.split('/');
+  return parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/');
+}

@@ -1,0 +1,137 @@
+/** Tests that admission, launches and copies apply the current rights of an owner to host paths. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { until } from '../../../../tests/support/until.ts';
+import { runCli } from '../../../cli/testing.ts';
+import { startCluster } from '../../../daemon/testing/setup.ts';
+import { forServices, TestWorker } from '../../../daemon/testing/worker.ts';
+import { unrestrictedLending } from '../../../domain/nodes/lending-rules.ts';
+import { admitted } from '../../../domain/testing.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
+
+const { cluster, client } = await startCluster();
+
+/** Returns a function that sends a request with the key, and asserts the start of its status. */
+const callerOf =
+  (key: string) =>
+  async (status: 20 | 403, path: string, json: object = {}) => {
+    const response = await client.call('POST', `/api/v1/${path}`, { key, json });
+    assert.ok(String(response.status).startsWith(String(status)), `${path}: ${response.text}`);
+    return response;
+  };
+const admin = callerOf(await cluster.key('admin'));
+
+async function newUser(name: string, role: string) {
+  await admin(20, 'users', { name, role, password: 'a long password' });
+  const { key }: { key: string } = (await admin(20, 'keys', { name, role, user: name })).json.data;
+  return callerOf(key);
+}
+const bob = await newUser('bob', 'submitter');
+
+async function newWorker(name: string) {
+  const rules = {
+    ...{ ...unrestrictedLending, directories: ['/srv/a'], writable_directories: ['/srv/a'] },
+    project_paths: { shop: { digest: 'a'.repeat(32), paths: { '/shop/data': 'write' as const } } },
+  };
+  const state = {
+    is_open: true,
+    reasons: [],
+    next_change_at: null,
+    cpus: 4,
+    memory_bytes: 2 ** 32,
+  };
+  const joined = await cluster.join(name);
+  const worker = new TestWorker(cluster, joined, { ...forServices, lending: { ...state, rules } });
+  const stop = worker.stayOnline();
+  after(() => {
+    stop();
+    return worker.http.close();
+  });
+  await until('the node has registered', () => cluster.nodeDirectory.find(name).lending);
+  return { worker, nodeId: joined.nodeId };
+}
+const [main, nas] = [await newWorker('main'), await newWorker('nas')];
+const share = { source: '/srv/a', target: '/x', writable: true };
+
+/** Creates a volume of bob, and returns the request for a service that has it and no replicas. */
+async function idleService(name: string, mounts: readonly object[]) {
+  const volume = { name, owner: 'user:bob', nodeId: main.nodeId, createdAt: Date.now() };
+  await cluster.modules.volumes.volumes.place(volume);
+  const spec = {
+    command: ['true'],
+    queue_if_unsatisfiable: true,
+    volumes: [{ name, target: '/v' }],
+    mounts,
+  };
+  return { name, replicas: 0, spec };
+}
+
+/** Stores a replication, as if it had been set up earlier, and returns the error of its next round. */
+async function errorOfRound(name: string): Promise<string> {
+  const { volumes } = cluster.modules.volumes;
+  const { ownerId = '' } = cluster.modules.services.services.find(name) ?? {};
+  const step = volumes.replications.put(name, {
+    ...{
+      id: name,
+      owner: 'user:bob',
+      ownerId,
+      owners: ['user:bob', ownerId],
+      createdAt: Date.now(),
+    },
+    ...{ fromId: main.nodeId, toId: nas.nodeId, everyMs: 60_000, pauseMsMax: 1000, startedAt: 0 },
+    ...{ copy: null, error: null, isFenced: false, activating: null, promotion: null },
+    anchor: { kind: 'volume', name },
+    failover: 'manual',
+  });
+  await volumes.commit([step]);
+  cluster.modules.volumeTransfers.replications.wake();
+  return await until('the round fails', () => volumes.replications.get(name)?.error ?? undefined);
+}
+
+async function cli(...args: readonly string[]): Promise<void> {
+  const { code, stderr } = await runCli([...args], { home: cluster.home });
+  assert.equal(code, 0, stderr);
+}
+
+test("a mount that names another owner's project is neither admitted nor copied", async () => {
+  const mounts = [{ source: '/shop/data', target: '/x', project: 'shop' }];
+  const request = await idleService('mine', mounts);
+  const refusal = /only a confirmed deployment of the project shop/;
+  assert.match((await bob(403, 'services', request)).text, refusal);
+  await bob(20, 'services', { ...request, spec: { ...request.spec, mounts: [] } });
+  const { services } = cluster.modules.services;
+  const service = services.find('mine');
+  assert.ok(service);
+  // The owner of another machine can confirm a project of the same name there.
+  const confirmation = { project: 'shop', nodes: [nas.nodeId] };
+  const spec = admitted({ ...service.spec, mounts, confirmation });
+  await services.save({ ...service, spec }, commitWith());
+  assert.match(await errorOfRound('mine'), refusal);
+});
+
+test('a share is neither copied nor promoted after its grant is revoked', async () => {
+  const grant = { kind: 'share', name: '/srv/a', grantee: 'user:bob' };
+  await admin(20, 'grants', { ...grant, access: 'write' });
+  await bob(20, 'services', await idleService('old', [share]));
+  await admin(20, 'grants/revoke', grant);
+  const refusal = /\/srv\/a requires a grant/;
+  assert.match((await bob(403, 'volumes/old/replication', { to: 'nas' })).text, refusal);
+  assert.match(await errorOfRound('old'), refusal);
+  const { id }: { id: string } = (await bob(20, 'volumes/old/promote', { last_copy: true })).json
+    .data;
+  const { transfers } = cluster.modules.volumeTransfers;
+  assert.match(
+    await until('the promotion fails', () => transfers.operation(id).error ?? undefined),
+    refusal,
+  );
+});
+
+test('a queued task does not get a share after its owner has lost the role for it', async () => {
+  const ann = await newUser('ann', 'operator');
+  await cli('nodes', 'drain', 'main');
+  await ann(20, 'tasks', { command: ['true'], mounts: [share], requirements: { node: 'main' } });
+  await cli('users', 'role', 'ann', 'submitter');
+  await cli('nodes', 'undrain', 'main');
+  const assignment = await main.worker.next('task_assign');
+  assert.match(JSON.stringify(assignment), /"refusal":"[^"]*requires a grant/);
+});

@@ -1,0 +1,101 @@
+/** The ports that services publish on the gateways, and the conflicts between them. */
+
+import { publicPortNames, publishAddressOf } from '../../../domain/tasks/port-spec.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { canonicalAddress, isLoopback } from '../../../lib/ip-address.ts';
+import { gatewayLimits } from '../../gateway/limits.ts';
+import { type PublishedPort, portText } from '../../gateway/model/routes.ts';
+
+/** The gateway ports that a spec publishes, each with the name of the task port that it forwards to. */
+export function publishedPortsOf({
+  ports = {},
+}: TaskSpec): readonly (PublishedPort & { readonly name: string })[] {
+  return Object.entries(ports).flatMap(([name, port]) => {
+    if (port.publish === undefined) return [];
+    const address = publishAddressOf(port);
+    const protocol = port.protocol === 'udp' && { protocol: port.protocol };
+    return { name, port: port.publish, ...protocol, ...(address !== undefined && { address }) };
+  });
+}
+
+/** Throws if a port of the spec is already published, or if the cluster would have too many. */
+export function checkPublishedPorts(
+  spec: TaskSpec,
+  others: readonly { readonly name: string; readonly spec: TaskSpec }[],
+): void {
+  const own = publishedPortsOf(spec);
+  if (own.length === 0) return;
+  const taken = others.flatMap(({ name, spec: other }) =>
+    publishedPortsOf(other).map((port) => ({ ...port, name })),
+  );
+  for (const port of own) {
+    const conflict = taken.find((other) => overlap(port, other));
+    if (conflict !== undefined) {
+      throw new MusterError('CONFLICT', `port ${portText(port)} is already published`, {
+        details: `the port forwards to ${conflict.name}`,
+        suggestion: 'publish a different port',
+      });
+    }
+    taken.push({ ...port, name: 'another port of this service' });
+  }
+  if (taken.length > gatewayLimits.publishedPortsMax) {
+    throw new MusterError('RESOURCE_EXHAUSTED', 'too many published ports', {
+      details: `the cluster would have ${taken.length}; the limit is ${gatewayLimits.publishedPortsMax}`,
+      suggestion: 'publish a smaller range, or use the host network',
+    });
+  }
+}
+
+function overlap(a: PublishedPort, b: PublishedPort): boolean {
+  const isSameAddress = !a.address || !b.address || a.address === b.address;
+  return a.port === b.port && a.protocol === b.protocol && isSameAddress;
+}
+
+/** Throws if a port is published on an address that no node has. */
+export function checkPublishAddresses(spec: TaskSpec, nodeAddresses: readonly string[]): void {
+  const known = new Set(nodeAddresses.map(canonicalAddress));
+  for (const { address, ...port } of publishedPortsOf(spec)) {
+    if (address === undefined || isLoopback(address) || known.has(address)) continue;
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `cannot publish port ${portText(port)} on ${address}`,
+      {
+        details: 'no connected node has this address',
+        suggestion:
+          'use an address from `muster nodes show NODE` or 127.0.0.1, or omit the address',
+      },
+    );
+  }
+}
+
+/** Whether the named port leads to the same socket as the service's gateway route. */
+export function isRoutedPort(spec: TaskSpec, name: string): boolean {
+  const [routedName] = publicPortNames(spec);
+  const [port, routed] = [spec.ports?.[name], spec.ports?.[routedName ?? '']];
+  const isSameNumber = port?.number !== undefined && port.number === routed?.number;
+  return name === routedName || (isSameNumber && port.protocol !== 'udp');
+}
+
+/** Returns one warning for each kind of firewall that may block the spec's published ports. */
+export function firewallWarnings(
+  spec: TaskSpec,
+  nodes: readonly { readonly name: string; readonly tags: Iterable<string> }[],
+): string[] {
+  const ports = publishedPortsOf(spec)
+    .filter(({ address }) => address === undefined || !isLoopback(address))
+    .map(({ port, protocol }) => `${port}/${protocol ?? 'tcp'}`);
+  const [first] = ports;
+  if (first === undefined) return [];
+  const some = (all: readonly string[]) =>
+    all.slice(0, 5).join(', ') + (all.length > 5 ? ', …' : '');
+  const commands = {
+    ufw: `sudo ufw allow ${first}`,
+    firewalld: `sudo firewall-cmd --permanent --add-port=${first} && sudo firewall-cmd --reload`,
+  };
+  return Object.entries(commands).flatMap(([firewall, command]) => {
+    const names = nodes.filter(({ tags }) => [...tags].includes(firewall)).map(({ name }) => name);
+    if (names.length === 0) return [];
+    return `${firewall} on ${some(names)} may block ${some(ports)}; to open a port to every network, run there: ${command}`;
+  });
+}

@@ -1,0 +1,69 @@
+/** Derives the tasks of `muster projects run` and `muster exec --debug` from a service. */
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { volumesOf } from '../../../../domain/tasks/storage-spec.ts';
+import type { ServiceRecord } from '../../model/service.ts';
+
+/**
+ * As in Docker, the task has neither the ports and host names of the service nor the volumes of its image.
+ * @param suffix Makes the name unique, because tasks of one name cannot write to a volume together.
+ */
+export function oneOffSpec(
+  service: ServiceRecord,
+  nodeId: string | undefined,
+  suffix: string,
+): TaskSpec {
+  const {
+    lifetime: _lifetime,
+    restart: _restart,
+    max_retries: _retries,
+    health: _health,
+    ports: _ports,
+    volumes: _volumes,
+    project_network: network,
+    ...spec
+  }: TaskSpec = service.spec;
+  const name = `${service.name.slice(0, 48)}-run-${suffix}`;
+  const volumes = volumesOf(service.spec).filter((it) => !service.imageVolumes?.includes(it.name));
+  return {
+    ...spec,
+    name,
+    // A migration must not start again while its first attempt may still be running.
+    on_disconnect: 'wait',
+    ...(service.image && { image: service.image }),
+    ...(volumes.length > 0 && { volumes }),
+    ...(network && {
+      project_network: {
+        project: network.project,
+        networks: network.networks,
+        names: [name],
+        ...(network.engine && { engine: true }),
+        ...(network.internal && { internal: true }),
+        ...(network.share !== undefined && { share: network.share }),
+      },
+    }),
+    ...(nodeId !== undefined && { requirements: { ...spec.requirements, node: nodeId } }),
+  };
+}
+
+/** Like `oneOffSpec`, with all volumes of the service, and a shell in place of its entrypoint. */
+export function debugSpec(
+  service: ServiceRecord,
+  nodeId: string | undefined,
+  suffix: string,
+): TaskSpec {
+  const spec = oneOffSpec({ ...service, imageVolumes: [] }, nodeId, suffix);
+  return { ...spec, command: ['sh'], ...(spec.image !== undefined && { entrypoint: [] }) };
+}
+
+/** The names of the services that a service depends on, directly or indirectly. */
+export function allDependenciesOf(
+  service: ServiceRecord,
+  members: readonly ServiceRecord[],
+): string[] {
+  const names = new Set([service.name]);
+  for (const name of names) {
+    const { dependsOn = [] } = members.find((one) => one.name === name)?.member ?? {};
+    for (const dependency of dependsOn) names.add(dependency.name);
+  }
+  return [...names].slice(1);
+}

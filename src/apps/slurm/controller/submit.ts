@@ -1,0 +1,379 @@
+/** Completes the spec of a Slurm job, and submits it as the caller's task or job array. */
+
+import { isDeepStrictEqual } from 'node:util';
+import { pinned } from '../../../core/scheduler/placement/selector.ts';
+import { indexesOf, parseArraySelection } from '../../../core/tasks/arrays/model/index-ranges.ts';
+import { quoteWord } from '../../../core/tasks/arrays/model/placeholders.ts';
+import { servingOf } from '../../../domain/nodes/served-shares.ts';
+import { isInside } from '../../../domain/nodes/shares.ts';
+import type { DependencyCondition, HostMount, TaskSpec } from '../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { elementId } from '../../../lib/ids.ts';
+import { ownedBy } from '../../../lib/principals.ts';
+import type { Call } from '../../../platform/controller.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Input } from '../../../platform/http/api/endpoint.ts';
+import type { slurm } from '../api.ts';
+import { slurmLimits } from '../limits.ts';
+import { definedVariables } from '../model/allocation.ts';
+import { detailVariables } from '../model/job-state.ts';
+import {
+  canMountAll,
+  ignoreAdvice,
+  type JobPath,
+  planMounts,
+  privateParentsOf,
+} from '../model/mounts.ts';
+import { invalid, parseDependency, parseJobId } from '../model/values.ts';
+import type { SlurmDeps } from './deps.ts';
+
+type Submission = Input<(typeof slurm)['submit']>;
+
+/** The highest index that Slurm can be configured for. */
+const indexMax = 4_000_000;
+
+export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) {
+  const { numbers, tasks, queue, context } = deps;
+  const { caller } = call;
+  const array = input.array === undefined ? undefined : elementsOf(input.array);
+  const origin = submittingNode(deps, caller, input.host);
+  const paths = input.paths.filter(({ need }) => need !== 'hint');
+  const hints = input.paths.filter(({ need }) => need === 'hint');
+  const plan = (extra: readonly JobPath[]) =>
+    planMounts(
+      origin.shares,
+      [...paths.filter((path) => !optDirectoryOf(path)), ...extra],
+      caller.principal.actor,
+      origin.policy.is_rootless !== true,
+    );
+  const required = plan([]);
+  // The request type is a read-only TaskSpec, and it is not modified.
+  const requested = input.spec as TaskSpec;
+  const connected = withNetwork(deps, caller, {
+    ...requested,
+    mounts: required.mounts,
+    ...(requested.env?.[detailVariables.requeue] === '0' && { restart: 'no' }),
+    ...(required.isLocal && { requirements: pinned(requested, origin.id) }),
+    ...(await dependenciesOf(deps, caller, input)),
+  });
+  const { equipped, missing } = withSoftware(deps, caller, connected, paths);
+  const { mounted, mounts, omitted } = withHints(deps, caller, equipped, {
+    hints,
+    plan,
+    originId: origin.id,
+  });
+  const placed = input.exclusive ? onWholeNode(deps, caller, mounted) : mounted;
+  const lockWarnings = checkLocks(deps, caller, placed, {
+    locks: input.locks ?? [],
+    mounts,
+    origin,
+  });
+  const job = await numbers.assign({
+    ...ownedBy(caller.principal),
+    createdAt: context.clock.wallNow(),
+    key: tasks.idFor(caller, input.idempotency_key),
+    span: array?.span ?? 1,
+    isArray: array !== undefined,
+    name: placed.name ?? '',
+    user: input.user,
+  });
+  const variables = {
+    ...array?.variables,
+    SLURM_JOB_ID: job.id,
+    SLURM_CPUS_ON_NODE: placed.resources?.cpus,
+    MUSTER_SLURM_PARENTS: privateParentsOf(mounts.map(({ target }) => target))
+      .map((path) => quoteWord(path))
+      .join(' '),
+  };
+  const spec = {
+    ...withoutNeedlessLease(placed, mounts),
+    env: { ...placed.env, ...definedVariables(variables) },
+  };
+  const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = array
+    ? await deps
+        .arrayOperations()
+        .endpoints.submit(
+          { ...array.fields, spec: { ...spec, fresh_sandbox: true }, idempotency_key: job.key },
+          call,
+        )
+    : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
+  const warnings = [...(work.policy_warnings ?? []), ...lockWarnings];
+  for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
+    warnings.push(
+      `jobs that write to ${source} run one at a time; if they need no file locks, share it again on each node with --write --no-locks`,
+    );
+  if (!spec.host_network)
+    warnings.push(
+      'the job cannot accept connections, as Dask workers must; that requires the operator role, or worker.host_network = "everyone" on the nodes',
+    );
+  const invisible = [...required.invisible, ...missing, ...omitted];
+  return { id: job.id, work_id: work.id, invisible_paths: invisible, warnings };
+}
+
+/** A job with a directory of one node cannot start elsewhere, so no outage has to stop it. */
+function withoutNeedlessLease(spec: TaskSpec, mounts: readonly HostMount[]): TaskSpec {
+  if (!mounts.some(({ source }) => source.startsWith('/'))) return spec;
+  const { replace_after_ms: _extension, ...unleased } = spec;
+  return { ...unleased, on_disconnect: 'wait' };
+}
+
+function elementsOf(text: string) {
+  const selection = parseArraySelection(text);
+  const countMax = slurmLimits.slurmArrayElementsMax;
+  const refusal = invalid(
+    'Invalid job array specification',
+    `use a list such as 1,5-99:2%4, with at most ${countMax} indexes up to ${indexMax}`,
+  );
+  if (!selection) throw refusal;
+  const { count, first, step, indexes } = indexesOf(selection.ranges);
+  const last = indexes?.at(-1) ?? first + (count - 1) * step;
+  if (count > countMax || last > indexMax) throw refusal;
+  return {
+    span: (last - first) / step + 1,
+    fields: {
+      array: selection.ranges,
+      ...(selection.maxRunning && { max_running: selection.maxRunning }),
+    },
+    variables: {
+      SLURM_ARRAY_TASK_COUNT: count,
+      SLURM_ARRAY_TASK_MIN: first,
+      SLURM_ARRAY_TASK_MAX: last,
+      SLURM_ARRAY_TASK_STEP: step,
+    },
+  };
+}
+
+/** A false host name gains nothing, because the resulting mounts pass admission like any others. */
+function submittingNode(
+  { context, nodeDirectory, queue }: SlurmDeps,
+  { principal }: AuthenticatedCaller,
+  host: string,
+) {
+  const [node, other] = nodeDirectory
+    .list()
+    .filter(({ id, profile }) => {
+      if (principal.kind === 'local') return id === context.node().id;
+      if (principal.kind === 'forwarded') return id === principal.nodeId;
+      return profile?.hostname === host && !queue.dispatcher.node(id)?.isUntrusted;
+    })
+    .flatMap(({ id }) => queue.dispatcher.node(id) ?? []);
+  if (node && !other) return node;
+  throw new MusterError('UNSATISFIABLE', 'the job could not read the files of this machine', {
+    details: `${other ? 'more than one' : 'no'} worker has the host name ${JSON.stringify(host)}`,
+    suggestion: other
+      ? 'give each machine its own host name'
+      : 'submit on a node, or add this machine with: muster join',
+  });
+}
+
+const optDirectoryOf = ({ path, need }: JobPath) =>
+  need === 'write' ? undefined : /^\/opt\/[^/]+/.exec(path)?.[0];
+
+/** Excludes the nodes whose sandboxes lack a required directory of /opt. Throws if no node remains. */
+function withSoftware(
+  { queue }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+  paths: readonly JobPath[],
+) {
+  const wanted = paths.filter(optDirectoryOf);
+  const nodes = wanted.length > 0 ? queue.dispatcher.nodesFor(spec, caller.principal.actor) : [];
+  const excluded = new Set<string>();
+  const missing: string[] = [];
+  for (const one of wanted) {
+    const directory = optDirectoryOf(one) ?? '';
+    const lacking = nodes.filter(
+      ({ policy }) => policy.opt_directories?.includes(directory) === false,
+    );
+    if (lacking.length === 0) continue;
+    if (one.need === 'optional') missing.push(one.path);
+    else for (const { name } of lacking) excluded.add(`-${name}`);
+    if (excluded.size < nodes.length) continue;
+    const advice = `install ${directory} on the nodes, add it to their worker.opt_directories, and run there: muster restart`;
+    throw new MusterError('UNSATISFIABLE', `the job could not read ${one.path} on any node`, {
+      suggestion: one.need === 'read' ? advice : `${advice}\n${ignoreAdvice(one.path)}`,
+    });
+  }
+  const node = [spec.requirements?.node ?? '', ...excluded].join(' ').trim();
+  const requirements = { ...spec.requirements, node };
+  return { equipped: excluded.size > 0 ? { ...spec, requirements } : spec, missing };
+}
+
+function countNodes({ queue, admission }: SlurmDeps, caller: AuthenticatedCaller, spec: TaskSpec) {
+  const complete = admission.withDefaults(spec, { caller });
+  return queue.dispatcher.countCandidates(complete, caller.principal.actor);
+}
+
+/** Whether the caller may submit `wanted`, and it can run on as many nodes as `modest`. */
+function isAffordable(
+  deps: SlurmDeps,
+  caller: AuthenticatedCaller,
+  wanted: TaskSpec,
+  modest: TaskSpec,
+): boolean {
+  const { queue, admission } = deps;
+  try {
+    admission.check(['access'], admission.withDefaults(wanted, { caller }), { caller });
+    queue.checkPolicies(wanted, caller.principal.actor);
+  } catch {
+    // The submission reports any cause that both specs have.
+    return false;
+  }
+  return countNodes(deps, caller, wanted) >= countNodes(deps, caller, modest);
+}
+
+/** Mounts each hinted path whose share the job can afford. */
+function withHints(
+  deps: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+  job: {
+    readonly hints: readonly JobPath[];
+    readonly plan: (hints: readonly JobPath[]) => ReturnType<typeof planMounts>;
+    readonly originId: string;
+  },
+) {
+  const accepted: JobPath[] = [];
+  const omitted: string[] = [];
+  let [mounted, current] = [spec, job.plan([])];
+  for (const hint of job.hints) {
+    const next = job.plan([...accepted, hint]);
+    if (next.invisible.includes(hint.path)) omitted.push(hint.path);
+    if (isDeepStrictEqual(next.mounts, current.mounts)) continue;
+    const wanted = {
+      ...mounted,
+      mounts: next.mounts,
+      ...(next.isLocal && !current.isLocal && { requirements: pinned(spec, job.originId) }),
+    };
+    if (canMountAll(next.mounts) && isAffordable(deps, caller, wanted, mounted)) {
+      accepted.push(hint);
+      [mounted, current] = [wanted, next];
+    } else omitted.push(hint.path);
+  }
+  return { mounted, mounts: current.mounts, omitted };
+}
+
+/**
+ * A lock on a remote mount succeeds, but excludes no other job. Throws UNSATISFIABLE if the job could take
+ * such a lock, and returns a warning if that depends on an unknown path.
+ */
+function checkLocks(
+  deps: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+  job: {
+    readonly locks: readonly (string | null)[];
+    readonly mounts: readonly HostMount[];
+    readonly origin: ReturnType<typeof submittingNode>;
+  },
+): readonly string[] {
+  const { locks, mounts, origin } = job;
+  const served = mounts.filter(
+    ({ source, writable }) => writable && servingOf(origin.shares, source)?.no_locks,
+  );
+  if (locks.length === 0 || served.length === 0) return [];
+  const local = { ...spec, requirements: pinned(spec, origin.id) };
+  if (countNodes(deps, caller, spec) === countNodes(deps, caller, local)) return [];
+  const advice = `run the job on the node that has the files: --nodelist ${origin.name}`;
+  const path = locks.find((lock) => lock && served.some(({ target }) => isInside(lock, target)));
+  if (path)
+    throw new MusterError(
+      'UNSATISFIABLE',
+      `the job locks ${path} with flock, which excludes no other job in a share with --no-locks`,
+      {
+        suggestion: `${advice}\nif no other job takes the lock: export MUSTER_SLURM_IGNORE=${quoteWord(path)}`,
+      },
+    );
+  return locks.includes(null)
+    ? [
+        `flock excludes no other job in ${served.map(({ target }) => target).join(', ')}; if that matters, ${advice}`,
+      ]
+    : [];
+}
+
+/** Selects the host network, unless that leaves the caller fewer nodes. */
+function withNetwork(deps: SlurmDeps, caller: AuthenticatedCaller, spec: TaskSpec): TaskSpec {
+  const [host, isolated] = [
+    { ...spec, host_network: true },
+    { ...spec, network: true },
+  ];
+  return isAffordable(deps, caller, host, isolated) ? host : isolated;
+}
+
+/** A spec requests a fixed number of CPUs, so this selects the size of node that has the least work. */
+function onWholeNode(
+  { queue: { dispatcher } }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  spec: TaskSpec,
+): TaskSpec {
+  const waiting = dispatcher.waitingDemands();
+  const sizes = Map.groupBy(
+    dispatcher.nodesFor(spec, caller.principal.actor),
+    ({ capacity }) => capacity.milliCpus,
+  );
+  const loads = [...sizes].map(([milliCpus, nodes]) => {
+    const queued = waiting.reduce(
+      (sum, { demand, count }) => sum + (demand.resources.milliCpus === milliCpus ? count : 0),
+      0,
+    );
+    const busy = nodes.filter(
+      (node) => node.reserved.milliCpus > 0 || node.draining || node.closedReason !== null,
+    );
+    return { cpus: milliCpus / 1000, load: (queued + busy.length) / nodes.length };
+  });
+  const cpus = loads.sort((a, b) => a.load - b.load || b.cpus - a.cpus)[0]?.cpus;
+  if (cpus === undefined)
+    throw new MusterError('UNSATISFIABLE', 'Requested node configuration is not available', {
+      suggestion: 'for the reason, submit the job without --exclusive',
+    });
+  const node = `${spec.requirements?.node ?? ''} cpus=${cpus}`.trim();
+  return {
+    ...spec,
+    resources: { ...spec.resources, cpus },
+    requirements: { ...spec.requirements, node },
+  };
+}
+
+async function dependenciesOf(
+  { numbers, access, tasks }: SlurmDeps,
+  caller: AuthenticatedCaller,
+  { dependency = '', spec, user }: Submission,
+) {
+  const find = numbers.finder();
+  const namesakes = () =>
+    numbers.all
+      .filter(
+        (job) =>
+          job.name === spec.name &&
+          job.user === user &&
+          access.owns(caller, job) &&
+          numbers.isActive(job),
+      )
+      .map((job) => numbers.arrayOf(job)?.id ?? job.key);
+  const workOf = async (text: string) => {
+    const { id, ranges } = parseJobId(text);
+    const job = find(id);
+    const array = job && numbers.arrayOf(job);
+    if (!job || (ranges && !array))
+      throw invalid(`Job dependency problem: there is no job ${text}`);
+    if (!array) return job.key;
+    if (!ranges && id === job.id) return array.id;
+    const index = ranges?.[0]?.first ?? array.first + (id - job.id) * array.step;
+    const task = await tasks.find(elementId(array.id, index)).catch(() => {
+      throw invalid(
+        `Job dependency problem: the element ${text} has not been queued`,
+        `depend on the whole job ${job.id}`,
+      );
+    });
+    return task.id;
+  };
+  const after: Record<string, DependencyCondition> = {};
+  for (const [text, condition] of parseDependency([...new Set(dependency.split(','))].join())) {
+    for (const id of text === 'singleton' ? namesakes() : [await workOf(text)]) {
+      if ((after[id] ?? 'any') === 'any') after[id] = condition;
+      else if (condition !== 'any' && condition !== after[id])
+        throw invalid(`Job dependency problem: ${text} cannot both succeed and fail`);
+    }
+  }
+  return Object.keys(after).length > 0 ? { after } : {};
+}

@@ -1,0 +1,258 @@
+/** Controller module for volumes and caches. */
+
+import type { Authoriser } from '../../cluster/access/controller.ts';
+import type { Audit } from '../../cluster/accounts/controller/audit.ts';
+import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
+import type { AccountOf } from '../../core/scheduler/active-tasks.ts';
+import type { NodeStatus } from '../../core/scheduler/node-status.ts';
+import type { Admission } from '../../core/tasks/admission/admission.ts';
+import type { Logs } from '../../core/tasks/controller/logs/logs.ts';
+import type { Queue } from '../../core/tasks/controller/queue.ts';
+import type { TaskOperations } from '../../core/tasks/controller/tasks.ts';
+import { compareNames } from '../../lib/compare-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { isoTime } from '../../lib/wall-time.ts';
+import type { Call, ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import type { Operations } from '../../platform/http/api/endpoint.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
+import { noSuch } from '../../platform/store/controller/collection.ts';
+import type { Secrets } from '../secrets/controller.ts';
+import type { Services } from '../services/controller/services.ts';
+import {
+  listedUserIds,
+  listedUsersMax,
+  specUsers,
+  type TaskCreators,
+} from '../services/controller/spec-references.ts';
+import type { GrantedAccess } from '../services/grants/controller.ts';
+import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
+import { VolumeBackups } from './controller/backups.ts';
+import { Copier } from './controller/copier.ts';
+import { NodeJobs } from './controller/node-jobs.ts';
+import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
+import { VolumeSizes } from './controller/sizes.ts';
+import { StaleCopies } from './controller/stale-copies.ts';
+import { VolumeTransfers } from './controller/transfers.ts';
+import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
+
+interface VolumesDeps {
+  readonly accountOf: AccountOf;
+  later(): { readonly services: Services };
+}
+
+export function volumesModule(
+  { store, clock }: ControllerContext,
+  { accountOf, later }: VolumesDeps,
+) {
+  const projectOf = (groupId: string) =>
+    later().services.all.find(({ id }) => id === groupId)?.project;
+  const volumes = new Volumes(store, clock, accountOf, projectOf);
+  const module: ControllerModule = { start: () => volumes.start() };
+  return { ...module, volumes };
+}
+
+interface TransfersModuleDeps
+  extends TaskCreators,
+    Pick<ReplicationDeps, 'events' | 'accountOf' | 'controllerStates'> {
+  readonly services: Services;
+  readonly granted: GrantedAccess;
+  readonly access: Authoriser;
+  readonly volumes: Volumes;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged' | 'leaseExpired'>;
+  readonly admission: Admission;
+  readonly tasks: TaskOperations;
+  readonly logs: Logs;
+  readonly secrets: Secrets;
+  readonly audit: Audit;
+}
+
+/** The endpoints of volumes, and their transfers and backups. They need the queue, which needs `Volumes`. */
+export function volumeTransfersModule(context: ControllerContext, given: TransfersModuleDeps) {
+  const { store, clock, log, cluster } = context;
+  const stopped = new AbortController();
+  const jobs = new NodeJobs(given.logs, given.nodeDirectory, clock);
+  const staleCopies = new StaleCopies({ ...given, jobs, stopping: stopped.signal });
+  const copier = new Copier({ ...given, jobs, staleCopies, clock });
+  const deps = { ...given, store, clock, log, jobs, staleCopies, copier, stopping: stopped.signal };
+  const transfers = new VolumeTransfers(deps);
+  const backups = new VolumeBackups({ ...deps, transfers, clusterId: cluster.id });
+  const replications = new VolumeReplications({ ...deps, transfers });
+  const sizes = new VolumeSizes(jobs, clock);
+  const module: ControllerModule = {
+    async start() {
+      await backups.start();
+      staleCopies.start(clock);
+      replications.start();
+    },
+    async stop() {
+      await staleCopies.stop();
+      await replications.stop();
+      backups.stop();
+      stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
+    },
+    onRegister(_nodeId, { writer_leases: count }) {
+      if (count) replications.wake();
+      return [];
+    },
+    addEndpoints(endpoints) {
+      endpoints.add(
+        volumeEndpoints,
+        volumeOperations({ ...deps, transfers, backups, replications, sizes }),
+      );
+    },
+  };
+  return { ...module, transfers, backups, replications, sizes, jobs, audit: given.audit };
+}
+
+interface VolumeDeps extends TaskCreators {
+  readonly volumes: Volumes;
+  readonly nodeDirectory: NodeDirectory;
+  readonly queue: Pick<Queue, 'dispatcher'>;
+  readonly links: Pick<Links, 'request'>;
+  readonly access: Authoriser;
+  readonly transfers: VolumeTransfers;
+  readonly backups: VolumeBackups;
+  readonly replications: VolumeReplications;
+  readonly staleCopies: StaleCopies;
+  readonly sizes: VolumeSizes;
+  readonly stopping: AbortSignal;
+}
+
+/** Handlers for the volume endpoints. */
+export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
+  const { volumes, nodeDirectory, queue, links, access, transfers, backups, sizes } = deps;
+  const { replications, staleCopies } = deps;
+  const usersOf = (name: string) =>
+    listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
+  const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
+  const view = (volume: VolumeRecord, replicated = replications.list()): VolumeView => {
+    const replication = replicated.find((one) => one.volumes.includes(volume.name));
+    const node = nodeOf(volume);
+    return {
+      name: volume.name,
+      owner: volume.owner,
+      is_cache: false,
+      node: node?.name ?? null,
+      is_reachable: node?.state === 'online',
+      used_by: usersOf(volume.name),
+      size_bytes: sizes.of(volume),
+      backup: backups.viewOf(volume),
+      ...(replication && { replication }),
+      ...(volume.setAsideFrom && { set_aside_from: volume.setAsideFrom }),
+      operation: transfers.latest(volume.name),
+      created_at: isoTime(volume.createdAt),
+    };
+  };
+  const caches = cacheOperations(deps);
+  return {
+    async list() {
+      const isReachable = (volume: VolumeRecord) => nodeOf(volume)?.state === 'online';
+      await sizes.refresh(volumes.all.filter(isReachable), deps.stopping);
+      const replicated = replications.list();
+      const all = [...volumes.all.map((volume) => view(volume, replicated)), ...caches.list()];
+      return all.toSorted((a, b) => compareNames(a.name, b.name));
+    },
+    move: ({ id, node, stop }, { caller }) => transfers.move(caller, id, node, stop).view,
+    backUp: async (request, { caller, commit }) =>
+      (await backups.backUp(request, caller, commit)).view,
+    backupSettings: ({ id }, { caller }) => backups.settingsOf(caller, id),
+    async configureBackup({ id, ...settings }, { caller, commit }) {
+      await backups.configure(caller, id, settings, commit);
+      return {};
+    },
+    async forgetBackup({ id }, { caller, commit }) {
+      await backups.forget(id, caller, commit);
+      return {};
+    },
+    snapshots: (request, { caller }) => backups.snapshots(caller, request),
+    restore: async (request, { caller }) => (await backups.restore(caller, request)).view,
+    replications: () => replications.list(),
+    replication: ({ id }) => replications.show(id),
+    replicate: async (request, call) => (await replications.replicate(request, call)).view,
+    async stopReplication({ id }, call) {
+      await replications.turnOff(id, call);
+      return {};
+    },
+    promote: ({ id, last_copy, force }, { caller }) =>
+      replications.promote(caller, id, last_copy, force).view,
+    operation: ({ id }) => transfers.operation(id),
+    remove: async ({ id: name }, call) => {
+      const { caller, commit } = call;
+      const volume = volumes.find(name);
+      if (volume === undefined) return await caches.remove(name, call);
+      access.require(caller, 'volume.manage', volume);
+      await staleCopies.clear(volume);
+      const [user] = usersOf(name);
+      if (user !== undefined) throw inUse('volume', name, user);
+      transfers.assertNotBusy(name);
+      transfers.assertNotReplicated(name);
+      const removed = view(volume);
+      // Delete the files first, so that the next user of the name cannot read them.
+      if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });
+      await volumes.remove(volume, commit);
+      return removed;
+    },
+  };
+}
+
+/** The list and remove operations for caches. Caches on removed nodes are omitted. */
+function cacheOperations({ volumes, nodeDirectory, queue, links, access }: VolumeDeps) {
+  const viewOf = (cache: CacheRecord, node: NodeStatus): VolumeView => {
+    const users = [...(nodeDirectory.live(cache.nodeId)?.allocation.tasks.keys() ?? [])].filter(
+      (id) => {
+        const { spec, owner } = queue.dispatcher.task(id) ?? {};
+        return owner === cache.owner && spec?.caches?.includes(cache.name);
+      },
+    );
+    return {
+      // Strip the suffix that distinguishes accounts with the same name.
+      name: `${cache.account.replace(/\/\d+$/, '')}/${cache.name}@${node.name}`,
+      owner: cache.owner,
+      is_cache: true,
+      node: node.name,
+      is_reachable: node.state === 'online',
+      used_by: users.slice(0, listedUsersMax),
+      size_bytes: null,
+      backup: null,
+      operation: null,
+      created_at: isoTime(cache.createdAt),
+    };
+  };
+  const all = () => {
+    const nodes = new Map(nodeDirectory.list().map((node) => [node.id, node]));
+    return volumes.caches.flatMap((cache) => {
+      const node = nodes.get(cache.nodeId);
+      return node === undefined ? [] : [{ cache, view: viewOf(cache, node) }];
+    });
+  };
+  return {
+    list: () => all().map(({ view }) => view),
+    remove: async (name: string, { caller, commit }: Call) => {
+      const found = all().find(({ view }) => view.name === name);
+      if (found === undefined)
+        throw noSuch(
+          'volume',
+          name,
+          [...volumes.all, ...volumes.caches].map((one) => one.name),
+        );
+      const { cache, view } = found;
+      access.require(caller, 'cache.remove', cache);
+      const [user] = view.used_by;
+      if (user !== undefined) throw inUse('cache', name, user);
+      const { account, nodeId } = cache;
+      await links.request(nodeId, 'cache_deleted', { account, name: cache.name });
+      await volumes.removeCache(cache, commit);
+      return view;
+    },
+  };
+}
+
+function inUse(kind: 'volume' | 'cache', name: string, user: string): MusterError {
+  return new MusterError('CONFLICT', `the ${kind} ${name} is in use`, {
+    details: `used by ${user}`,
+    suggestion:
+      'remove that service or cancel that task first; if only the service’s previous version uses it, restart the service',
+  });
+}

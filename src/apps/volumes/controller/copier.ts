@@ -1,0 +1,166 @@
+/** Runs the jobs of a consistent copy: a snapshot on the source, and its transfer to another node. */
+import { randomUUID } from 'node:crypto';
+import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
+import { type DataVersion, parseVersions } from '../../../execution/volumes/model/data-versions.ts';
+import { type CopiedPath, copiesFeature } from '../../../execution/volumes/model/jobs.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { serviceLimits } from '../../services/limits.ts';
+import type { Volumes } from '../controller.ts';
+import type { Copy } from '../model/replication.ts';
+import { parseSnapshotReport } from '../model/snapshot-report.ts';
+import type { NodeJobs, PlacedJob } from './node-jobs.ts';
+import type { StaleCopies } from './stale-copies.ts';
+
+interface Deps {
+  readonly volumes: Volumes;
+  readonly jobs: NodeJobs;
+  readonly staleCopies: StaleCopies;
+  readonly nodeDirectory: NodeDirectory;
+  readonly clock: Clock;
+}
+
+/** The volumes and host paths that have a version. A nested path has the name of the outermost one. */
+interface Versioned {
+  readonly names: readonly string[];
+  readonly paths: readonly CopiedPath[];
+  /** See the job `source-versions`. */
+  readonly advance?: { readonly from: readonly DataVersion[]; readonly renewed: readonly string[] };
+}
+
+interface Source {
+  readonly id: string;
+  readonly fromId: string;
+  readonly names: readonly string[];
+  readonly paths?: readonly CopiedPath[];
+  /** The accounts whose services mount `paths`. */
+  readonly accounts?: readonly string[];
+  readonly pauseMsMax?: number | undefined;
+  /** The source will be deleted, so no writer may be left. */
+  readonly isFinal?: boolean;
+  /** Absent for a temporary copy. */
+  readonly versioned?: Versioned;
+}
+
+export class Copier {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** Throws unless the node is online and can take and receive copies. */
+  assertAble(nodeId: string): void {
+    const {
+      name = 'that was removed',
+      online,
+      features,
+    } = this.#deps.nodeDirectory.live(nodeId) ?? {};
+    if (!online) throw new MusterError('UNAVAILABLE', `the node ${name} is not online`);
+    if (features?.has(copiesFeature)) return;
+    throw new MusterError('UNSATISFIABLE', `the node ${name} does not support consistent copies`, {
+      details: 'it needs Linux',
+    });
+  }
+
+  /** Returns the id of a copy that the nodes delete after its disposal, or after the controller restarts. */
+  async temporary(...nodeIds: readonly string[]): Promise<Disposable & { readonly id: string }> {
+    const { volumes, staleCopies } = this.#deps;
+    for (const nodeId of nodeIds) this.assertAble(nodeId);
+    const id = randomUUID();
+    staleCopies.inUse.add(id);
+    await volumes.commit(
+      nodeIds.map((nodeId) => volumes.stepToDispose({ name: id, nodeId, disposal: 'copy' })),
+    );
+    return {
+      id,
+      [Symbol.dispose]() {
+        staleCopies.inUse.delete(id);
+        staleCopies.wake();
+      },
+    };
+  }
+
+  copiedVersions(id: string, nodeId: string, signal: AbortSignal) {
+    return this.#readVersions({ nodeId, job: { action: 'copied-versions', id } }, signal);
+  }
+
+  /** Rejects with NOT_FOUND if a source is missing. */
+  async sourceVersions(
+    nodeId: string,
+    versioned: Versioned,
+    signal: AbortSignal,
+    warnings?: string[],
+  ): Promise<readonly DataVersion[]> {
+    const job = { action: 'source-versions', ...versioned } as const;
+    const reported = await this.#readVersions({ nodeId, job }, signal, warnings);
+    const sources = [
+      ...versioned.names.map((name) => ({ name, source: name })),
+      ...versioned.paths,
+    ];
+    // The node reports real paths, which can differ from those in the specs.
+    return sources.map(({ name, source }, at) => {
+      const { identity = null, generation = 0 } = reported[at] ?? {};
+      return { source, part: name, identity, generation };
+    });
+  }
+
+  async #readVersions(job: PlacedJob, signal: AbortSignal, warnings?: string[]) {
+    const versions = parseVersions(await this.#deps.jobs.read(job, signal, warnings));
+    if (versions) return versions;
+    throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
+  }
+
+  async snapshot(source: Source, signal: AbortSignal): Promise<Copy> {
+    const { id, fromId, names, paths = [], pauseMsMax = serviceLimits.copyPauseMsDefault } = source;
+    const { accounts = [] } = source;
+    const { jobs, clock } = this.#deps;
+    const job = { action: 'snapshot', id, names, paths, pause_ms_max: pauseMsMax } as const;
+    const omissions: string[] = [];
+    const startedAt = clock.wallNow();
+    const { pausing, taken } = parseSnapshotReport(
+      await jobs.read({ nodeId: fromId, job, accounts }, signal, omissions),
+    );
+    if (!pausing || !taken)
+      throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
+    if (source.isFinal && pausing.length > 0)
+      throw new MusterError('CONFLICT', `attempt ${pausing[0]} can still write to the data`);
+    return {
+      at: startedAt,
+      sourceTime: taken.at,
+      pauseMs: pausing.length > 0 ? taken.pause_ms : 0,
+      omissions,
+      volumes: names,
+      paths: paths.map((it) => ({
+        name: it.name,
+        source: it.source,
+        isFile: taken.files.includes(it.name),
+      })),
+    };
+  }
+
+  /** Takes a snapshot and sends its changes since `previous`. Resolves when it is on the disk of `toId`. */
+  async round(
+    source: Source,
+    toId: string,
+    previous: Copy | null,
+    signal: AbortSignal,
+  ): Promise<Copy> {
+    const { id, fromId, versioned } = source;
+    const copy = await this.snapshot(source, signal);
+    const omissions = [...copy.omissions];
+    const versions = versioned
+      ? await this.sourceVersions(fromId, versioned, signal, omissions)
+      : [];
+    for (const isLast of [false, true]) {
+      const since = isLast && { changed_since: previous?.sourceTime ?? 0 };
+      const warnings = await this.#deps.jobs.pipe(
+        { nodeId: fromId, job: { action: 'send', id, ...since } },
+        { nodeId: toId, job: { action: 'receive', id, is_last: isLast, versions } },
+        signal,
+      );
+      omissions.push(...warnings);
+    }
+    return { ...copy, omissions, versions };
+  }
+}

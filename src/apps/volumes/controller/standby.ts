@@ -1,0 +1,96 @@
+/** Checks that a node could take over an application, and has it fetch the images. */
+
+import type { AccountOf } from '../../../core/scheduler/active-tasks.ts';
+import { chooseLevel } from '../../../core/scheduler/placement/node-policy.ts';
+import { rules } from '../../../core/scheduler/placement/rules.ts';
+import type { DispatcherView } from '../../../core/scheduler/view.ts';
+import { overlaps } from '../../../domain/nodes/shares.ts';
+import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
+import { inputOfImage } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
+import type { Secrets } from '../../secrets/controller.ts';
+import { replicaSpec, type ServiceRecord } from '../../services/model/service.ts';
+import { type Application, tieOf, withoutLocalData } from '../model/replication.ts';
+
+/** Why the application could not run on the node `toId`, even with a copy of its data. */
+export function obstaclesTo(
+  { services, paths }: Application,
+  { fromId, toId }: { readonly fromId: string; readonly toId: string },
+  tasks: DispatcherView,
+): readonly string[] {
+  const node = tasks.node(toId);
+  if (node === undefined) return ['the node of the copy has been removed'];
+  const demandOf = (service: ServiceRecord) =>
+    tasks.demandFor(withoutLocalData(replicaSpec(service)), service.owner);
+  const unfit = services.flatMap((service) => {
+    const demand = demandOf(service);
+    const rule = rules.find((one) => one.isPermanent && !one.passes(node, demand));
+    const selector = service.spec.requirements?.node;
+    const hint = selector === undefined ? '' : ` (it was deployed with --on ${selector})`;
+    return (
+      tieOf(service) ??
+      (rule
+        ? `${service.name} cannot run on ${node.name}: ${rule.describe(node, demand)}${hint}`
+        : [])
+    );
+  });
+  const isTooLarge = (['milliCpus', 'memoryBytes'] as const).some(
+    (kind) =>
+      services.reduce(
+        (sum, it) => sum + demandOf(it).resources[kind] * Math.min(1, it.replicas),
+        0,
+      ) > node.capacity[kind],
+  );
+  const others = [...(tasks.node(fromId)?.allocation.tasks.keys() ?? [])].flatMap((id) => {
+    const { spec, group } = tasks.task(id) ?? {};
+    if (spec?.lifetime !== 'service' || services.some((one) => one.id === group?.id)) return [];
+    const shared = hostMountsOf(spec).find(({ source, writable }) =>
+      paths.some((path) => (writable || path.writable) && overlaps(source, path.source)),
+    );
+    return shared ? `${spec.name} also uses ${shared.source}, and would stay behind` : [];
+  });
+  const size =
+    isTooLarge && unfit.length === 0
+      ? [`the services reserve more CPUs or memory than ${node.name} has`]
+      : [];
+  return [...unfit, ...size, ...others];
+}
+
+export interface ImageDeps {
+  readonly queue: { readonly dispatcher: DispatcherView };
+  readonly links: Links;
+  readonly secrets: Pick<Secrets, 'open'>;
+  readonly accountOf: AccountOf;
+}
+
+/** Resolves with whether the node has the service's image. If not, its download continues. */
+export async function prepareImage(
+  { queue, links, secrets, accountOf }: ImageDeps,
+  service: ServiceRecord,
+  nodeId: string,
+): Promise<boolean> {
+  const spec = replicaSpec(service);
+  const { image: name, build, confirmation } = spec;
+  const node = queue.dispatcher.node(nodeId);
+  if (name === undefined || node === undefined) return true;
+  const { isolationLevels, role } = queue.dispatcher.demandFor(spec, service.owner);
+  const isolation = chooseLevel(node.isolationLevels, isolationLevels);
+  const secret = registrySecretOf(spec);
+  const input = spec.inputs?.findLast(({ path }) => path === inputOfImage(name));
+  const request = {
+    ...{ name, isolation, role, account: accountOf(service.owner) },
+    ...(secret !== undefined && { login: secrets.open(secret) }),
+    ...(input && { archive: { sha256: input.sha256, size_bytes: input.size_bytes } }),
+    ...(build && { build }),
+    ...(confirmation && { project: confirmation.project }),
+  };
+  try {
+    return (await links.request(nodeId, 'image_prepare', request)).is_ready;
+  } catch (error) {
+    throw new MusterError('UNAVAILABLE', `${node.name} cannot get the image of ${service.name}`, {
+      details: errorText(error),
+    });
+  }
+}

@@ -1,0 +1,529 @@
+/**
+ * Exports, imports and moves volumes, and tracks these operations and those of backups.
+ *
+ * Invariants: a volume has at most one operation at a time. An exclusive operation runs while no task is
+ * placed with the volume. Operations exist only in memory, so a restart of the controller ends them, and
+ * any services that they stopped start again.
+ */
+
+import { randomUUID } from 'node:crypto';
+import type { Readable } from 'node:stream';
+import type { Authoriser } from '../../../cluster/access/controller.ts';
+import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
+import type { Admission } from '../../../core/tasks/admission/admission.ts';
+import type { Queue } from '../../../core/tasks/controller/queue.ts';
+import type { TaskOperations } from '../../../core/tasks/controller/tasks.ts';
+import { mountedVolumesOf, writtenVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import { ownedBy } from '../../../lib/principals.ts';
+import { printable } from '../../../lib/printable.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
+import { noSuch } from '../../../platform/store/controller/collection.ts';
+import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
+import { serviceLimits } from '../../services/limits.ts';
+import type { VolumeOperationView } from '../api.ts';
+import type { VolumeRecord, Volumes } from '../controller.ts';
+import { applicationOf } from '../model/replication.ts';
+import type { Copier } from './copier.ts';
+import type { JobStreams, NodeJobs } from './node-jobs.ts';
+import type { StaleCopies } from './stale-copies.ts';
+
+export interface TransferDeps extends TaskCreators {
+  readonly access: Authoriser;
+  readonly volumes: Volumes;
+  readonly jobs: NodeJobs;
+  readonly copier: Copier;
+  readonly staleCopies: StaleCopies;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged' | 'leaseExpired'>;
+  readonly admission: Admission;
+  readonly tasks: TaskOperations;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Aborted when the controller stops. */
+  readonly stopping: AbortSignal;
+}
+
+export interface ReplaceOptions {
+  readonly node?: string | undefined;
+  readonly replace?: boolean | undefined;
+  readonly stop?: boolean | undefined;
+  readonly project?: string;
+  readonly project_directory?: string;
+}
+
+export interface CopyOptions {
+  /** Read the files while they change, instead of taking a consistent copy. */
+  readonly live?: boolean | undefined;
+  readonly max_pause_ms?: number | undefined;
+}
+
+export type Warnings = readonly string[];
+
+export interface Operation {
+  readonly view: VolumeOperationView;
+  /** Rejects if the operation fails. */
+  readonly ended: Promise<unknown>;
+}
+
+const stopPollMs = 100;
+/** How long an operation waits for the users of a volume to stop. */
+const stopMsMax = 10 * 60_000;
+
+export class VolumeTransfers {
+  readonly #deps: TransferDeps;
+  /** The running and the recently ended operations by id, oldest first. */
+  readonly #operations = new Map<string, VolumeOperationView>();
+  readonly #running = new Map<string, VolumeOperationView>();
+  /** The volumes of the running exports and imports, whose speed a client controls. */
+  readonly #streamed: VolumeRecord[] = [];
+
+  /** By volume, the end of the round of replication that is reading it. It never rejects. */
+  readonly rounds = new Map<string, Promise<unknown>>();
+
+  constructor(deps: TransferDeps) {
+    this.#deps = deps;
+  }
+
+  /** Throws NOT_FOUND. */
+  operation(id: string): VolumeOperationView {
+    const found = this.#operations.get(id);
+    if (found) return found;
+    throw new MusterError('NOT_FOUND', 'there is no such operation', {
+      details: 'the controller may have restarted, which interrupts operations on volumes',
+      suggestion: 'check the volume with `muster volumes list`, and run the command again',
+    });
+  }
+
+  /** The volume's running operation, or else the last one that is still known. */
+  latest(name: string): VolumeOperationView | null {
+    return [...this.#operations.values()].findLast(({ volume }) => volume === name) ?? null;
+  }
+
+  isBusy(name: string): boolean {
+    return this.#running.has(name);
+  }
+
+  /** Throws CONFLICT while the volume has an operation. */
+  assertNotBusy(name: string): void {
+    const running = this.#running.get(name);
+    if (running === undefined) return;
+    throw new MusterError('CONFLICT', `the ${running.kind} of volume ${name} is still running`, {
+      suggestion: 'wait for it to finish; see: muster volumes list',
+    });
+  }
+
+  /** Returns a volume that the caller owns. Throws NOT_FOUND or PERMISSION_DENIED. */
+  authorised(caller: AuthenticatedCaller, name: string): VolumeRecord {
+    const { volumes, access } = this.#deps;
+    const volume = volumes.find(name);
+    if (volume === undefined)
+      throw noSuch(
+        'volume',
+        name,
+        volumes.all.map((one) => one.name),
+      );
+    access.require(caller, 'volume.manage', volume);
+    return volume;
+  }
+
+  /** Returns the id of a node that may store volumes and backups. */
+  storageNode(nameOrId: string): string {
+    const { id, name, isUntrusted, roles } = this.#deps.nodeDirectory.find(nameOrId);
+    if (!isUntrusted && roles.includes('worker')) return id;
+    throw new MusterError('INVALID_ARGUMENT', `the node ${name} cannot store volumes or backups`, {
+      details: isUntrusted ? 'the node is untrusted' : 'the node is not a worker',
+    });
+  }
+
+  /** Starts an operation. Throws CONFLICT if the volume already has one. */
+  start(
+    kind: VolumeOperationView['kind'],
+    volume: string,
+    work: () => Promise<Warnings>,
+  ): Operation {
+    this.assertNotBusy(volume);
+    const { clock, log } = this.#deps;
+    const id = randomUUID();
+    const view = {
+      id,
+      kind,
+      volume,
+      state: 'running',
+      error: null,
+      started_at: isoTime(clock.wallNow()),
+    } as const;
+    this.#operations.set(id, view);
+    this.#running.set(volume, view);
+    const [oldest] = this.#operations.values().filter(({ state }) => state !== 'running');
+    if (oldest && this.#operations.size > serviceLimits.volumeOperationsMax)
+      this.#operations.delete(oldest.id);
+    const ended = work().finally(() => this.#running.delete(volume));
+    ended.then(
+      (warnings) =>
+        this.#operations.set(id, {
+          ...view,
+          state: 'succeeded',
+          warnings: warnings.map((line) => printable(line)),
+        }),
+      (cause: unknown) => {
+        const error = printable(errorText(cause));
+        log.warn('a volume operation failed', { kind, volume, problem: error });
+        this.#operations.set(id, { ...view, state: 'failed', error });
+      },
+    );
+    return { view, ended };
+  }
+
+  /** Runs `work` while no task uses the volume. Replicas that it stops start again afterwards. */
+  async exclusively(name: string, work: () => Promise<Warnings>): Promise<Warnings> {
+    const { volumes, queue, stopping } = this.#deps;
+    const { locations } = volumes;
+    const purpose = `the ${this.#running.get(name)?.kind} operation`;
+    if (locations.locks.has(name))
+      throw new MusterError('CONFLICT', `${locations.locks.get(name)} is using volume ${name}`);
+    locations.locks.set(name, purpose);
+    try {
+      this.#assertStoppable(name, true);
+      await this.rounds.get(name);
+      await this.stopAll(
+        () => locations.usersOf(name),
+        `stopped for ${purpose} on volume ${name}`,
+        stopping,
+      );
+      return await work();
+    } finally {
+      locations.locks.delete(name);
+      if (!stopping.aborted) queue.volumesChanged();
+    }
+  }
+
+  /** Cancels tasks, and waits until none is left. */
+  async stopAll(
+    remaining: () => readonly string[],
+    reason: string,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { queue, clock } = this.#deps;
+    await Promise.allSettled(remaining().map((taskId) => queue.cancel(taskId, reason)));
+    const deadlineMs = clock.now() + stopMsMax;
+    while (remaining().length > 0) {
+      signal.throwIfAborted();
+      if (clock.now() > deadlineMs)
+        throw new MusterError('TIMEOUT', `task ${remaining()[0]} did not stop`);
+      await new Promise<void>((resolve) => clock.after(stopPollMs, resolve));
+    }
+  }
+
+  /** Throws unless the volume is idle, or `stop` is set and the caller may stop its replicas. */
+  checkStop(caller: AuthenticatedCaller, name: string, stop = false): void {
+    const { volumes, queue, access } = this.#deps;
+    this.#assertStoppable(name, stop);
+    for (const id of volumes.locations.usersOf(name)) {
+      const task = queue.dispatcher.task(id);
+      if (task) access.require(caller, 'task.manage', task);
+    }
+  }
+
+  #assertStoppable(name: string, stop: boolean): void {
+    const { volumes, queue } = this.#deps;
+    for (const id of volumes.locations.usersOf(name)) {
+      const { spec, group = null, nodeId } = queue.dispatcher.task(id) ?? {};
+      const isReplica = spec?.lifetime === 'service' && group !== null;
+      if (isReplica && stop) {
+        this.#assertOnline(nodeId ?? '');
+        continue;
+      }
+      throw new MusterError('CONFLICT', `the volume ${name} is in use`, {
+        details: `used by ${isReplica ? spec.name : `task ${id}`}`,
+        suggestion: isReplica
+          ? 'pass --stop to stop the service, and start it again afterwards'
+          : 'wait for that task, or cancel it',
+      });
+    }
+  }
+
+  #assertOnline(nodeId: string): void {
+    const { name, state } = this.#deps.nodeDirectory.find(nodeId);
+    if (state !== 'online') throw new MusterError('UNAVAILABLE', `the node ${name} is ${state}`);
+  }
+
+  #hasWriter(name: string): boolean {
+    const { volumes, queue } = this.#deps;
+    const users = volumes.locations.usersOf(name).map((id) => queue.dispatcher.task(id));
+    return users.some((task) => task && writtenVolumesOf(task.spec).includes(name));
+  }
+
+  /** Runs a job that reads the volume. If a workload writes to it, the job reads a consistent copy. */
+  async readConsistently(
+    { name, nodeId }: VolumeRecord,
+    { live, max_pause_ms: pauseMsMax }: CopyOptions,
+    signal: AbortSignal,
+    read: (source: { readonly copy?: string }) => Promise<Warnings>,
+  ): Promise<Warnings> {
+    const { copier } = this.#deps;
+    const hadWriter = this.#hasWriter(name);
+    if (live || !hadWriter) {
+      const warnings = await read({});
+      if (!hadWriter && !this.#hasWriter(name)) return warnings;
+      return [
+        'a workload was using the volume, so the copy of a database may be inconsistent',
+        ...warnings,
+      ];
+    }
+    const refuse = (error: unknown): never => {
+      throw new MusterError(toMusterError(error).code, `cannot take a consistent copy of ${name}`, {
+        details: `${errorText(error)}; stop the volume's services, raise --max-pause, or pass --live to read the files while they change`,
+      });
+    };
+    using copy = await copier.temporary(nodeId).catch(refuse);
+    const { omissions } = await copier
+      .snapshot({ id: copy.id, fromId: nodeId, names: [name], pauseMsMax }, signal)
+      .catch(refuse);
+    return [...new Set([...omissions, ...(await read({ copy: copy.id }))])];
+  }
+
+  /** Throws CONFLICT if the volume is part of a replicated application. */
+  assertNotReplicated(name: string): void {
+    const { volumes, services } = this.#deps;
+    const covers = volumes.replications
+      .all()
+      .some(([, { anchor }]) => applicationOf(anchor, services.all).volumes.includes(name));
+    if (!covers) return;
+    throw new MusterError('CONFLICT', `the volume ${name} is replicated`, {
+      suggestion: `move it with muster volumes promote ${name}, or first run: muster volumes replicate ${name} --off`,
+    });
+  }
+
+  /** Counts an export or import until the result is disposed. Throws RESOURCE_EXHAUSTED. */
+  #claimStream(volume: VolumeRecord): Disposable {
+    const max = serviceLimits.volumeStreamsMax;
+    const onNode = this.#streamed.filter(({ nodeId }) => nodeId === volume.nodeId);
+    const own = onNode.filter(({ owner }) => owner === volume.owner);
+    if (onNode.length >= max || own.length >= max / 2) {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many exports and imports on the node', {
+        details: `the limit is ${max}, and half of that per owner`,
+        suggestion: 'wait for one to finish; see: muster volumes list',
+      });
+    }
+    this.#streamed.push(volume);
+    return {
+      [Symbol.dispose]: () => void this.#streamed.splice(this.#streamed.indexOf(volume), 1),
+    };
+  }
+
+  async export(
+    volume: VolumeRecord,
+    options: CopyOptions,
+    output: NonNullable<JobStreams['output']>,
+    signal: AbortSignal,
+  ) {
+    const { name, nodeId } = volume;
+    const job = { action: 'export', name, must_be_idle: false } as const;
+    const work = () =>
+      this.readConsistently(volume, options, signal, (source) =>
+        this.#deps.jobs.run({ nodeId, job: { ...job, ...source } }, signal, { output }),
+      );
+    using _ = this.#claimStream(volume);
+    await this.start('export', name, work).ended;
+  }
+
+  async import(
+    caller: AuthenticatedCaller,
+    name: string,
+    options: ReplaceOptions,
+    input: Readable,
+    signal: AbortSignal,
+  ): Promise<VolumeOperationView> {
+    const job = { action: 'import', name, is_snapshot: false } as const;
+    const volume = this.planReplacement(caller, name, options);
+    const work = () => this.#deps.jobs.run({ nodeId: volume.nodeId, job }, signal, { input });
+    using _ = this.#claimStream(volume);
+    const { view, ended } = this.replace('import', volume, work);
+    await ended;
+    return this.operation(view.id);
+  }
+
+  /**
+   * Checks a request to create or replace a volume, and returns the record that it will have.
+   * @param defaultNodeId The node of a new volume if the request names none.
+   */
+  planReplacement(
+    caller: AuthenticatedCaller,
+    name: string,
+    options: ReplaceOptions,
+    defaultNodeId?: string,
+  ): VolumeRecord {
+    const { volumes, nodeDirectory, queue, admission, clock } = this.#deps;
+    admission.check(
+      ['access', 'command'],
+      { command: [], volumes: [{ name, target: '/data' }] },
+      { caller },
+    );
+    const known = volumes.find(name);
+    // A grant allows mounting a volume, but not replacing it.
+    if (known) this.authorised(caller, name);
+    if (known && !options.replace) {
+      throw new MusterError('CONFLICT', `the volume ${name} already exists`, {
+        suggestion: 'pass --replace to overwrite its files, or use another name',
+      });
+    }
+    this.checkStop(caller, name, options.stop);
+    const homeId = known?.nodeId ?? defaultNodeId;
+    const home = nodeDirectory.list().find(({ id, state }) => id === homeId && state !== 'removed');
+    const nodeId = this.#destination(options.node ?? home?.id, known);
+    if (known && nodeId !== known.nodeId) this.assertNotReplicated(name);
+    // A service that names the volume has reserved it for its owner.
+    const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
+    const { owner, ownerId } = user ?? ownedBy(caller.principal);
+    const { project, project_directory: directory } = options;
+    const member = project && { project: { name: project, ...(directory && { directory }) } };
+    return {
+      ...(known ?? { name, owner, ownerId, createdAt: clock.wallNow(), ...member }),
+      nodeId,
+    };
+  }
+
+  #destination(node: string | undefined, known: VolumeRecord | undefined): string {
+    const { nodeDirectory } = this.#deps;
+    const workers = nodeDirectory
+      .list()
+      .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
+    const chosen = node ?? (workers.length === 1 ? workers[0]?.id : undefined);
+    if (chosen === undefined) {
+      throw new MusterError('INVALID_ARGUMENT', 'no node specified for the volume', {
+        suggestion: `pass --on with one of: ${workers.map(({ name }) => name).join(', ')}`,
+      });
+    }
+    const nodeId = this.storageNode(chosen);
+    this.#assertOnline(nodeId);
+    const closed = nodeDirectory.live(nodeId)?.closedReason ?? null;
+    if (closed === null || nodeId === known?.nodeId) return nodeId;
+    throw new MusterError('UNAVAILABLE', 'the node accepts no new volumes', { details: closed });
+  }
+
+  /** Starts an operation in which `work` writes the volume's files on `volume.nodeId`. */
+  replace(
+    kind: VolumeOperationView['kind'],
+    volume: VolumeRecord,
+    work: () => Promise<Warnings>,
+  ): Operation {
+    return this.start(kind, volume.name, () => this.#replace(volume, false, work));
+  }
+
+  /** @param isMove Whether `work` copies all files from the previous node, which can then delete them. */
+  #replace(
+    volume: VolumeRecord,
+    isMove: boolean,
+    work: () => Promise<Warnings>,
+  ): Promise<Warnings> {
+    const { volumes, staleCopies } = this.#deps;
+    const { name, nodeId } = volume;
+    const previousId = volumes.find(name)?.nodeId ?? nodeId;
+    return this.exclusively(name, async () => {
+      const earlier = this.setAsideWarnings([name]);
+      const warnings: string[] = [];
+      const isNew = volumes.find(name) === undefined;
+      const write = async () => {
+        if (isNew || previousId !== nodeId) await staleCopies.makeRoom(volume);
+        else await staleCopies.clear(volume);
+        warnings.push(...(await work()));
+      };
+      await (isNew ? volumes.reserve(volume, write) : write());
+      const replacedAt = this.#deps.clock.wallNow();
+      await volumes.place({ ...volume, ...volumes.find(name), nodeId, replacedAt }, isMove);
+      // The request is retried if it times out, or if the node is offline.
+      await staleCopies.clear({ name, nodeId: previousId }).catch(() => staleCopies.wake());
+      return [...warnings, ...this.setAsideWarnings([name]).filter((it) => !earlier.includes(it))];
+    });
+  }
+
+  /** Names the volumes that were set aside from these ones. */
+  setAsideWarnings(names: readonly string[]): Warnings {
+    const { volumes, nodeDirectory } = this.#deps;
+    return volumes.all.flatMap(({ name, nodeId, setAsideFrom: from = '' }) =>
+      names.includes(from)
+        ? `the files of ${from} on ${nodeDirectory.live(nodeId)?.name ?? 'a removed node'} may be newer, so they are kept as the volume ${name}`
+        : [],
+    );
+  }
+
+  move(
+    caller: AuthenticatedCaller,
+    name: string,
+    node: string,
+    stop: boolean | undefined,
+  ): Operation {
+    const source = this.authorised(caller, name);
+    const volume = this.planReplacement(caller, name, { node, stop, replace: true });
+    if (volume.nodeId === source.nodeId)
+      throw new MusterError('CONFLICT', `the volume ${name} is already on ${node}`);
+    this.#assertOnline(source.nodeId);
+    this.#assertUsersCanFollow(volume, source.project?.name);
+    return this.start('move', name, () => this.#move(volume, source.nodeId));
+  }
+
+  /** Copies a volume in use twice, so that its services are stopped only for the changes in between. */
+  async #move(volume: VolumeRecord, fromId: string): Promise<Warnings> {
+    const { volumes, copier, jobs, stopping } = this.#deps;
+    const { name, nodeId } = volume;
+    const warnings: string[] = [];
+    const warn = (error: unknown) =>
+      void warnings.push(`the services were stopped for the whole transfer: ${errorText(error)}`);
+    if (volumes.locations.usersOf(name).length > 0) {
+      using copy = await copier.temporary(fromId, nodeId).catch(warn);
+      const source = copy && { id: copy.id, fromId, names: [name] };
+      const first = source && (await copier.round(source, nodeId, null, stopping).catch(warn));
+      if (first) {
+        return await this.#replace(volume, true, async () => {
+          await copier.round({ ...source, isFinal: true }, nodeId, first, stopping);
+          const job = {
+            action: 'activate',
+            id: source.id,
+            names: [name],
+            is_check: false,
+          } as const;
+          await jobs.run({ nodeId, job }, stopping);
+          return first.omissions;
+        });
+      }
+    }
+    for (const id of [fromId, nodeId]) this.#assertOnline(id);
+    const from = { nodeId: fromId, job: { action: 'export', name, must_be_idle: true } } as const;
+    const to = { nodeId, job: { action: 'import', name, is_snapshot: false } } as const;
+    return [
+      ...warnings,
+      ...(await this.#replace(volume, true, () => jobs.pipe(from, to, stopping))),
+    ];
+  }
+
+  /** Throws CONFLICT if a running replica could not start on the volume's new node. */
+  #assertUsersCanFollow({ name, nodeId }: VolumeRecord, project: string | undefined): void {
+    const { volumes, queue } = this.#deps;
+    for (const id of volumes.locations.usersOf(name)) {
+      const task = queue.dispatcher.task(id);
+      if (task === undefined) continue;
+      const { volumes: _volumes, ...spec } = task.spec;
+      const others = mountedVolumesOf(task.spec).filter((other) => other !== name);
+      const isLeftBehind = volumes.locations.findOnOtherNode(nodeId, others) !== undefined;
+      const eligible = queue.dispatcher.nodesFor(spec, task.owner);
+      if (!isLeftBehind && eligible.some((node) => node.id === nodeId)) continue;
+      if (project !== undefined) {
+        throw new MusterError('CONFLICT', `the volume ${name} cannot leave its running project`, {
+          suggestion: `run muster projects stop ${project}, move each of its volumes, and then run muster deploy -f again`,
+        });
+      }
+      throw new MusterError('CONFLICT', `the service ${spec.name} could not run on the new node`, {
+        details: isLeftBehind
+          ? `it also uses ${others.join(', ')}`
+          : 'its placement rules exclude that node',
+        suggestion: 'stop the service, move all of its volumes, and then deploy or start it again',
+      });
+    }
+  }
+}

@@ -1,0 +1,267 @@
+/** Handlers for the `keys`, `signin-link`, `audit`, `users` and `sessions` commands. */
+
+import type { AuditView } from '../../cluster/accounts/api/audit.ts';
+import type { CreatedKeyView, KeyView } from '../../cluster/accounts/api/keys.ts';
+import type { SessionView, SigninLinkView } from '../../cluster/accounts/api/sessions.ts';
+import type { UserView } from '../../cluster/accounts/api/users.ts';
+import {
+  type ApiRole,
+  type Scope,
+  type WorkOfRemovedUser,
+  workOfRemovedUser,
+} from '../../domain/roles.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { formatSize } from '../../lib/size.ts';
+import { type Cli, listing, showing } from '../cli.ts';
+import { canPrompt, promptLine, readNewPassword, readOwnPassword } from '../prompt.ts';
+import { type Fields, fromNow, viewOf, yesNo } from '../render/column.ts';
+
+type Arguments = readonly string[];
+const auditLimit = 50;
+
+const limit = (value: number | 'all') => (value === 'all' ? null : value);
+
+export async function createKey(
+  cli: Cli,
+  _: Arguments,
+  options: LimitFlags & {
+    name: string;
+    role: ApiRole;
+    user?: string;
+    personal?: boolean;
+    scope?: readonly Scope[];
+    expires?: number;
+  },
+): Promise<void> {
+  const { name, role, scope, expires, rateLimit } = options;
+  const key = await cli.request('POST /keys', {
+    name,
+    role,
+    user: options.user,
+    personal: options.personal,
+    ...(scope && { scopes: scope }),
+    ...(rateLimit !== undefined && { requests_per_minute: limit(rateLimit) }),
+    ...(expires === undefined ? {} : { expires_in_ms: expires }),
+  });
+  const view = viewOf<CreatedKeyView>('key', { key: {}, ...keyFields });
+  await cli.showOne(view, key);
+  if (cli.format === 'table') await cli.note('save this key now: it will not be shown again');
+}
+
+export async function limitKey(
+  cli: Cli,
+  [id = '']: Arguments,
+  { rateLimit }: LimitFlags,
+): Promise<void> {
+  if (rateLimit === undefined) {
+    throw new MusterError('INVALID_ARGUMENT', 'no limit specified', {
+      suggestion: `specify one: muster keys limit ${id} --rate-limit 600`,
+    });
+  }
+  const input = { id, requests_per_minute: limit(rateLimit) };
+  await cli.showOne(keyView, await cli.request('POST /keys/:id/limits', input));
+}
+
+export async function createSigninLink(
+  cli: Cli,
+  _: Arguments,
+  { role }: { readonly role?: ApiRole },
+): Promise<void> {
+  await cli.showOne(signinLinkView, await cli.request('POST /signin-links', { role }));
+}
+
+export async function showAudit(
+  cli: Cli,
+  _: Arguments,
+  options: { limit?: number },
+): Promise<void> {
+  const lines = await (await cli.client()).first('GET /audit', {}, options.limit ?? auditLimit);
+  await cli.showList(auditView, lines.items, 'the audit log is empty');
+}
+
+const rateLimitField = {
+  title: 'requests/min',
+  as: String,
+  none: 'all',
+  align: 'right',
+  isDroppable: true,
+} as const;
+
+const keyFields: Fields<KeyView> = {
+  id: {},
+  name: { mayShrink: true },
+  role: {},
+  scopes: {
+    title: 'scopes',
+    value: (key) => key.scopes?.join(' ') ?? null,
+    as: (all) => all.join(' '),
+    none: 'all',
+  },
+  requests_per_minute: rateLimitField,
+  created_at: {},
+  expires_at: { title: 'expires', as: fromNow, none: 'never' },
+  user: [],
+  is_personal: [],
+  acts_as: { title: 'acts as', isDroppable: true },
+};
+const keyView = viewOf<KeyView>('id', keyFields);
+
+const auditView = viewOf<AuditView>('at', {
+  at: {},
+  actor: { mayShrink: true },
+  action: {},
+  subject: { mayShrink: true },
+  source: {},
+  result: { tone: (line) => (line.result === 'ok' ? 'plain' : 'danger') },
+  details: { mayShrink: true },
+  request_id: { title: 'request' },
+});
+
+export const listKeys = listing(
+  keyView,
+  (cli) => cli.request('GET /keys'),
+  'no API keys; create one with: muster keys create',
+);
+export const removeKey = showing(keyView, (cli, id) => cli.request('DELETE /keys/:id', { id }));
+
+const signinLinkView = viewOf<SigninLinkView>('url', {
+  url: {},
+  expires_at: { title: 'expires', as: fromNow },
+});
+
+export async function createUser(
+  cli: Cli,
+  [name = '']: Arguments,
+  { role }: { role: ApiRole },
+): Promise<void> {
+  const client = await cli.client();
+  const password = await readNewPassword(cli);
+  await cli.showOne(userView, await client.request('POST /users', { name, role, password }));
+}
+
+export async function setPassword(cli: Cli, [name = '']: Arguments): Promise<void> {
+  const { user } = await cli.request('GET /session');
+  // Require the current password, so that a stolen API key or session cannot lock out the owner.
+  const { current, password } =
+    user === name
+      ? await readOwnPassword(cli)
+      : { current: undefined, password: await readNewPassword(cli) };
+  const input = { name, password, current_password: current };
+  await cli.showOne(userView, await cli.request('POST /users/:name/password', input));
+}
+
+export async function setRole(cli: Cli, [name = '', role = '']: Arguments): Promise<void> {
+  // The node validates the role, like every other argument.
+  const input = role as ApiRole;
+  await cli.showOne(userView, await cli.request('POST /users/:name/role', { name, role: input }));
+}
+
+export const setDisabled =
+  (disabled: boolean) =>
+  async (cli: Cli, [name = '']: Arguments): Promise<void> => {
+    await cli.showOne(
+      userView,
+      await cli.request('POST /users/:name/disabled', { name, disabled }),
+    );
+  };
+
+type LimitFlags = Partial<
+  Record<'maxRunning' | 'maxCpus' | 'maxMemory' | 'maxGpus' | 'rateLimit', number | 'all'>
+>;
+
+export async function limitUser(
+  cli: Cli,
+  [name = '']: Arguments,
+  {
+    weight,
+    maxRunning,
+    maxCpus,
+    maxMemory,
+    maxGpus,
+    rateLimit,
+  }: LimitFlags & { readonly weight?: number },
+): Promise<void> {
+  const limits = {
+    ...(weight !== undefined && { weight }),
+    ...(maxRunning !== undefined && { max_running: limit(maxRunning) }),
+    ...(maxCpus !== undefined && { max_cpus: limit(maxCpus) }),
+    ...(maxMemory !== undefined && { max_memory_bytes: limit(maxMemory) }),
+    ...(maxGpus !== undefined && { max_gpus: limit(maxGpus) }),
+    ...(rateLimit !== undefined && { requests_per_minute: limit(rateLimit) }),
+  };
+  if (Object.keys(limits).length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'no limit specified', {
+      suggestion: `specify at least one: muster users limit ${name} --weight 2 --max-running 20`,
+    });
+  }
+  await cli.showOne(userView, await cli.request('POST /users/:name/limits', { name, ...limits }));
+}
+
+const userView = viewOf<UserView>('name', {
+  name: {},
+  role: {},
+  disabled: { as: yesNo },
+  weight: { align: 'right' },
+  max_running: { title: 'max running', as: String, none: 'all', align: 'right' },
+  max_cpus: { title: 'max CPUs', as: String, none: 'all', align: 'right', isDroppable: true },
+  max_memory_bytes: {
+    title: 'max memory',
+    as: formatSize,
+    none: 'all',
+    align: 'right',
+    isDroppable: true,
+  },
+  max_gpus: { title: 'max GPUs', as: String, none: 'all', align: 'right', isDroppable: true },
+  requests_per_minute: rateLimitField,
+  sessions: { align: 'right' },
+  created_at: {},
+  issuer: { title: 'single sign-on' },
+  password_changed_at: { title: 'password changed' },
+});
+
+export const listUsers = listing(
+  userView,
+  (cli) => cli.request('GET /users'),
+  'no users; create one with: muster users create NAME --role admin',
+);
+
+/** Removes a user. If the user has active work and `--work` is absent, prompts for what to do with it. */
+export async function removeUser(
+  cli: Cli,
+  [name = '']: Arguments,
+  options: { readonly work?: WorkOfRemovedUser },
+): Promise<void> {
+  const remove = async (work: WorkOfRemovedUser | undefined) =>
+    await cli.showOne(userView, await cli.request('DELETE /users/:name', { name, work }));
+  try {
+    await remove(options.work);
+  } catch (error) {
+    const { code, message, details } = toMusterError(error);
+    if (code !== 'CONFLICT' || !canPrompt(cli)) throw error;
+    await cli.note(`${message}: ${details}`);
+    const answer = await promptLine('Stop this work, or keep it running? [stop/keep] ');
+    const work = workOfRemovedUser.find((one) => one === answer.trim().toLowerCase());
+    await (work ? remove(work) : cli.note('cancelled; no changes were made'));
+  }
+}
+
+const sessionView = viewOf<SessionView>('id', {
+  id: {},
+  name: { mayShrink: true },
+  role: {},
+  source: {},
+  created_at: {},
+  expires_at: { title: 'expires', as: fromNow },
+  agent: { title: 'browser', mayShrink: true },
+  user: [],
+  is_current: [],
+});
+
+export const listSessions = listing(
+  sessionView,
+  (cli) => cli.request('GET /sessions'),
+  'no active sessions',
+);
+export const endSession = showing(sessionView, (cli, id) =>
+  cli.request('DELETE /sessions/:id', { id }),
+);

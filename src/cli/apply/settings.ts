@@ -1,0 +1,178 @@
+/** Exports and applies policies, pools, alert rules and the backup settings of volumes. */
+import { hash } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
+import { serviceLimits } from '../../apps/services/limits.ts';
+import type { PoolView } from '../../core/pools/api.ts';
+import { planChange, stalePlan } from '../../domain/changes/plan.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { AlertRuleView } from '../../observability/alerts/api.ts';
+import type { Documents } from './documents.ts';
+import { type Kind, type Planned, requireValues, skipping } from './kind.ts';
+
+/** Plans a change for which the controller has no plan. `read` returns the current form of `desired`. */
+async function planLocally(
+  name: string,
+  desired: object,
+  read: () => Promise<object | undefined>,
+  write: () => Promise<unknown>,
+): Promise<Planned> {
+  const options = {
+    losses: [],
+    showsValues: true,
+    digestOf: (text: string) => hash('sha256', text),
+  };
+  const planNow = async () => planChange(await read(), desired, options);
+  const plan = await planNow();
+  const apply = async () => {
+    if ((await planNow()).plan_id !== plan.plan_id) throw stalePlan(name);
+    await write();
+  };
+  return { ...plan, apply };
+}
+
+const byLine = (text: string) =>
+  Object.fromEntries(
+    text
+      .trimEnd()
+      .split('\n')
+      .map((line, at) => [`line ${String(at + 1).padStart(3)}`, line]),
+  );
+
+export const policy: Kind<Documents['policy']> = {
+  directory: 'policies',
+  list: async (cli) =>
+    (await cli.request('GET /policies')).map(({ name, source }) => ({
+      document: { kind: 'policy', name, source },
+      remove: () => cli.request('DELETE /policies/:id', { id: name }),
+    })),
+  async plan({ name, source }, { cli }) {
+    const read = async () => {
+      const stored = (await cli.request('GET /policies')).find((it) => it.name === name);
+      return stored && byLine(stored.source);
+    };
+    const plan = await planLocally(name, byLine(source), read, () =>
+      cli.request('POST /policies', { name, source }),
+    );
+    if (plan.action === 'keep') return plan;
+    return { ...plan, notes: (await cli.request('POST /policies/test', { name, source })).notes };
+  },
+};
+
+const poolFields = ({ node, trusted, state }: PoolView) => ({
+  node,
+  untrusted: !trusted,
+  paused: state === 'paused',
+});
+
+export const pool: Kind<Documents['pool']> = {
+  directory: 'pools',
+  list: async (cli) =>
+    (await cli.request('GET /pools'))
+      .filter(({ state }) => state !== 'removing')
+      .map((it) => ({
+        document: { kind: 'pool', name: it.name, ...poolFields(it) },
+        notes: async () => [
+          `its provider and credentials stay on ${it.node}, whose owner defines them`,
+        ],
+        remove: () => cli.request('DELETE /pools/:id', { id: it.name }),
+      })),
+  async plan({ name, node, untrusted = false, paused = false }, { cli }) {
+    const read = async () =>
+      (await cli.request('GET /pools')).filter((it) => it.name === name).map(poolFields)[0];
+    return await planLocally(name, { node, untrusted, paused }, read, async () => {
+      const stored = await read();
+      if (stored?.node !== node || stored.untrusted !== untrusted)
+        await cli.request('POST /pools', { name, node, untrusted });
+      await cli.request(`POST /pools/:id/${paused ? 'pause' : 'resume'}`, { id: name });
+    });
+  },
+};
+
+const ruleFields = ({ enabled, threshold, hold_ms }: AlertRuleView) => ({
+  enabled,
+  ...(threshold !== null && { threshold }),
+  hold_ms,
+});
+
+export const alert: Kind<Documents['alert']> = {
+  directory: 'alerts',
+  list: async (cli) =>
+    (await cli.request('GET /alerts/rules'))
+      .filter((rule) => rule.is_modified)
+      .map((rule) => ({
+        document: { kind: 'alert', name: rule.name, ...ruleFields(rule) },
+        remove: () => cli.request('DELETE /alerts/rules/:name', { name: rule.name }),
+      })),
+  async plan({ kind: _kind, name, ...fields }, { cli }) {
+    const read = async () =>
+      (await cli.request('GET /alerts/rules')).filter((it) => it.name === name).map(ruleFields)[0];
+    const desired = { ...(await read()), enabled: true, ...fields };
+    return await planLocally(name, desired, read, () =>
+      cli.request('POST /alerts/rules/:name', { name, ...desired }),
+    );
+  },
+};
+
+/** A volume exists once the first replica that mounts it has been placed. */
+const volumePolls = 20;
+const volumePollMs = 500;
+
+export const backup: Kind<Documents['backup']> = {
+  directory: 'backups',
+  async list(cli, skip) {
+    const found = [];
+    for (const { name: id, backup: state } of await cli.request('GET /volumes')) {
+      const settings =
+        state && (await cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id, skip)));
+      if (!settings) continue;
+      found.push({
+        document: { kind: 'backup' as const, name: id, ...settings },
+        remove: () => cli.request('DELETE /volumes/:id/backup', { id }),
+      });
+    }
+    return found;
+  },
+  async plan({ kind: _kind, name: id, ...fields }, { cli }) {
+    const settings = {
+      password_secret: 'RESTIC_PASSWORD',
+      ...(fields.to.startsWith('s3:') && {
+        s3_key_id_secret: 'AWS_ACCESS_KEY_ID',
+        s3_key_secret: 'AWS_SECRET_ACCESS_KEY',
+      }),
+      ...{ keep: serviceLimits.snapshotsDefault, stop: false, live: false },
+      ...(!fields.live && { max_pause_ms: serviceLimits.copyPauseMsDefault }),
+      ...(fields.schedule !== undefined && { time_zone: 'UTC' }),
+      ...fields,
+    };
+    await requireValues(
+      cli,
+      [
+        settings.password_secret,
+        settings.s3_key_id_secret ?? [],
+        settings.s3_key_secret ?? [],
+      ].flat(),
+    );
+    const read = () => cli.request('GET /volumes/:id/backup', { id }).catch(skipping(id));
+    const plan = await planLocally(id, settings, read, async () => {
+      for (
+        let polls = 0;
+        !(await cli.request('GET /volumes')).some(({ name }) => name === id);
+        polls++
+      ) {
+        if (polls === volumePolls)
+          throw new MusterError('NOT_FOUND', `the volume ${id} does not exist yet`, {
+            suggestion: 'restore it or start its service, and apply again',
+          });
+        await delay(volumePollMs);
+      }
+      await cli.request('POST /volumes/:id/backup-settings', { id, ...settings });
+    });
+    const changeOf = (field: string) => plan.changes.find((it) => it.field === field);
+    const keepsFewer = settings.keep < Number(changeOf('keep')?.before ?? 0);
+    return {
+      ...plan,
+      losses: keepsFewer ? [`all but ${settings.keep} snapshots of ${id}`] : [],
+      access: changeOf('to') && /[:/]/.test(settings.to) ? [`the repository ${settings.to}`] : [],
+    };
+  },
+};

@@ -1,0 +1,294 @@
+/** Handlers for job arrays: `muster run --array`, `run --each` and `muster arrays`. */
+
+import type { InputOf } from '../../client/api.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
+import { retryWhileUnavailable } from '../../client/reconnecting.ts';
+import type { JobArrayView } from '../../core/tasks/arrays/api.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { commandText, shellWords } from '../../lib/command-text.ts';
+import { formatDuration } from '../../lib/duration.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { type Cli, commandName, listing, showing } from '../cli.ts';
+import type { Tone } from '../output.ts';
+import { columnsOf, type Fields, timeAndAge, viewOf, yesNo } from '../render/column.ts';
+import { printPolicyWarnings, printStatus } from '../tasks/notices.ts';
+import { fetchHint, prepareDirectory } from '../tasks/outputs.ts';
+import { prepareSpec } from '../tasks/prepare-spec.ts';
+import type { RunOptions } from '../tasks/spec.ts';
+import type { TaskEnd } from '../tasks/views.ts';
+import { followArray, readArray } from './follow-array.ts';
+import { decisiveRank, followRanks, printRanks, ranksOf } from './follow-ranks.ts';
+
+type Arguments = readonly string[];
+type ArrayRequest = InputOf<'POST /arrays'>;
+
+/** Maximum number of job arrays shown above a task list. */
+const newestMax = 10;
+
+/** Handles `muster run --array` and `--each`. */
+export async function runJobArray(
+  cli: Cli,
+  command: Arguments,
+  options: RunOptions,
+): Promise<number> {
+  const { array, each = false } = options;
+  if (array !== undefined && each) throw invalid('--array and --each cannot be used together');
+  if (options.every !== undefined) {
+    throw invalid(
+      '--every cannot be used with a job array: a schedule starts a single task',
+      'schedule a task that submits the array: muster run --array …',
+    );
+  }
+  if (options.stdin) {
+    throw invalid('--stdin cannot be used with a job array', 'upload a file instead: --input FILE');
+  }
+  if (array?.maxRunning !== undefined && options.maxRunning !== undefined) {
+    throw invalid(
+      '--max-running cannot be used with a % limit in --array',
+      'remove one of the two limits',
+    );
+  }
+  const spec = await prepareSpec(cli, command, options, false);
+  const [range, ...others] = array?.ranges ?? [];
+  return await submit(
+    cli,
+    {
+      spec,
+      ...(range && { array: others.length === 0 ? range : [range, ...others] }),
+      ...(each && { each_node: true }),
+    },
+    options,
+  );
+}
+
+/** Handles `muster run --nodes`. */
+export async function runMultiNode(
+  cli: Cli,
+  command: Arguments,
+  options: RunOptions,
+): Promise<number> {
+  const { array, each, every, maxRunning, keepOrder, failFast, stdin, tty } = options;
+  const flags = {
+    ...{ '--array': array, '--each': each, '--every': every, '--max-running': maxRunning },
+    ...{ '--keep-order': keepOrder, '--fail-fast': failFast, '--stdin': stdin, '--tty': tty },
+  };
+  const [flag] = Object.entries(flags).find(([, value]) => (value ?? false) !== false) ?? [];
+  if (flag !== undefined)
+    throw invalid(`${flag} cannot be used with --nodes`, 'see docs/guides/multi-node.md');
+  return await submit(cli, { spec: await prepareSpec(cli, command, options, false) }, options);
+}
+
+/**
+ * Submits a job array and, unless `--detach` is set, follows it. Resolves with the exit code.
+ * @param tagOf Returns the prefix for the output lines of the task with an index.
+ */
+export async function submit(
+  cli: Cli,
+  selection: Pick<ArrayRequest, 'spec' | 'array' | 'items' | 'each_node' | 'shell'>,
+  options: RunOptions,
+  tagOf: (index: number) => string = () => '',
+): Promise<number> {
+  const { output = [], outputDir: directory = '.', keepOrder = false, detach } = options;
+  const hasFiles = output.length > 0;
+  const maxRunning = options.maxRunning ?? options.array?.maxRunning;
+  if (hasFiles && !detach) await prepareDirectory(directory);
+  const client = await cli.client();
+  const array = await client.submitArray({
+    ...selection,
+    // Zero means no limit.
+    ...(maxRunning && { max_running: maxRunning }),
+    ...(options.failFast && { fail_fast: true }),
+    ...(options.idempotencyKey !== undefined && { idempotency_key: options.idempotencyKey }),
+  });
+  await printPolicyWarnings(cli, array);
+  if (detach) {
+    if (cli.format === 'table') await cli.out.write(`${array.id}\n`);
+    else await cli.showOne(arrayView, array);
+    if (array.count > taskLimits.finishedTasksMax)
+      await cli.err.write(
+        `muster: only the last ${taskLimits.finishedTasksMax} results are kept; to receive all, run now: ${hasFiles ? fetchHint(array.id) : `${commandName()} logs ${array.id}`} --follow\n`,
+      );
+    if (hasFiles)
+      printStatus(cli, `muster: fetch the outputs with: ${fetchHint(array.id)} --follow`);
+    return 0;
+  }
+  const files = hasFiles ? { files: { patterns: [], directory } } : {};
+  const itemOf = (index: number) => selection.items?.[index - 1]?.values;
+  const followed = followArray(cli, client, array, { keepOrder, tagOf, itemOf, ...files });
+  // Print this only after `followArray` has installed its Ctrl-C handler.
+  printStatus(
+    cli,
+    `muster: ${array.id} has ${array.count} ${array.is_multi_node ? 'ranks' : 'tasks'}`,
+  );
+  return await followed;
+}
+
+/** Prints the newest matching job arrays above a task list. Returns false if there are none. */
+export async function showNewestArrays(
+  cli: Cli,
+  client: MusterClient,
+  selection: { readonly state?: Arguments; readonly owner?: string; readonly name?: string },
+): Promise<boolean> {
+  const { state, owner, name } = selection;
+  const { items } = await client.first('GET /arrays', {}, newestMax);
+  const matching = items.filter(
+    (array) =>
+      (state === undefined || state.includes(array.state)) &&
+      (owner === undefined || owner === array.owner) &&
+      (name === undefined || name === array.name),
+  );
+  if (matching.length === 0) return false;
+  await cli.showList(arrayListView, matching, '');
+  await cli.out.write('\n');
+  return true;
+}
+
+/**
+ * Prints the output of a job array's tasks: what exists so far or, with `follow`, until they end.
+ */
+export async function arrayLogs(cli: Cli, id: string, follow = false): Promise<void> {
+  const client = await cli.client();
+  const array = await client.request('GET /arrays/:id', { id });
+  if (!array.is_multi_node)
+    await readArray(cli, client, id, { keepOrder: array.ended_at !== null, isOnce: !follow });
+  else if (follow) await followRanks(cli, client, array);
+  else await printRanks(cli, client, array.id);
+}
+
+export async function fetchArray(
+  cli: Cli,
+  id: string,
+  patterns: Arguments,
+  {
+    directory,
+    follow,
+    all,
+  }: { readonly directory: string; readonly follow: boolean; readonly all: boolean },
+): Promise<number> {
+  let fetched = 0;
+  const onFiles = (count: number) => {
+    fetched += count;
+  };
+  let missing = 0;
+  const onMissing = () => {
+    missing += 1;
+  };
+  const files = { patterns, directory, onFiles, onMissing, all };
+  const read = { files, isSilent: true, isOnce: !follow };
+  const array = await readArray(cli, await cli.client(), id, read);
+  if (fetched > 0) return missing === 0 && (!follow || array.state === 'completed') ? 0 : 1;
+  throw new MusterError('NOT_FOUND', `no matching output files in job array ${id}`, {
+    details: `${array.done} of ${array.count} tasks completed; files that were not declared with --output need --all`,
+    suggestion:
+      array.ended_at === null
+        ? `wait for the tasks: ${fetchHint(id)} --follow`
+        : `check their output: ${commandName()} tasks logs ${id}`,
+  });
+}
+
+/**
+ * Waits for a job array to end. Rejects with TIMEOUT.
+ * @param deadline A `performance.now()` time.
+ */
+export async function waitForArray(
+  client: MusterClient,
+  id: string,
+  deadline: number,
+): Promise<TaskEnd> {
+  // The first request fails immediately if the node is unreachable. Later requests are retried,
+  // because the node may be restarting.
+  await client.request('GET /arrays/:id/wait', { id, timeout_ms: 0 });
+  for (;;) {
+    const leftMs = Math.max(0, deadline - performance.now());
+    const query = { id, timeout_ms: Math.min(20_000, Math.ceil(leftMs)) };
+    const wait = () => client.request('GET /arrays/:id/wait', query);
+    const array = await retryWhileUnavailable(wait, id, leftMs);
+    if (array.ended_at !== null) {
+      const culprit = array.is_multi_node ? decisiveRank(await ranksOf(client, id)) : undefined;
+      if (culprit === undefined) return endOfArray(array);
+      const { state, exit_code, signal } = culprit;
+      return { ...endOfArray(array), state, exit_code, signal };
+    }
+    if (performance.now() < deadline) continue;
+    throw new MusterError('TIMEOUT', 'timed out waiting for the job array', {
+      details: `${array.done} of ${array.count} tasks of ${array.id} have completed`,
+      suggestion: `see: ${commandName()} arrays show ${array.id}`,
+    });
+  }
+}
+
+/** Summarises a job array as a row of the task result table. */
+export function endOfArray({ id, state, reason, done, count }: JobArrayView): TaskEnd {
+  const summary = reason ?? `${done} of ${count} tasks completed`;
+  return { id, state, node: null, exit_code: null, signal: null, reason: summary };
+}
+
+function invalid(message: string, suggestion?: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', message, { suggestion });
+}
+
+const tones: Readonly<Record<JobArrayView['state'], Tone>> = {
+  queued: 'off',
+  running: 'plain',
+  completed: 'ok',
+  failed: 'danger',
+  cancelled: 'off',
+};
+
+const state: Fields<JobArrayView>['state'] = { tone: (array) => tones[array.state] };
+const counts = {
+  count: { align: 'right' },
+  done: { align: 'right' },
+  failed: { align: 'right' },
+  running: { align: 'right' },
+} as const;
+const left: Fields<JobArrayView>['remaining_ms'] = {
+  title: 'time left',
+  as: (ms) => formatDuration(Math.ceil(ms / 1000) * 1000),
+  align: 'right',
+};
+const command: Fields<JobArrayView>['command'] = {
+  value: (array) => shellWords(array.command),
+  as: commandText,
+  mayShrink: true,
+};
+
+const arrayListView = {
+  id: (array: JobArrayView) => array.id,
+  columns: columnsOf<JobArrayView>({
+    id: {},
+    name: { mayShrink: true },
+    state,
+    ...counts,
+    remaining_ms: left,
+    command,
+  }),
+};
+
+export const listArrays = listing(
+  arrayListView,
+  async (cli) => (await cli.client()).all('GET /arrays'),
+  "no job arrays; try: muster map 'echo {}' ::: a b c",
+);
+
+const arrayView = viewOf<JobArrayView>('id', {
+  id: {},
+  name: {},
+  state,
+  reason: {},
+  command,
+  ...counts,
+  cancelled: {},
+  is_multi_node: { title: 'multi-node', as: yesNo },
+  max_running: {},
+  remaining_ms: left,
+  owner: {},
+  created_at: { as: timeAndAge },
+  ended_at: { as: timeAndAge },
+  outputs_keyed_by: [],
+  is_owner: [],
+  policy_warnings: [],
+  is_summary: [],
+});
+
+export const showArray = showing(arrayView, (cli, id) => cli.request('GET /arrays/:id', { id }));

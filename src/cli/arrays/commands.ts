@@ -1,0 +1,129 @@
+/** Command definitions for job arrays and schedules. */
+import { Option } from 'commander';
+import { shells } from '../../core/tasks/arrays/model/placeholders.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { choiceOption, group, leaf, type MusterCommand, type Run } from '../command.ts';
+import {
+  arrayOption,
+  defineArrayFlags,
+  defineInputs,
+  defineOutcome,
+  definePlacementFlags,
+  defineResources,
+} from '../tasks/run-commands.ts';
+
+function defineSchedules(program: MusterCommand, run: Run): void {
+  const schedules = group(program, 'schedules', 'manage recurring tasks');
+  const actions = () => import('../schedules/actions.ts');
+  const examples = [['muster schedules list', 'next run and last result']] as const;
+  leaf(schedules, 'list', 'list schedules', examples, { isDefault: true }).remoteAction(
+    run(async () => (await actions()).listSchedules),
+  );
+  leaf(schedules, 'show <schedule>', 'show the definition of a schedule', [
+    ['muster schedules show nightly', 'to change it, repeat run --every with its --name'],
+  ]).remoteAction(run(async () => (await actions()).showSchedule));
+  const changes = [
+    ['pause', 'pause a schedule', 'undo with: muster schedules resume s3'],
+    ['resume', 'resume a paused schedule', 'missed runs are skipped'],
+  ] as const;
+  for (const [action, summary, explanation] of changes) {
+    leaf(schedules, `${action} <schedule>`, summary, [
+      [`muster schedules ${action} s3`, explanation],
+    ]).remoteAction(run(async () => (await actions()).changeSchedule(action)));
+  }
+  leaf(schedules, 'run <schedule>', 'run a schedule now and print the task ID', [
+    ['muster logs --follow $(muster schedules run s3)', 'the next run is unaffected'],
+  ]).remoteAction(run(async () => (await actions()).runSchedule));
+  leaf(schedules, 'remove <schedule...>', 'remove schedules; running tasks continue', [
+    ['muster schedules remove s3', 'create one with: muster run --every …'],
+  ]).remoteAction(run(async () => (await actions()).removeSchedule));
+}
+
+/** Defines `map`, `submit`, `schedules` and `arrays`. */
+export function define(program: MusterCommand, run: Run): void {
+  const map = leaf(
+    program,
+    'map [command...]',
+    'run a command for each item of a list, as a job array',
+    [
+      [
+        "muster map 'convert {} {.}.png' ::: *.jpg",
+        'GNU parallel placeholders: {} {.} {/} {//} {/.} {#}',
+      ],
+      ["muster map 'train --lr {1} --batch {2}' ::: 0.1 0.01 ::: 32 64", 'every combination'],
+      [
+        "muster map --colsep , --tag 'ping -c {2} {1}' :::: hosts.csv",
+        'columns, and labelled output',
+      ],
+      ["muster map --input {} 'wc -l {}' < files.txt", 'upload each item’s file'],
+      [
+        "muster map --input {} --output {.}.png 'convert {} {.}.png' < photos.txt",
+        'and download each result',
+      ],
+      ['muster map -j 4 --keep-order ./check < hosts.txt', 'four at a time, output in order'],
+      ['muster map < commands.txt', 'run each line as a command'],
+      [
+        "muster map --array 1-1000 './sweep.sh $MUSTER_INDEX'",
+        'use an index range instead of a list',
+      ],
+    ],
+  ).passThroughOptions();
+  map
+    .optionsGroup('Items:')
+    .repeated('-a, --arg-file <file>', 'read a list from this file, like :::: FILE; - is stdin')
+    .option('-0, --null', 'items are separated by NUL, as from find -print0')
+    .option('-C, --colsep <regexp>', 'split each item into the columns {1}, {2} …')
+    .number('-n, --max-args <n>', 'number of items per task', {
+      min: 0,
+      max: taskLimits.itemValuesMax,
+    })
+    .option('--xapply', 'pair the lists and repeat the shorter ones (--link in GNU parallel)')
+    .addOption(arrayOption().conflicts(['null', 'colsep', 'maxArgs', 'xapply', 'tag', 'dryRun']))
+    .optionsGroup('Command:')
+    .addOption(
+      choiceOption(
+        '--shell <name>',
+        'shell that runs the command (default: $SHELL, or sh with --image)',
+        shells,
+      ).conflicts('quote'),
+    )
+    .option('--quote', 'run the command directly, without a shell')
+    .addOption(
+      new Option('--tag', 'start each output line with the task’s items and a tab').conflicts(
+        'detach',
+      ),
+    )
+    .option('--dry-run', 'print the commands instead of running them');
+  defineArrayFlags(map);
+  definePlacementFlags(map);
+  defineResources(map);
+  defineInputs(map);
+  defineOutcome(map);
+  map.remoteAction(
+    run(async () => (await import('./map.ts')).map),
+    '--arg-file',
+    '--null',
+    // Forbid the next two flags for remote callers, who could use them to consume the daemon's CPU and
+    // memory without limit.
+    '--colsep',
+    '--dry-run',
+    '--env-from',
+    '--input',
+    '--output',
+    '--output-dir',
+  );
+
+  defineSchedules(program, run);
+  const arrays = group(
+    program,
+    'arrays',
+    'inspect job arrays (from map, run --array and run --each)',
+  );
+  const actions = () => import('./actions.ts');
+  leaf(arrays, 'list', 'list job arrays, newest first', [
+    ['muster arrays list', 'progress and estimated time remaining'],
+  ]).remoteAction(run(async () => (await actions()).listArrays));
+  leaf(arrays, 'show <array>', 'show a job array’s details', [
+    ['muster arrays show g12', 'list its tasks with: muster tasks list --array g12'],
+  ]).remoteAction(run(async () => (await actions()).showArray));
+}

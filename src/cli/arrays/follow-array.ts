@@ -1,0 +1,415 @@
+/** Follows a job array: prints each task's output as it ends, fetches files and handles Ctrl-C. */
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { Readable } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { MusterClient } from '../../client/muster-client.ts';
+import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
+import { resultsMax } from '../../core/tasks/arrays/limits.ts';
+import { isRegularFile } from '../../domain/tasks/file-tree.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { type Cli, commandName } from '../cli.ts';
+import { onInterrupt } from '../environment.ts';
+import { type Output, OutputClosed } from '../output.ts';
+import { showProgress } from '../progress.ts';
+import { canPrompt, promptLine } from '../prompt.ts';
+import {
+  disconnectReporter,
+  printStatus,
+  signalExitCode,
+  taskExitCode,
+  undeclaredNotice,
+} from '../tasks/notices.ts';
+import {
+  fetchOutputs,
+  fetchRetainedFiles,
+  normalizeGlob,
+  prepareDirectory,
+  selectOutputs,
+  storedOutputs,
+} from '../tasks/outputs.ts';
+import { decisiveRank, followRanks } from './follow-ranks.ts';
+
+/** Long-poll timeout for the next result. */
+const waitMs = 20_000;
+/** The pause between pages while results keep arriving. A request costs about as much as a short task. */
+const pageIntervalMs = 100;
+const unpacedResults = 16;
+/** Retry delay while the controller is unreachable. */
+const retryDelayMs = 1000;
+/** Number of failures that are reported individually. The final summary counts all of them. */
+const reportedFailuresMax = 10;
+/** Number of characters of an item that a failure notice shows. */
+const itemLengthMax = 200;
+
+export interface ArrayFetchOptions {
+  /** Globs to fetch. If empty, the outputs declared at submission. */
+  readonly patterns: readonly string[];
+  readonly directory: string;
+  /** Also fetch undeclared files, into a directory for each index. */
+  readonly all?: boolean;
+  /** Called for each task whose undeclared files could not be fetched. */
+  readonly onMissing?: () => void;
+  /** Called with the number of files fetched for each task. */
+  readonly onFiles?: (count: number) => void;
+}
+
+export interface FollowArrayOptions {
+  /** Print results in index order instead of completion order. */
+  readonly keepOrder?: boolean;
+  /** Files to fetch as tasks end. If absent, none are fetched. */
+  readonly files?: ArrayFetchOptions;
+  /** Returns the prefix for the output lines of the task with an index. */
+  readonly tagOf?: (index: number) => string;
+  /** Returns the values that `muster map` passed to the task with an index. */
+  readonly itemOf?: (index: number) => readonly string[] | undefined;
+  /** Do not print the tasks' output. */
+  readonly isSilent?: boolean;
+  /** Read only the results that exist now, without waiting. */
+  readonly isOnce?: boolean;
+  /** Called for each task that has ended. */
+  readonly onResult?: (task: TaskView) => void;
+}
+
+/**
+ * Prints the output of each task of a job array once it has ended, without interleaving, and
+ * fetches its files. Resolves with the array's last known state.
+ */
+export async function readArray(
+  cli: Cli,
+  client: MusterClient,
+  id: string,
+  options: FollowArrayOptions,
+  signal?: AbortSignal,
+): Promise<JobArrayView> {
+  const { keepOrder = false, isOnce = false, isSilent = false, files } = options;
+  const order = keepOrder ? 'index' : 'ended';
+  const show = disconnectReporter(cli);
+  let after: number | undefined;
+  let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
+  let resultCount = 0;
+  let noticesLeft = reportedFailuresMax;
+  try {
+    for (;;) {
+      const timeout_ms = isOnce ? 0 : waitMs;
+      const response = await client
+        .request('GET /arrays/:id/results', {
+          id,
+          order,
+          after,
+          timeout_ms,
+          ...(files !== undefined && { files: true }),
+        })
+        .catch((error: unknown) => {
+          const { code } = toMusterError(error);
+          if (isOnce || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
+          show(toMusterError(error));
+          return null;
+        });
+      if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'stopped following the job array');
+      if (response === null) {
+        await delay(retryDelayMs);
+        continue;
+      }
+      const { array, results } = response;
+      bar ??= { count: showProgress(cli, id, array.count, String), shown: 0 };
+      for (const result of results) {
+        await bar.count.end();
+        const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
+        if (!isSilent)
+          await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
+        if (files) await fetchFilesOf(cli, client, result, array.outputs_keyed_by, files);
+        if (files?.all) await fetchUndeclared(cli, client, result.task, files);
+        options.onResult?.(result.task);
+        after = keepOrder ? (result.task.index ?? 0) : result.rank;
+        const isReported =
+          ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
+        if (isReported && noticesLeft-- > 0) await cli.note(failureNotice(result.task, options));
+      }
+      const ended = array.done + array.failed + array.cancelled;
+      bar.count.add(ended - bar.shown);
+      bar.shown = ended;
+      resultCount += results.length;
+      const hasReadAll = results.length === 0 && array.ended_at !== null;
+      if (hasReadAll && resultCount < array.done) throw resultsDeleted(array, resultCount);
+      if (hasReadAll || (results.length === 0 && isOnce)) return array;
+      const hasCaughtUp = results.length < resultsMax;
+      // Do not delay the last results.
+      if (!isOnce && hasCaughtUp && array.count - ended > unpacedResults + results.length)
+        await delay(pageIntervalMs);
+    }
+  } finally {
+    await bar?.count.end().catch(() => {});
+  }
+}
+
+function resultsDeleted({ id, count }: JobArrayView, foundCount: number): MusterError {
+  return new MusterError(
+    'DATA_LOSS',
+    `only ${foundCount} of the ${count} results of ${id} remain`,
+    {
+      details: 'the other tasks were removed, or have left the task history',
+      suggestion:
+        'run the job array again without --detach, which receives each result when its task ends',
+    },
+  );
+}
+
+/**
+ * Follows a job array until it ends. At a terminal, Ctrl-C prompts whether to cancel or detach;
+ * otherwise it cancels, and a second Ctrl-C exits without waiting. Resolves with the exit code,
+ * which is 1 unless all tasks completed. A multi-node job has that of the rank that failed first.
+ */
+export async function followArray(
+  cli: Cli,
+  client: MusterClient,
+  { id, is_multi_node: isMultiNode }: Pick<JobArrayView, 'id' | 'is_multi_node'>,
+  options: Omit<FollowArrayOptions, 'onResult'>,
+): Promise<number> {
+  const detached = new AbortController();
+  let interrupted: NodeJS.Signals | undefined;
+  const cancel = () => client.request('POST /arrays/:id/cancel', { id }).catch(() => {});
+  const detaching = Promise.withResolvers<'left'>();
+  const detach = () => {
+    detached.abort();
+    detaching.resolve('left');
+  };
+  const release = watchInterrupts(cli, id, detach, (signal) => {
+    interrupted = signal;
+    void cancel();
+  });
+  let reusedCount = 0;
+  let undeclared: string | undefined;
+  const onResult = (task: TaskView) => {
+    if (task.reused_from !== undefined) reusedCount += 1;
+    undeclared ??= undeclaredNotice(task, id);
+  };
+  try {
+    let ranks: readonly TaskView[] = [];
+    const read = async () => {
+      if (isMultiNode) ranks = await followRanks(cli, client, { id }, detached.signal);
+      const isSilent = isMultiNode || options.isSilent === true;
+      return await readArray(cli, client, id, { ...options, isSilent, onResult }, detached.signal);
+    };
+    const reading = read();
+    const array = await Promise.race([reading, detaching.promise]);
+    if (array === 'left') {
+      reading.catch(() => {});
+      const what = `detached; the job array ${interrupted === undefined ? 'keeps running' : 'is being cancelled'}`;
+      await cli.note(`muster: ${what}; follow it with: ${commandName()} tasks logs ${id} --follow`);
+      return signalExitCode('SIGINT');
+    }
+    if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
+    if (undeclared) await cli.note(undeclared);
+    const culprit = decisiveRank(ranks);
+    if (culprit) await cli.note(rankNotice(id, culprit));
+    else await printSummary(cli, array);
+    if (interrupted !== undefined) return signalExitCode(interrupted);
+    if (culprit) return taskExitCode(culprit);
+    return array.state === 'completed' ? 0 : 1;
+  } catch (error) {
+    if (!(error instanceof OutputClosed)) throw error;
+    await cancel();
+    if (error.failure) throw error;
+    return signalExitCode('SIGPIPE');
+  } finally {
+    release();
+  }
+}
+
+/** Installs the interrupt handler. Returns a function that removes it. */
+function watchInterrupts(
+  cli: Cli,
+  id: string,
+  detach: () => void,
+  cancel: (signal: NodeJS.Signals) => void,
+): () => void {
+  const finished = new AbortController();
+  let isPrompting = false;
+  let isCancelled = false;
+  const stop = (signal: NodeJS.Signals) => {
+    isCancelled = true;
+    printStatus(cli, `muster: cancelling ${id}; press Ctrl-C again to exit without waiting`);
+    cancel(signal);
+  };
+  const promptCancel = async () => {
+    isPrompting = true;
+    const question = `\nmuster: cancel all tasks of ${id}? [Y/n] (n: detach and leave them running) `;
+    const response = await promptLine(question, finished.signal);
+    isPrompting = false;
+    if (finished.signal.aborted) return;
+    if (/^n/i.test(response)) detach();
+    else stop('SIGINT');
+  };
+  const release = onInterrupt(cli.remoteCaller, (signal) => {
+    if (isCancelled) detach();
+    else if (signal !== 'SIGINT' || !canPrompt(cli)) stop(signal);
+    else if (!isPrompting) void promptCancel();
+  });
+  return () => {
+    finished.abort();
+    release();
+  };
+}
+
+function causeOf({ reason, signal, exit_code }: TaskView): string {
+  return reason ?? (signal ? `killed by ${signal}` : `exit code ${exit_code}`);
+}
+
+/** Names a failed task by its item, or by its index if the item is not known. */
+function failureNotice(task: TaskView, { itemOf }: FollowArrayOptions): string {
+  const item = shellWords(itemOf?.(task.index ?? 0) ?? []);
+  const shown = item.length > itemLengthMax ? `${item.slice(0, itemLengthMax)}…` : item;
+  const subject = item === '' ? `index ${task.index}` : `item ${shown}`;
+  const where = task.node === null ? '' : ` on ${task.node}`;
+  return printable(`muster: ${subject} (task ${task.id}) failed${where}: ${causeOf(task)}`);
+}
+
+function rankNotice(id: string, task: TaskView): string {
+  const { index, node, state, reason } = task;
+  if (state === 'cancelled') return `muster: job ${id}: ${printable(reason ?? state)}`;
+  const retry = `retry the job with: ${commandName()} tasks retry ${id}`;
+  return printable(`muster: rank ${index} failed on ${node} (${causeOf(task)}); ${retry}`);
+}
+
+async function printSummary(
+  cli: Cli,
+  { id, state, count, done, failed }: JobArrayView,
+): Promise<void> {
+  if (state === 'completed') return;
+  const rest = count - done - failed;
+  const others = rest > 0 ? `, ${rest} did not finish` : '';
+  const summary =
+    failed > 0 ? `${failed} of ${count} failed${others}` : `${rest} of ${count} did not finish`;
+  await cli.note(`muster: ${summary}; retry them with: ${commandName()} tasks retry ${id}`);
+}
+
+async function printResult(
+  cli: Cli,
+  client: MusterClient,
+  { task, stdout, stderr }: JobArrayResultView,
+  isPrefixed: boolean,
+  tag: string,
+): Promise<void> {
+  const prefix = isPrefixed ? `${task.node ?? '?'}: ` : '';
+  // If the command could not start, print the reason, which is more informative than the sandbox's
+  // own error output.
+  if (task.reason_code === 'not_started' && task.reason !== null) {
+    return await cli.err.write(`${prefix}${tag}${printable(task.reason)}\n`);
+  }
+  const streams = [
+    ['stdout', stdout, cli.out],
+    ['stderr', stderr, cli.err],
+  ] as const;
+  for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
+    const bytes = Buffer.from(tail, 'base64');
+    // The result includes only the tail of long output, so read the log in that case.
+    const content = Readable.from(bytes.length >= size ? [bytes] : logOf(client, task.id, stream));
+    await copy(tag === '' ? content : Readable.from(tagged(content, tag)), output, prefix);
+  }
+}
+
+/** Yields the output of a task that has ended, and resumes if the connection is lost. */
+async function* logOf(
+  client: MusterClient,
+  id: string,
+  stream: OutputStreamName,
+): AsyncGenerator<Uint8Array> {
+  const body = await client.readLog(id, { stream });
+  let readBytes = 0;
+  try {
+    // Without an encoding, the body yields buffers.
+    for await (const chunk of body as AsyncIterable<Buffer>) {
+      readBytes += chunk.length;
+      yield chunk;
+    }
+  } catch (error) {
+    if (body.errored === null) throw error;
+    for await (const event of client.followLog(id, { stream })) {
+      if (event.type === 'log') yield event.bytes.subarray(Math.max(0, readBytes - event.offset));
+    }
+  }
+}
+
+/** Inserts a tag before each line and after each carriage return, and changes no other byte. */
+async function* tagged(content: AsyncIterable<Uint8Array>, tag: string): AsyncGenerator<Buffer> {
+  const tagBytes = Buffer.from(tag).toString('latin1');
+  let isLineStart = true;
+  for await (const chunk of content) {
+    const text = Buffer.from(chunk).toString('latin1');
+    if (text === '') continue;
+    const lines = text.replace(/[\n\r](?=.)/gs, (end) => end + tagBytes);
+    yield Buffer.from(isLineStart ? tagBytes + lines : lines, 'latin1');
+    isLineStart = /[\n\r]/.test(text.slice(-1));
+  }
+}
+
+async function copy(content: Readable, output: Output, prefix: string): Promise<void> {
+  if (prefix === '') {
+    // Without an encoding, the body yields buffers.
+    for await (const chunk of content) await output.writeTaskOutput(chunk as Buffer);
+    return;
+  }
+  for await (const line of createInterface({ input: content })) {
+    await output.writeTaskOutput(Buffer.from(`${prefix}${line}\n`));
+  }
+}
+
+/**
+ * Fetches a task's files, into a subdirectory if their names could collide with other tasks' files.
+ */
+async function fetchFilesOf(
+  cli: Cli,
+  client: MusterClient,
+  { task, declared_outputs: declared, files: included = [] }: JobArrayResultView,
+  filesBy: JobArrayView['outputs_keyed_by'],
+  { patterns, directory, onFiles }: ArrayFetchOptions,
+): Promise<void> {
+  const outputs = await storedOutputs(cli, task);
+  if (outputs.length === 0) return;
+  const declaredOutputs = async () =>
+    declared ?? (await client.request('GET /tasks/:id', { id: task.id })).spec?.outputs;
+  const globs = (patterns.length > 0 ? patterns : ((await declaredOutputs()) ?? [])).map(
+    normalizeGlob,
+  );
+  const { files } = selectOutputs(outputs, globs);
+  const subdirectories = {
+    name: '',
+    node: task.node ?? '',
+    index: String(task.index ?? ''),
+    rank: task.index ? `rank-${task.index}` : '',
+  };
+  const into = join(directory, subdirectories[filesBy]);
+  await prepareDirectory(into);
+  const read = async (path: string) => {
+    const content = included.find((file) => file.path === path)?.content_base64;
+    if (content === undefined) return await client.readOutput(task.id, path, cli.openHandover);
+    return Readable.from([Buffer.from(content, 'base64')]);
+  };
+  await fetchOutputs(cli, client, task.id, { files, directory: into, globs, read });
+  onFiles?.(files.filter(isRegularFile).length);
+}
+
+async function fetchUndeclared(
+  cli: Cli,
+  client: MusterClient,
+  task: TaskView,
+  options: ArrayFetchOptions,
+): Promise<void> {
+  if (!task.undeclared_files?.examples.length && !task.outputs_missing) return;
+  const directory = join(options.directory, String(task.index));
+  await prepareDirectory(directory);
+  const except = (path: string) => task.outputs.some((file) => file.path === path);
+  try {
+    await fetchRetainedFiles(cli, client, task.id, { glob: null, directory, except });
+    options.onFiles?.(1);
+  } catch (error) {
+    // The files of later tasks may still be there.
+    await cli.note(`muster: index ${task.index}: ${printable(errorText(error))}`);
+    options.onMissing?.();
+  }
+}

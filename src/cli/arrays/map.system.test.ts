@@ -1,0 +1,169 @@
+/** Tests `muster map` on a real node, with GNU parallel as the oracle. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { promisify } from 'node:util';
+import { missingPackages } from '../../../tests/setup/system-packages.js';
+import { splitWords } from '../../lib/command-text.ts';
+import { runCli, runCliToCompletion } from '../testing.ts';
+
+const skip = missingPackages(['parallel']).length > 0 && 'GNU parallel is not installed';
+const env = { SHELL: '/bin/bash', PARALLEL_SHELL: '/bin/bash' };
+/** A loopback address unique to this test process, so that the default ports are free. */
+const bind = `127.69.${(process.pid >> 8) % 256}.${process.pid % 256}`;
+let directory = '';
+let home = '';
+
+before(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'map-'));
+  home = join(directory, 'home');
+  const files = {
+    letters: 'a\nb\n',
+    digits: '1\n2\n3',
+    table: ' a , b \nc\n\nd,,\n,e\n',
+    tabs: 'a b\tc\r\n',
+    nul: 'a\0b\nc\0',
+  };
+  for (const [name, text] of Object.entries(files)) await writeFile(join(directory, name), text);
+  const { code, stderr } = await runCli(['up', '--detach', '--bind', bind], { home });
+  assert.equal(code, 0, stderr);
+});
+
+after(async () => {
+  await runCli(['down', '--kill-tasks'], { home });
+  await rm(directory, { recursive: true, force: true });
+});
+
+/** Splits a command line, in which `@name` is a file in the test directory. */
+function wordsOf(line: string): string[] {
+  const words = splitWords(line);
+  assert.ok(words, line);
+  return words.map((word) => word.replace(/^@/, `${directory}/`));
+}
+
+const map = (line: string, variables: Record<string, string> = env) =>
+  runCliToCompletion(['map', '-k', ...wordsOf(line)], { home, env: variables });
+
+/** Asserts that both programs print the same bytes. Returns both error outputs. */
+async function compare(line: string) {
+  const [expected, actual] = await Promise.all([
+    promisify(execFile)('parallel', ['--will-cite', '-k', ...wordsOf(line)], {
+      env: { ...env, PATH: process.env.PATH, HOME: directory },
+      encoding: 'latin1',
+    }),
+    map(line),
+  ]);
+  assert.equal(actual.code, 0, `${line}: ${actual.stderr}`);
+  assert.equal(actual.stdoutBytes.toString('latin1'), expected.stdout, line);
+  return [actual.stderr, expected.stderr];
+}
+
+test('--dry-run prints the same commands as GNU parallel', { skip }, async () => {
+  for (const line of [
+    'echo ::: a b ::: 1 2 3 ::: x y',
+    'echo ::: x y ::: a b c :::+ 1 2 ::: z',
+    'echo ::: a b :::+ 1 2 3 :::+ x y z',
+    '--xapply echo ::: a b c :::+ 1 2 ::: w x y z',
+    '-a @letters -a @digits echo {2} ::: x',
+    'echo :::: @letters @digits :::+ x y',
+    'echo ::: p q r ::::+ @letters @digits',
+    "echo {} {.} {/} {//} {/.} ::: .rc a/.rc a/ a/b/ / /x a//b a. a.b/c .. ./a '' a/b.c.d",
+    'echo x{}y {.} {-1} {-2/} {1//} {2/.} {#} {x} {a,b} ::: a/b.c ::: d/e.f',
+    `echo ::: 'a b' "it's" "''" a=b a,b a+b é '*' '$(id)' 'one\ntwo'`,
+    '--colsep , echo {2} {1} {} :::: @table',
+    String.raw`--tag -C '\t' echo {2} :::: @tabs`,
+    "--colsep '(,)' -n 2 echo {-1} {4} ::: a,b c,d e,f",
+    '-n 2 echo {2} {1} {} ::: a b c',
+    '-n2 echo {3} {} ::: a b c ::: 1',
+    '-n 3 echo {3} ::: a',
+    '-n0 echo x ::: a b',
+    '-0 echo :::: @nul',
+    "--quote echo 'a b{}' {2} ::: 'c d' ::: e",
+    "::: echo ::: 'a  b'",
+    "{1} {2} ::: 'echo a' ::: 'b  c'",
+    "A={} env ::: 'b  c'",
+  ]) {
+    await compare(`--dry-run ${line}`);
+  }
+});
+
+test('tasks print the same output as in GNU parallel', { skip }, async () => {
+  for (const line of [
+    `-j0 'printf [%s] x{}y {2.}' ::: "a 'b" '$(id)' ::: c.d ''`,
+    "--colsep , 'printf [%s] {2} {1}' ::: 'a, b c' d",
+    `--tag -n 2 --quote printf [%s] x{}y ::: 'a b' '"' é`,
+    String.raw`--tag printf ::: 'a\nb' '\377\rc\r\n\n' ''`,
+    "--tag 'seq {2}' ::: é ::: 30000",
+    "'[[ {} == a ]] && echo {1..3}-{}' ::: a",
+    "::: 'echo a | tr a b'",
+  ]) {
+    await compare(line);
+  }
+  const [actual = '', expected = ''] = await compare("--tag 'echo {} >&2' ::: a");
+  assert.ok(expected.endsWith('a\ta\n') && actual.endsWith('a\ta\n'), actual);
+});
+
+test('unsupported syntax is rejected before anything runs', async () => {
+  const thousand = `::: ${'a '.repeat(1000)}`;
+  for (const [line, message] of [
+    ['echo {%} ::: a', /syntax: \{%\}/],
+    ['echo {= s/a/b/ =} ::: a', /Perl expressions/],
+    ['echo {1..} ::: a', /--plus/],
+    ['echo {0} ::: a', /positions start at/],
+    ['echo $PARALLEL_SEQ ::: a', /use \{#\}/],
+    ['echo ${1} ::: a', /shell parameter/],
+    ['echo ${} ::: a', /remove the \$/],
+    [String.raw`'echo \{}' ::: a`, /remove the \\/],
+    ['echo {3} ::: a ::: b', /\{3\} has no value/],
+    ['echo ::: a :::', /list 2 of 2 is empty/],
+    ['echo :::+ a', /must follow another list/],
+    ['echo ::::', /requires a file/],
+    ['echo :::: - -', /only one list/],
+    ['echo :::: @missing', /cannot read/],
+    ['echo :::: @nul', /--null/],
+    [`echo ${thousand.repeat(3)}`, /1000000000 combinations/],
+    ["--colsep '|' echo ::: a", /empty string/],
+    ["--colsep '[[:space:]]' echo ::: a", /expression is invalid/],
+    ['--link echo ::: a ::: b', /--xapply/],
+    ['--workdir {} ls ::: a', /fixed path/],
+    ['--output {1} touch {1} ::: a ::: 1 2', /tasks 1 and 2 would both download 'a'/],
+    ['--tag --detach echo ::: a', /cannot be used with/],
+    ['--dry-run --array 1-2 true', /cannot be used with/],
+    ['--pipe cat', /unknown option/],
+    ['-X echo ::: a', /unknown option/],
+  ] as const) {
+    const { code, stdout, stderr } = await map(line);
+    assert.deepEqual([code, stdout], [2, ''], line);
+    assert.match(stderr, message);
+  }
+});
+
+test('--shell overrides the user’s shell, and an unsupported shell falls back to sh', async () => {
+  const line = "'echo ${BASH_VERSION:+bash} {}' ::: a";
+  assert.equal((await map(`--shell bash ${line}`, { SHELL: '/bin/zsh' })).stdout, 'bash a\n');
+  const { code, stderr } = await map(line, { SHELL: '/usr/bin/fish' });
+  assert.equal(code, 0, stderr);
+  assert.match(stderr, /fish is not supported; using sh/);
+});
+
+test('a batch from standard input uploads and downloads one file per item', async () => {
+  const line = "map -n 2 --input {} --output {}.out 'for f in {}; do cat $f $f > $f.out; done'";
+  const options = { home, env, cwd: directory, stdin: 'letters\ndigits\ntabs\n' };
+  const { code, stderr } = await runCli(wordsOf(line), options);
+  assert.equal(code, 0, stderr);
+  for (const name of ['letters', 'digits', 'tabs']) {
+    const text = await readFile(join(directory, name), 'utf8');
+    assert.equal(await readFile(join(directory, `${name}.out`), 'utf8'), text + text);
+  }
+});
+
+test('a failed task is reported with its item or index', async () => {
+  const { code, stderr } = await map("'test {1} = fig' ::: fig 'ripe pear' ::: 7");
+  assert.equal(code, 1);
+  assert.match(stderr, /^muster: item 'ripe pear' 7 \(task \w+\) failed on \S+: exit code 1$/m);
+  assert.doesNotMatch(stderr, /item fig/);
+  assert.match((await map("--array 4-4 'exit 3'")).stderr, /index 4 .*: exit code 3/);
+});

@@ -1,0 +1,228 @@
+/** The handler of `muster map`, which implements a subset of GNU parallel and rejects the rest. */
+
+import { basename } from 'node:path';
+import {
+  type Element,
+  fillArgument,
+  fillPath,
+  hasPlaceholder,
+  parseScript,
+  placeholdersOf,
+  positionOf,
+  quoteWord,
+  scriptText,
+  shells,
+} from '../../core/tasks/arrays/model/placeholders.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Cli } from '../cli.ts';
+import { sendInputs } from '../tasks/inputs.ts';
+import { taskInputOf } from '../tasks/pipelines.ts';
+import { prepareSpec } from '../tasks/prepare-spec.ts';
+import type { RunOptions } from '../tasks/spec.ts';
+import { runJobArray, submit } from './actions.ts';
+import { type ListOptions, readRows, splitArguments } from './lists.ts';
+
+type Words = readonly string[];
+
+interface MapOptions extends Omit<RunOptions, 'tag'>, ListOptions {
+  readonly tag?: boolean;
+  readonly quote?: boolean;
+  readonly shell?: string;
+  readonly dryRun?: boolean;
+}
+
+/** Runs one task for each item of a list, or for each combination of the items of several lists. */
+export async function map(cli: Cli, words: Words, mapOptions: MapOptions): Promise<number> {
+  const { tag: isTagged = false, ...options } = mapOptions;
+  const { command, sources } = splitArguments(words, options);
+  const { input = [], output = [], maxArgs = 1 } = options;
+  rejectUnsupportedFlags(options);
+  rejectUnsupportedSyntax([...command, command.join(' '), ...input, ...output]);
+  if (options.array !== undefined) {
+    if (sources.length > 0) throw invalid('--array cannot be used with a list of items');
+    return await mapIndexes(cli, command, options);
+  }
+  const isShell = !options.quote || command.length === 0;
+  const isComplete = command.some(hasPlaceholder) || (maxArgs === 0 && !isShell);
+  const template = isComplete ? command : [...command, '{}'];
+  const script = template.join(' ');
+  if (isShell) rejectEscapedPlaceholders(script);
+
+  const rows = await readRows(cli, sources, options);
+  if (rows.length === 0) {
+    await cli.note('muster: the list is empty; nothing to do');
+    return 0;
+  }
+  const elements = rows.map((values, at) => ({ values, index: at + 1 }));
+  checkPositions([...template, ...input, ...output], rows, maxArgs * Math.max(1, sources.length));
+  checkOutputNames(output, elements);
+  const tagOf = (index: number) => (isTagged ? `${rows[index - 1]?.join(' ') ?? ''}\t` : '');
+  if (options.dryRun) {
+    const parsed = parseScript(script);
+    for (const element of elements) {
+      const line = isShell ? scriptText(parsed, element) : commandLine(template, element);
+      await cli.out.writeTaskOutput(Buffer.from(`${tagOf(element.index)}${line}\n`));
+    }
+    return 0;
+  }
+
+  const perItem: string[] = [];
+  for (const flag of input.filter(hasPlaceholder))
+    if (!(await taskInputOf(cli, flag))) perItem.push(flag);
+  const spec = await prepareSpec(
+    cli,
+    isShell ? [await shellOf(cli, options), '-c', script] : template,
+    { ...options, input: input.filter((flag) => !perItem.includes(flag)) },
+    false,
+  );
+  const flags = perItem.length === 0 ? [] : elements.map((one) => inputFlagsOf(perItem, one));
+  const files = await sendInputs(cli, flags, spec.inputs);
+  const items = rows.map((row, at) => ({ values: [...row], ...files[at] }));
+  // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
+  const outputs = output.length > 0 && { outputs: [...output] };
+  return await submit(
+    cli,
+    { spec: { ...spec, ...outputs }, items, shell: isShell },
+    options,
+    tagOf,
+  );
+}
+
+function commandLine(template: Words, element: Element): string {
+  const words = template.flatMap((word) => fillArgument(word, element));
+  return words.map(quoteWord).join(' ');
+}
+
+async function mapIndexes(
+  cli: Cli,
+  words: Words,
+  options: Omit<MapOptions, 'tag'>,
+): Promise<number> {
+  const { input = [], output = [] } = options;
+  if (words.length === 0 || [...words, ...input, ...output].some(hasPlaceholder)) {
+    throw invalid(
+      '--array requires a command without {} placeholders',
+      "use $MUSTER_INDEX instead: muster map --array 1-9 'echo $MUSTER_INDEX'",
+    );
+  }
+  const command = options.quote ? words : [await shellOf(cli, options), '-c', words.join(' ')];
+  return await runJobArray(cli, command, options);
+}
+
+/** Returns the shell's name without a directory, because its path can differ between nodes. */
+async function shellOf(
+  cli: Cli,
+  { shell, image }: Pick<MapOptions, 'shell' | 'image'>,
+): Promise<string> {
+  if (shell !== undefined) return shell;
+  // Use `sh` with an image, because many images contain no other shell.
+  if (image !== undefined) return 'sh';
+  const name = basename(cli.env.PARALLEL_SHELL || cli.env.SHELL || 'sh');
+  if (shells.includes(name)) return name;
+  await cli.note(`muster: the shell ${name} is not supported; using sh (choose one with --shell)`);
+  return 'sh';
+}
+
+/** Rejects the values that only make sense with GNU parallel's meaning of a flag. */
+function rejectUnsupportedFlags({ link, workdir, outputDir }: Omit<MapOptions, 'tag'>): void {
+  const notService = link?.find((value) => !/^[^\s:]+:\d/.test(value));
+  if (notService !== undefined) {
+    throw invalid(
+      `--link takes a service and a port, such as db:5432, but got '${notService}'`,
+      'to pair lists as --link does in GNU parallel, use --xapply or :::+',
+    );
+  }
+  if (workdir === '...' || [workdir ?? '', outputDir ?? ''].some(hasPlaceholder)) {
+    throw invalid(
+      '--workdir and --output-dir take a fixed path, without placeholders or ...',
+      "change the directory in the command: muster map 'cd {} && make'",
+    );
+  }
+}
+
+const useShell = 'compute the value in the shell instead';
+/** Syntax that GNU parallel interprets and Muster does not, with the alternative. */
+const unsupportedSyntax: readonly (readonly [RegExp, string])[] = [
+  [
+    /\{(-?\d+)?%\}|\bPARALLEL_JOBSLOT\b/,
+    'there are no job slots; use {#}, or --gpus to assign GPUs',
+  ],
+  [/\{(-?\d+)?=.{0,1000}=\}/s, `Perl expressions are not evaluated; ${useShell}`],
+  [/\{(-?\d+)?(\+\/|\+\.{1,3}|\/?\.{2,3}|##)\}/, `--plus is not implemented; ${useShell}`],
+  [/\{-?\d+#\}|\bPARALLEL_SEQ\b/, 'use {#} for the number of the task'],
+  [/\{-?0\d*(\.|\/|\/\/|\/\.)?\}/, 'positions start at {1} and have no leading zeros'],
+  [/\$\{-?\d+(\.|\/|\/\/|\/\.)?\}/, 'write $1 for a shell parameter, or {1} for a value'],
+];
+
+function rejectUnsupportedSyntax(templates: Words): void {
+  for (const [pattern, suggestion] of unsupportedSyntax) {
+    const found = templates.map((template) => pattern.exec(template)?.[0]).find(Boolean);
+    if (found) throw invalid(`unsupported GNU parallel syntax: ${found}`, suggestion);
+  }
+}
+
+/** GNU parallel would apply the `$` or `\` to the value, which Muster does not let the shell parse. */
+function rejectEscapedPlaceholders(script: string): void {
+  for (const { before, word, opener } of parseScript(script).slots) {
+    const last = opener === "'" ? '' : before.replace(/\\./gs, '_').slice(-1);
+    if (last !== '$' && last !== '\\') continue;
+    throw invalid(
+      `unsupported GNU parallel syntax: ${last}${word}`,
+      `remove the ${last}, or write \\${last} for a literal one`,
+    );
+  }
+}
+
+/**
+ * Rejects a position that no task has a value for, which GNU parallel would replace with nothing.
+ * @param batchWidth The number of values in a full batch. The lists may be too short to fill one.
+ */
+function checkPositions(templates: Words, rows: readonly Words[], batchWidth: number): void {
+  const widest = rows.reduce((most, row) => Math.max(most, row.length), 0);
+  if (widest > taskLimits.itemValuesMax) {
+    throw invalid(
+      `a task would have ${widest} values; the limit is ${taskLimits.itemValuesMax}`,
+      'use a smaller --max-args, or fewer columns',
+    );
+  }
+  const width = Math.max(widest, batchWidth);
+  const word = templates
+    .flatMap(placeholdersOf)
+    .find((it) => Math.abs(positionOf(it) ?? 0) > width);
+  if (word === undefined) return;
+  throw invalid(
+    `${word} has no value: the highest position is ${width}`,
+    'add a list or --colsep; in a regular expression, write {3,3} instead of {3}',
+  );
+}
+
+/** Outputs that all have placeholders are downloaded to one directory, so their names must differ. */
+function checkOutputNames(templates: Words, elements: readonly Element[]): void {
+  if (!templates.every(hasPlaceholder)) return;
+  const names = templates.filter((template) => !/[*?[]/.test(template));
+  const writers = new Map<string, number>();
+  for (const element of elements) {
+    for (const path of names.flatMap((name) => fillPath(name, element))) {
+      const first = writers.get(path) ?? element.index;
+      writers.set(path, first);
+      if (first === element.index) continue;
+      throw invalid(
+        `tasks ${first} and ${element.index} would both download '${path}'`,
+        'use {#}, or the position of every list, in the name of the output',
+      );
+    }
+  }
+}
+
+/** Returns the `--input` flags of one task. A file without an explicit destination keeps its local path. */
+function inputFlagsOf(templates: Words, element: Element): Words {
+  const flags = templates.flatMap((template) =>
+    fillPath(template, element).map((flag) => (template.includes(':') ? flag : `${flag}:${flag}`)),
+  );
+  return [...new Set(flags)];
+}
+
+function invalid(message: string, suggestion?: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', message, { suggestion });
+}

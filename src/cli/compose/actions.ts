@@ -1,0 +1,222 @@
+/** Handlers for `muster projects`. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ProjectView } from '../../apps/compose/api.ts';
+import type { ServiceView } from '../../apps/services/api.ts';
+import { toleratedRestarts } from '../../apps/services/projects/model/coordination.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
+import { deleteProject, stopProjectAndWait } from '../../client/projects.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { type Cli, listing } from '../cli.ts';
+import { confirm } from '../prompt.ts';
+import { ago, columnsOf, columnsWithin, sparseViewOf } from '../render/column.ts';
+import { ready, state, stateTones } from '../services/columns.ts';
+import { withAddress, withInterruptNote } from '../services/deployment.ts';
+import { printReplicaLogs } from '../services/replica-logs.ts';
+import type { LogOptions } from '../tasks/log-history.ts';
+
+type Arguments = readonly string[];
+type ProjectServiceView = ProjectView['services'][number];
+
+const pollMs = 300;
+
+const listed = (names: readonly string[]) => names.join(', ') || null;
+
+const fields = {
+  name: {},
+  state: { tone: (it: ProjectView) => stateTones[it.state] },
+  node: {},
+  services: {
+    value: (it: ProjectView) => listed(it.services.map(({ key }) => key)),
+    mayShrink: true,
+  },
+  deployed_at: { title: 'deployed', as: ago },
+};
+
+const projectView = sparseViewOf<ProjectView>('name', {
+  ...fields,
+  volumes: { value: (it) => listed(it.volumes.map(({ name }) => name)) },
+  bind_volumes: { title: 'bind mounts', value: (it) => listed(it.bind_volumes) },
+  secrets: { value: (it) => listed(it.secrets) },
+  owner: {},
+  created_at: { title: 'created', as: ago },
+});
+
+const serviceColumns = [
+  ...columnsOf<ProjectServiceView>({ key: { title: 'service' } }),
+  ...columnsWithin(
+    (it: ProjectServiceView) => it.service,
+    columnsOf<ServiceView>({ name: {}, state, ready, url: {}, reason: { mayShrink: true } }),
+  ),
+];
+
+export const listProjects = listing(
+  { id: (it: ProjectView) => it.name, columns: columnsOf<ProjectView>(fields) },
+  async (cli) => (await cli.client()).all('GET /projects'),
+  'no projects; try: muster deploy -f compose.yaml',
+);
+
+export async function printProject(cli: Cli, project: ProjectView): Promise<void> {
+  await cli.showOne(projectView, project);
+  if (cli.format !== 'table' || cli.quiet || project.services.length === 0) return;
+  const { renderTable } = await import('../render/table.ts');
+  await cli.out.write(
+    `\n${renderTable(serviceColumns, project.services, { paint: cli.paint, width: cli.out.columns })}`,
+  );
+}
+
+export async function showProject(cli: Cli, [id = '']: Arguments): Promise<void> {
+  await printProject(cli, await cli.request('GET /projects/:id', { id }));
+}
+
+/** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */
+export function outcomeOf(
+  service: ServiceView,
+  deployedVersion: number,
+): string | null | undefined {
+  const { state: current, reason, failure, tasks = [] } = service;
+  if (failure?.version === deployedVersion)
+    return `the update failed and was rolled back: ${failure.reason}`;
+  if (service.reason_code === 'dependency_blocked') return reason;
+  if (current === 'starting' || current === 'updating') return undefined;
+  if (current !== 'failing' && current !== 'failed') return null;
+  const mayRecover = tasks.some(({ restarts }) => restarts > 0 && restarts <= toleratedRestarts);
+  return current === 'failing' && mayRecover ? undefined : `${current}: ${reason}`;
+}
+
+/**
+ * Waits until the services are ready or one of them has failed, and prints the project.
+ * @returns The exit status.
+ */
+export function showUntilReady(
+  cli: Cli,
+  client: MusterClient,
+  first: ProjectView,
+  keys = first.services.map(({ key }) => key),
+): Promise<number> {
+  return withInterruptNote(
+    cli,
+    `muster: stopped waiting, but the services are still starting; see muster projects show ${first.name}`,
+    () => pollUntilReady(cli, client, first, keys),
+  );
+}
+
+async function pollUntilReady(
+  cli: Cli,
+  client: MusterClient,
+  first: ProjectView,
+  keys: readonly string[],
+): Promise<number> {
+  const { project, problems } = await untilSettled(cli, client, first, keys);
+  const services = await Promise.all(
+    project.services.map(async ({ key, service }) => ({
+      key,
+      service: await withAddress(client, service),
+    })),
+  );
+  await printProject(cli, { ...project, services });
+  for (const problem of problems) await cli.note(printable(`muster: ${problem}`));
+  if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
+  return problems.length === 0 ? 0 : 1;
+}
+
+/** Prints the progress of the services until they are ready or one of them has failed. */
+export async function untilSettled(
+  cli: Cli,
+  client: MusterClient,
+  first: ProjectView,
+  keys: readonly string[],
+) {
+  const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
+  const printed = new Map<string, string>();
+  for (
+    let project = first;
+    ;
+    project = await client.request('GET /projects/:id', { id: first.name })
+  ) {
+    const members = project.services.filter(({ key }) => keys.includes(key));
+    for (const { key, service } of members) {
+      const line = `${key}: ${service.state}${service.reason === null ? '' : ` (${service.reason})`}`;
+      // Progress counters would otherwise print a line for each step.
+      const gist = line.replace(/[\d.]+/g, '');
+      if (printed.get(key) !== gist) await cli.note(printable(line));
+      printed.set(key, gist);
+    }
+    const outcomes = members.map(({ key, service }) => ({
+      key,
+      outcome: outcomeOf(service, versions.get(key) ?? 0),
+    }));
+    const problems = outcomes.flatMap(({ key, outcome }) => (outcome ? `${key}: ${outcome}` : []));
+    if (problems.length > 0 || outcomes.every(({ outcome }) => outcome === null))
+      return { project, problems };
+    await delay(pollMs);
+  }
+}
+
+export async function startProject(cli: Cli, [id = '']: Arguments): Promise<number> {
+  const client = await cli.client();
+  return await showUntilReady(
+    cli,
+    client,
+    await client.request('POST /projects/:id/start', { id }),
+  );
+}
+
+export async function restartProject(cli: Cli, [id = '']: Arguments): Promise<number> {
+  const client = await cli.client();
+  return await showUntilReady(
+    cli,
+    client,
+    await client.request('POST /projects/:id/restart', { id }),
+  );
+}
+
+export async function stopProject(cli: Cli, [id = '']: Arguments): Promise<void> {
+  await printProject(cli, await stopProjectAndWait(await cli.client(), id));
+}
+
+export async function removeProject(
+  cli: Cli,
+  [id = '']: Arguments,
+  { yes, volumes: withData = false }: { readonly yes?: boolean; readonly volumes?: boolean },
+): Promise<number> {
+  const client = await cli.client();
+  const {
+    services,
+    volumes,
+    bind_volumes: binds,
+  } = await client.request('GET /projects/:id', { id });
+  const data = listed(volumes.flatMap(({ name, is_copy }) => (is_copy ? [] : name)));
+  const deletion = withData && data !== null ? `, and delete the data in ${data}` : '';
+  const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
+  if (!yes && !(await confirm(cli, question, true))) return 1;
+  await cli.showRemoved('project', projectView, await deleteProject(client, id, withData));
+  await (await import('./consent.ts')).withdrawPaths(cli, id);
+  if (!withData && data !== null)
+    await cli.note('muster: the volumes remain; to delete one, run: muster volumes remove NAME');
+  for (const name of binds)
+    await cli.note(
+      `muster: the data of a bind mount remains; to delete it, run: muster volumes remove ${name}`,
+    );
+  return 0;
+}
+
+export async function projectLogs(
+  cli: Cli,
+  [id = '', ...keys]: Arguments,
+  options: LogOptions,
+): Promise<void> {
+  const client = await cli.client();
+  await printReplicaLogs(cli, options, async () => {
+    const { services } = await client.request('GET /projects/:id', { id });
+    const unknown = keys.find((wanted) => !services.some(({ key }) => key === wanted));
+    if (unknown !== undefined) {
+      throw new MusterError('NOT_FOUND', `the project ${id} has no service ${unknown}`, {
+        details: `its services: ${listed(services.map(({ key }) => key))}`,
+      });
+    }
+    const chosen = services.filter(({ key }) => keys.length === 0 || keys.includes(key));
+    const width = Math.max(...chosen.map(({ key }) => key.length));
+    return chosen.map(({ key, service }) => ({ service, name: key.padEnd(width) }));
+  });
+}

@@ -1,0 +1,439 @@
+/** Handler for `muster deploy -f`, which plans and deploys a Compose project. */
+import { lstat, mkdtemp, rm, stat } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { basename, join, resolve } from 'node:path';
+import type { ProjectPlanView } from '../../apps/compose/api.ts';
+import { type Grant, pathAccessOf } from '../../apps/compose/model/confirmation.ts';
+import { nodePathOf } from '../../apps/compose/model/host-paths.ts';
+import { describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
+import {
+  describePermission,
+  invalidProject,
+  missingPermissions,
+} from '../../apps/compose/model/refusal.ts';
+import { completeSpec, noSurroundings } from '../../apps/compose/model/specs.ts';
+import type { Scope } from '../../apps/compose/model/translate/draft.ts';
+import { translateProject } from '../../apps/compose/model/translate/translate.ts';
+import { describeGatewaySettings } from '../../apps/gateway/model/access-text.ts';
+import { allowPrivilegedCommand } from '../../apps/services/projects/model/project.ts';
+import { describeFile, hashFile } from '../../client/files.ts';
+import { deleteUnusedCopies } from '../../client/projects.ts';
+import type { Input } from '../../client/upload-files.ts';
+import { stalePlan } from '../../domain/changes/plan.ts';
+import { isRegularFile, noContent } from '../../domain/tasks/file-tree.ts';
+import { containerIdMax } from '../../execution/images/model/accounts.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import type { Cli } from '../cli.ts';
+import { changeLines, planIdNote, valueFields } from '../plan.ts';
+import { columnsOf } from '../render/column.ts';
+import { renderTable } from '../render/table.ts';
+import { gatewayFields } from '../services/gateway-flags.ts';
+import { collectInputs, uploadInputs } from '../tasks/inputs.ts';
+import { printProject, showUntilReady } from './actions.ts';
+import { writeBuildContext } from './build-context.ts';
+import { type ComposeOptions, flagName } from './commands.ts';
+import { Consent, canContinue, ownNode } from './consent.ts';
+import { DockerData } from './docker-data.ts';
+import { localAccessOf, placeholder, withheld } from './local-access.ts';
+import { findComposeFiles, LocalSource, overrideOf, realPathOf } from './local-source.ts';
+
+const exitCodes = { deployable: 0, needs_permissions: 7, invalid: 2 } as const;
+
+/** The flags that apply to a project, and the global ones. */
+const acceptedOptions = new Set([
+  ...[
+    'file',
+    'project',
+    'profile',
+    'envFile',
+    'dryRun',
+    'plan',
+    'adopt',
+    'yes',
+    'allowStorageChange',
+    'node',
+    'detach',
+    'allowPrivileged',
+    'allowUntrusted',
+  ],
+  ...['pull', 'forceRecreate', 'copy', 'nodeDirectory', 'ignoreEdits', 'skipImport'],
+  ...['auth', 'authRole', 'authUser', 'authExempt', 'domain', 'model', 'idle', 'sticky'],
+  ...['format', 'json', 'quiet', 'color', 'cluster'],
+]);
+
+/** @param keys The services to deploy. If empty, all services of the enabled profiles. */
+export async function deployCompose(
+  cli: Cli,
+  flags: readonly string[],
+  keys: readonly string[],
+  options: ComposeOptions,
+): Promise<number> {
+  const { source, scope, docker, files, directory, envFiles } = await readProject(
+    cli,
+    flags,
+    keys,
+    options,
+  );
+  const { nodeDirectory } = options;
+  const mayNeedOwner =
+    options.allowPrivileged || [...scope.drafts.values()].some(({ binds }) => binds.length > 0);
+  const machine = mayNeedOwner ? await ownMachine(cli, scope, nodeDirectory) : undefined;
+  const imageVolumes = options.skipImport ? undefined : await docker.imageVolumes();
+  const base = {
+    ...valueFields(cli),
+    ...optionFields(options),
+    ...(imageVolumes && { image_volumes: imageVolumes }),
+    ...(machine && { origin: machine.origin }),
+    directory,
+    compose_files: files,
+    services: keys,
+    files: Object.fromEntries(source.files),
+    environment: Object.fromEntries(source.variables),
+    paths: Object.fromEntries(source.paths),
+    ...(envFiles && { env_files: envFiles }),
+  };
+  const client = await cli.client();
+  const planOf = (request: typeof base) => client.request('POST /projects/plan', request);
+  const named = { fileFlags: flags, envFileFlags: envFiles ?? [] };
+  const accessOf = (uploads: readonly string[]) =>
+    localAccessOf({
+      ...named,
+      read: [...source.files.keys(), ...buildPathsOf(scope)],
+      copied: uploads.filter((path) => source.paths.has(path)),
+      variables: source.variables.keys(),
+    });
+  const consent = new Consent(cli, options, scope.project.name, machine);
+  const importsOf = (plan: ProjectPlanView) =>
+    docker.find(options.skipImport ? [] : plan.new_volumes);
+  const review = async (plan: ProjectPlanView) => {
+    const imports = options.skipImport ? [] : await docker.describe(plan);
+    const local = [...accessOf(plan.uploads), ...imports];
+    return await consent.review(plan, local, (shown) => planText(cli, shown));
+  };
+  const stopAt = async (plan: ProjectPlanView | null) => {
+    if (plan === null) return 1;
+    if (options.dryRun) return await printDryRun(cli, plan);
+    throw plan.verdict === 'invalid'
+      ? invalidProject(plan.problems)
+      : missingPermissions(plan.permissions);
+  };
+  if (!options.yes && accessOf([]).length > 0) {
+    const preview = await review(
+      previewOf(await planOf({ ...base, ...withheld(source, named) }), scope.project.name, machine),
+    );
+    if (!preview || !canContinue(preview)) return await stopAt(preview && withoutDigest(preview));
+  }
+  const planned = await planOf(base);
+  const mayWrite = !options.dryRun && Object.values(machine?.paths ?? {}).includes('write');
+  if (mayWrite && (planned.node ?? machine?.name) === machine?.name)
+    await docker.assertProjectIsDown();
+  const lacksHashes = planned.uploads.length > 0 || planned.services.some((it) => it.is_built);
+  const first = await review(lacksHashes ? withoutChanges(planned) : planned);
+  if (!first || !canContinue(first)) return await stopAt(first && withoutDigest(first));
+  const scratch = await mkdtemp(join(tmpdir(), 'muster-build-'));
+  try {
+    const { inputs, ...content } = await describeContent(cli, first, source, scope, scratch);
+    const hashed = {
+      ...base,
+      ...content,
+      confirmed_access: planned.outside_access,
+      plan_id: planned.plan_id,
+    };
+    // Plan again with the content hashes, which the controller needs to determine which services
+    // change.
+    const complete = await planOf(hashed);
+    const expected = options.plan ?? (lacksHashes ? complete : planned).plan_id;
+    if (complete.verdict !== 'invalid' && complete.plan_id !== expected)
+      throw stalePlan(complete.name);
+    const last = await review(complete);
+    if (options.dryRun || last?.verdict !== 'deployable') return await stopAt(last);
+    await consent.confirmHere(complete);
+    const request = { ...hashed, plan_id: complete.plan_id, confirmed_losses: complete.losses };
+    await uploadInputs(cli, client, inputs);
+    for (const volume of await importsOf(planned)) await docker.import(volume);
+    const { plan, project } = await client.request('POST /projects', request);
+    await rm(scratch, { recursive: true });
+    await cli.note(planText(cli, { ...plan, outside_access: first.outside_access }));
+    await docker.adviseRemoval();
+    await deleteUnusedCopies(client, { plan, project });
+    if (!options.detach)
+      return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
+    await printProject(cli, project);
+    return 0;
+  } finally {
+    await rm(scratch, { recursive: true, force: true });
+  }
+}
+
+/** Reads and translates the files. Rejects if they or the options are invalid. */
+async function readProject(
+  cli: Cli,
+  flags: readonly string[],
+  keys: readonly string[],
+  options: ComposeOptions,
+) {
+  const stray = Object.keys(options).find((name) => !acceptedOptions.has(name));
+  if (stray !== undefined) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `${flagName(stray)} cannot be used with a Compose file`,
+      {
+        suggestion: 'set it in the file, or in an override file; see docs/guides/compose.md',
+      },
+    );
+  }
+  const { files, directory } = findComposeFiles(flags, cli.env);
+  const override = files.length === 1 ? overrideOf(files[0] ?? '') : undefined;
+  if (override)
+    await cli.note(
+      `muster: ${basename(override)} is not applied; add it with another -f, or use -f ${directory}`,
+    );
+  const { project: name, profile: profiles } = options;
+  const envFiles = options.envFile?.map((path) => resolve(path));
+  const source = new LocalSource(directory, cli.env);
+  const scope = translateProject(source, { files, name, envFiles, profiles, services: keys });
+  // Besides reporting problems, this loop records in `source` every local path that the controller may
+  // need.
+  for (const draft of scope.drafts.values()) {
+    completeSpec(draft, scope, noSurroundings).report();
+    for (const bind of draft.binds) source.describe(bind.source);
+  }
+  const docker = new DockerData(cli, scope);
+  await docker.checkNetworks();
+  const { problems } = scope.project.diagnostics;
+  if (problems.length > 0) throw invalidProject(problems);
+  const { nodeDirectory, copy } = options;
+  if (nodeDirectory !== undefined && (copy || !nodeDirectory.startsWith('/'))) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      '--node-directory needs an absolute path, and excludes --copy',
+      {
+        suggestion: 'for example: --on nas --node-directory /srv/shop',
+      },
+    );
+  }
+  return { source, scope, docker, files, directory, envFiles };
+}
+
+/** The fields of the request that depend only on the command line. */
+function optionFields(options: ComposeOptions) {
+  const {
+    project: name,
+    profile: profiles,
+    node,
+    nodeDirectory,
+    pull,
+    copy,
+    ignoreEdits,
+  } = options;
+  return {
+    ...(options.plan !== undefined && { plan_id: options.plan }),
+    ...(options.forceRecreate && { force_recreate: true }),
+    ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
+    ...(pull && { pull }),
+    ...(copy && { copy }),
+    ...(ignoreEdits && { ignore_edits: ignoreEdits }),
+    gateway: gatewayFields(options),
+    allow_privileged: options.allowPrivileged ?? false,
+    allow_untrusted: options.allowUntrusted ?? false,
+    adopt: options.adopt ?? false,
+    allow_storage_change: options.allowStorageChange ?? false,
+    ...(name !== undefined && { name }),
+    ...(node !== undefined && { node }),
+    ...(profiles && { profiles }),
+  };
+}
+
+/** Describes the bind mounts as paths of this machine, if the user owns its node. */
+async function ownMachine(cli: Cli, { drafts, source }: Scope, nodeDirectory: string | undefined) {
+  const node = process.platform === 'linux' ? await ownNode(cli) : undefined;
+  if (node === undefined) return undefined;
+  const mounts = [...drafts.values()]
+    .flatMap(({ binds }) => binds.filter(({ access }) => access !== 'copied'))
+    .map((bind) => {
+      const path = nodePathOf(bind, source.directory, nodeDirectory);
+      return { path, source: realPathOf(path), writable: !bind.isReadOnly };
+    });
+  const origin = {
+    node_id: node.id,
+    data_directory: realPathOf(resolve(cli.home)),
+    real_paths: Object.fromEntries(mounts.map((mount) => [mount.path, mount.source])),
+  };
+  return { id: node.id, name: node.name, origin, paths: pathAccessOf(mounts) };
+}
+
+function buildPathsOf({ drafts }: Scope): readonly string[] {
+  return [...drafts.values()].flatMap(({ build }) =>
+    build ? [build.directory, ...('path' in build.dockerfile ? [build.dockerfile.path] : [])] : [],
+  );
+}
+
+/** Keeps what a plan shows reliably although the request had placeholders. */
+function previewOf(
+  plan: ProjectPlanView,
+  name: string,
+  machine?: Pick<Grant, 'paths'> & { readonly name: string },
+): ProjectPlanView {
+  const isReal = (entry: string) => !entry.includes(placeholder);
+  return {
+    ...plan,
+    name,
+    verdict: 'needs_permissions',
+    node: null,
+    services: [],
+    losses: [],
+    problems: [],
+    notes: [],
+    permissions: plan.permissions.flatMap((one) => {
+      if (one.grant === undefined) return [];
+      // A path such as $HOME/media is known only here.
+      const isKnown = one.node === machine?.name && !Object.keys(one.grant.paths).every(isReal);
+      return isKnown ? { ...one, grant: { ...one.grant, paths: machine.paths } } : one;
+    }),
+    outside_access: plan.outside_access.filter(isReal),
+  };
+}
+
+/** Without their hashes, all files would appear to change. */
+function withoutChanges(plan: ProjectPlanView): ProjectPlanView {
+  return { ...plan, losses: [], services: plan.services.map((it) => ({ ...it, changes: [] })) };
+}
+
+/** The digest of a request that lacks the hashes of its files is not the one to confirm. */
+function withoutDigest(plan: ProjectPlanView): ProjectPlanView {
+  const commandFor = ({ privileged }: Grant) =>
+    `sudo ${privileged ? allowPrivilegedCommand : 'muster deploy'}`;
+  return {
+    ...plan,
+    permissions: plan.permissions.map((one) =>
+      one.grant ? { ...one, command: commandFor(one.grant) } : one,
+    ),
+  };
+}
+
+/** Hashes the files and build contexts that the plan needs. */
+async function describeContent(
+  cli: Cli,
+  plan: ProjectPlanView,
+  source: LocalSource,
+  { drafts }: Scope,
+  scratch: string,
+) {
+  const inputs: Input[] = [];
+  const paths = new Map(source.paths);
+  for (const path of plan.uploads) {
+    // Upload only what this process found in the files, whatever the server requests.
+    const local = source.paths.get(path);
+    if (local === undefined) continue;
+    const skip = (entry: string) =>
+      void cli.note(`muster: ${entry} is not copied, because it is not a regular file`);
+    const found = await collectInputs(
+      cli,
+      [`${path}:${local.type === 'file' ? 'file' : '.'}`],
+      skip,
+    );
+    const files = [];
+    for (const { localPath, file: unhashed } of found) {
+      const file = {
+        ...unhashed,
+        ...(isRegularFile(unhashed) ? await hashFile(localPath) : noContent),
+      };
+      inputs.push({ localPath, file });
+      files.push(file);
+    }
+    // Docker Desktop does not show a container the owners that files have on other systems.
+    const attributes =
+      process.platform === 'linux' && (await attributesOf(path, local.type, found));
+    paths.set(path, { ...local, files, ...(attributes && { attributes }) });
+  }
+  const contexts = new Map<string, { readonly sha256: string; readonly size_bytes: number }>();
+  for (const { key, name, build } of drafts.values()) {
+    if (build === undefined) continue;
+    const localPath = join(scratch, name);
+    await writeBuildContext(build, localPath);
+    const file = await describeFile(localPath, name);
+    inputs.push({ localPath, file });
+    contexts.set(key, { sha256: file.sha256, size_bytes: file.size_bytes });
+  }
+  return { inputs, paths: Object.fromEntries(paths), build_contexts: Object.fromEntries(contexts) };
+}
+
+/** The owners and directory modes of a copy. Ids that no container has are omitted. */
+async function attributesOf(
+  root: string,
+  type: 'file' | 'directory',
+  found: Awaited<ReturnType<typeof collectInputs>>,
+) {
+  const entries = [
+    ...(type === 'file' ? [] : [{ path: '.', stats: await stat(root) }]),
+    ...(await Promise.all(
+      found.map(async ({ localPath, file: { path, link } }) => ({
+        path,
+        stats: await (link ? lstat : stat)(localPath),
+      })),
+    )),
+  ];
+  return entries.map(({ path, stats }) => ({
+    path,
+    ...(stats.uid <= containerIdMax && { uid: stats.uid }),
+    ...(stats.gid <= containerIdMax && { gid: stats.gid }),
+    ...(stats.isDirectory() && { mode: stats.mode & 0o3777 }),
+  }));
+}
+
+async function printDryRun(cli: Cli, plan: ProjectPlanView): Promise<number> {
+  if (cli.format === 'json') await cli.writeJson(plan);
+  else if (!cli.quiet) await cli.out.write(planText(cli, plan));
+  if (plan.verdict === 'deployable') await planIdNote(cli, plan.plan_id);
+  return exitCodes[plan.verdict];
+}
+
+const planColumns = columnsOf<ProjectPlanView['services'][number]>({
+  key: { title: 'service' },
+  name: {},
+  action: {},
+  replicas: { text: (it) => `${it.replicas ?? 'each node'}${it.is_colocated ? '' : ', any node'}` },
+  restart: {},
+  image: {
+    value: (it) => (it.is_built ? '(built)' : (it.image?.replace(/@.*/, '') ?? null)),
+    mayShrink: true,
+  },
+  ports: {
+    value: ({ ports }) =>
+      (ports.length > 6 ? [...ports.slice(0, 5), `and ${ports.length - 5} more`] : ports).join(' '),
+  },
+});
+
+function planText(cli: Cli, plan: ProjectPlanView): string {
+  const section = (title: string, lines: readonly string[]) =>
+    lines.length === 0
+      ? ''
+      : `\n${title}:\n${lines.map((line) => `  ${printable(line)}\n`).join('')}`;
+  const volumes = [
+    ...new Set(
+      plan.services.flatMap((service) => (service.action === 'remove' ? [] : service.volumes)),
+    ),
+  ];
+  const urls = plan.services.flatMap((service) =>
+    service.url === null
+      ? []
+      : `${service.key}: ${service.url} (${describeGatewaySettings(service)})`,
+  );
+  return [
+    `Project ${plan.name}${plan.node === null ? '' : ` on ${plan.node}`}\n\n`,
+    plan.services.length === 0
+      ? ''
+      : renderTable(planColumns, plan.services, { paint: cli.paint, width: cli.out.columns }),
+    ...plan.services.map(({ key, action, changes }) =>
+      section(`Changes to ${printable(key)}`, action === 'update' ? changeLines(changes) : []),
+    ),
+    section('Dropped', plan.losses),
+    section('URLs', urls),
+    section('Volumes', volumes),
+    section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),
+    section('Access to confirm', plan.outside_access),
+    section('Missing permissions', plan.permissions.map(describePermission)),
+    section('Problems', plan.problems.map(describeDiagnostic)),
+  ].join('');
+}

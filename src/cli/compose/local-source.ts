@@ -1,0 +1,164 @@
+/** Gives the loader access to this machine, and records what it reads for the controller. */
+import { readdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { readEnvFile } from '../../apps/compose/model/loader/env-file.ts';
+import { loadProject } from '../../apps/compose/model/loader/load.ts';
+import { Diagnostics } from '../../apps/compose/model/loader/value.ts';
+import type { LocalPath, ProjectSource } from '../../apps/compose/model/translate/draft.ts';
+import { serviceLimits } from '../../apps/services/limits.ts';
+import { fileError } from '../../client/errors.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Environment } from '../environment.ts';
+
+/** Returns undefined for a path that is missing or that this user cannot see. */
+function statOf(path: string) {
+  try {
+    return statSync(path);
+  } catch {
+    return undefined;
+  }
+}
+
+export class LocalSource implements ProjectSource {
+  readonly directory: string;
+  readonly files = new Map<string, string>();
+  readonly paths = new Map<string, LocalPath>();
+  /** Only the variables that the project refers to leave this machine. */
+  readonly variables = new Map<string, string>();
+  readonly #env: Environment;
+
+  constructor(directory: string, env: Environment) {
+    this.directory = directory;
+    this.#env = env;
+  }
+
+  readonly variable = (name: string): string | undefined => {
+    const value = Object.hasOwn(this.#env, name) ? this.#env[name] : undefined;
+    if (value !== undefined) this.variables.set(name, value);
+    return value;
+  };
+
+  read(path: string): string | undefined {
+    const stats = statOf(path);
+    if (this.files.has(path) || stats === undefined || stats.isDirectory())
+      return this.files.get(path);
+    if (stats.size > serviceLimits.composeFileBytesMax) {
+      throw new MusterError('PAYLOAD_TOO_LARGE', `${path} is too large`, {
+        details: `the limit is ${serviceLimits.composeFileBytesMax} bytes`,
+      });
+    }
+    try {
+      this.files.set(path, readFileSync(path, 'utf8'));
+    } catch (error) {
+      throw fileError(error, path);
+    }
+    return this.files.get(path);
+  }
+
+  describe(path: string): LocalPath | undefined {
+    const stats = this.paths.has(path) ? undefined : statOf(path);
+    if (stats !== undefined) {
+      const canCopy = stats.isDirectory()
+        ? isSmall(path)
+        : stats.isFile() && stats.size <= serviceLimits.copiedBytesMax;
+      this.paths.set(path, {
+        type: stats.isDirectory() ? 'directory' : 'file',
+        ...(!canCopy && { is_too_large: true }),
+      });
+    }
+    return this.paths.get(path);
+  }
+}
+
+/** Whether this user can copy the whole directory within the limits. */
+function isSmall(directory: string): boolean {
+  let [entries, bytes] = [0, 0];
+  const pending = [directory];
+  try {
+    for (let next = pending.pop(); next !== undefined; next = pending.pop()) {
+      for (const name of readdirSync(next)) {
+        const stats = statOf(join(next, name));
+        if (stats?.isDirectory()) pending.push(join(next, name));
+        else bytes += stats?.size ?? 0;
+        entries += 1;
+        if (entries > serviceLimits.copiedFilesMax || bytes > serviceLimits.copiedBytesMax)
+          return false;
+      }
+    }
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Resolves the symbolic links in the part of a path that exists. */
+export function realPathOf(path: string): string {
+  try {
+    return realpathSync.native(path);
+  } catch {
+    return join(realPathOf(dirname(path)), basename(path));
+  }
+}
+
+const defaultNames = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
+
+/** Returns the override file that Docker Compose applies to a file that it found by itself. */
+export function overrideOf(path: string): string | undefined {
+  if (!defaultNames.includes(basename(path))) return undefined;
+  const candidates = ['yml', 'yaml'].map((suffix) => path.replace(/ya?ml$/, `override.${suffix}`));
+  return candidates.find((candidate) => statOf(candidate)?.isFile());
+}
+
+/** Returns the absolute paths of the files that `-f` selects, and the project directory. */
+export function findComposeFiles(
+  flags: readonly string[],
+  env: Environment,
+  suggestion = 'name a file with -f, or run: muster deploy NAME -- COMMAND',
+) {
+  const files = flags.flatMap((flag) => {
+    const stats = statOf(flag);
+    if (stats === undefined)
+      throw new MusterError('INVALID_ARGUMENT', `the file ${flag} does not exist`);
+    if (!stats.isDirectory()) return join(realpathSync(dirname(flag)), basename(flag));
+    const directory = realpathSync(flag);
+    const variables = new Map<string, string>();
+    const text = new LocalSource(directory, env).read(join(directory, '.env')) ?? '';
+    readEnvFile({ file: '.env', text }, variables, (name) => env[name], new Diagnostics());
+    const listed = env['COMPOSE_FILE'] ?? variables.get('COMPOSE_FILE');
+    if (listed) return listed.split(':').map((name) => resolve(directory, name));
+    const found = defaultNames
+      .map((name) => join(directory, name))
+      .find((path) => statOf(path)?.isFile());
+    if (found === undefined) {
+      throw new MusterError('INVALID_ARGUMENT', `there is no Compose file in ${directory}`, {
+        details: `looked for ${defaultNames.join(', ')}`,
+        suggestion,
+      });
+    }
+    return [found, overrideOf(found) ?? []].flat();
+  });
+  return { files, directory: dirname(files[0] ?? '/') };
+}
+
+/**
+ * Rejects `muster deploy db web` if the Compose file of the working directory has these services. It would
+ * otherwise create a service `db` that runs the program `web`.
+ */
+export function rejectServiceKeys(words: readonly string[], env: Environment): void {
+  if (new Set(words).size < words.length || !areServiceKeys(words, env)) return;
+  throw new MusterError('INVALID_ARGUMENT', 'deploying some services of a Compose file needs -f', {
+    details: `the Compose file in this directory defines ${words.join(', ')}`,
+    suggestion: `run muster deploy -f . ${words.join(' ')}; to run a program as a service, give its path after --`,
+  });
+}
+
+function areServiceKeys(words: readonly string[], env: Environment): boolean {
+  try {
+    const { files, directory } = findComposeFiles(['.'], env);
+    const { services } = loadProject(new LocalSource(directory, env), { files, services: words });
+    return words.every((word) => services.has(word));
+  } catch {
+    // A missing or unreadable Compose file must not prevent the deployment of a single service.
+    return false;
+  }
+}

@@ -1,0 +1,71 @@
+/** Handler for `muster projects run`, which runs a one-off container of a service. */
+
+import { loadProject } from '../../apps/compose/model/loader/load.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Cli } from '../cli.ts';
+import { takesStdin } from '../tasks/follow-task.ts';
+import { runSpec } from '../tasks/run.ts';
+import { commandOf } from '../terminals/actions.ts';
+import { untilSettled } from './actions.ts';
+import { findComposeFiles, LocalSource } from './local-source.ts';
+
+interface OneOffOptions {
+  readonly project?: string;
+  readonly env?: readonly string[];
+  readonly user?: string;
+  readonly entrypoint?: string;
+  readonly deps?: boolean;
+  readonly tty?: boolean;
+}
+
+export async function runOneOff(
+  cli: Cli,
+  [service = '', ...words]: readonly string[],
+  { project, env = [], user, entrypoint, deps = true, tty: mayUseTerminal = true }: OneOffOptions,
+): Promise<number> {
+  const command = commandOf(words);
+  const { id, ...where } = project === undefined ? currentProject(cli) : { id: project };
+  const found = await cli.request('GET /projects/:id/one-off', { id, service, ...where });
+  if (deps && found.dependencies.length > 0) await startServices(cli, id, found.dependencies);
+  // Only this function holds the response, so it is safe to treat as mutable.
+  const spec = found.spec as TaskSpec;
+  if (command.length > 0 || entrypoint !== undefined) spec.command = [...command];
+  if (entrypoint !== undefined) spec.entrypoint = entrypoint === '' ? [] : [entrypoint];
+  if (user !== undefined) spec.container = { ...spec.container, user };
+  for (const entry of env) {
+    const [name = '', value = cli.env[name]] = entry.split(/=(.*)/s);
+    if (value !== undefined) spec.env = { ...spec.env, [name]: value };
+  }
+  const tty = mayUseTerminal && process.stdin.isTTY && cli.out.isTty;
+  if (tty) spec.terminal = true;
+  else if (await takesStdin(cli, {})) spec.stdin = 'stream';
+  return await runSpec(cli, spec, { tty });
+}
+
+function currentProject({ env }: Cli) {
+  const { files, directory } = findComposeFiles(['.'], env, 'name the project with --project');
+  const { name, isNameDerived } = loadProject(new LocalSource(directory, env), { files });
+  return { id: name, ...(isNameDerived && { directory }) };
+}
+
+async function startServices(cli: Cli, id: string, names: readonly string[]): Promise<void> {
+  const client = await cli.client();
+  const show = () => client.request('GET /projects/:id', { id });
+  const needed = (await show()).services.filter(({ service }) => names.includes(service.name));
+  for (const { service } of needed) {
+    if (service.state === 'stopped' || service.state === 'failed' || service.state === 'sleeping')
+      await client.request('POST /services/:id/start', { id: service.name });
+  }
+  const { problems } = await untilSettled(
+    cli,
+    client,
+    await show(),
+    needed.map(({ key }) => key),
+  );
+  if (problems.length === 0) return;
+  throw new MusterError('UNAVAILABLE', 'a dependency of the service is not ready', {
+    details: problems.join('; '),
+    suggestion: `see muster projects logs ${id}, or pass --no-deps`,
+  });
+}

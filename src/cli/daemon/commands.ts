@@ -1,0 +1,221 @@
+/** Command definitions for starting, stopping, installing and upgrading the local node. */
+
+import { Option } from 'commander';
+import { poolLimits } from '../../core/pools/limits.ts';
+import { portableSystem } from '../../lib/operating-system.ts';
+import { group, leaf, type MusterCommand, type Run } from '../command.ts';
+
+/**
+ * Adds the daemon's flags to a command that starts one. The values are passed through unparsed; the
+ * daemon validates them.
+ */
+export function addDaemonOptions(command: MusterCommand): MusterCommand {
+  return command
+    .option('--bind <address>', 'address to listen on (default: all)')
+    .option('--advertise <hosts>', 'public names or forwarded ports of a controller: HOST[:PORT],…')
+    .option('--reach <mode>', 'outbound for a worker behind NAT, or direct (default: detected)')
+    .option('--name <name>', 'node name (default: the hostname)')
+    .option('--http-port <port>', 'HTTPS port for the console and API (default: 7443)')
+    .option('--link-port <port>', 'port for control links from workers (default: 7947)')
+    .option('--gateway-port <port>', 'HTTPS port of the service gateway (default: 443, or 8443)')
+    .option('--gossip-port <port>', 'port for gossip membership (default: 7946)')
+    .option('--no-gossip-encryption', 'disable gossip encryption; must match on all nodes')
+    .option(
+      '--gossip-key <base64>',
+      'encryption key of an existing Serf cluster; prefer MUSTER_GOSSIP_KEY, which ps does not show',
+    )
+    .option('--memory-port <port>', 'port for remote memory (default: 9999)')
+    .option('--beacon-port <port>', 'port for LAN discovery beacons (default: 47100)')
+    .option('--config <file>', 'configuration file (default: MUSTER_HOME/muster.toml)')
+    .option('--moved', 'keep the node’s identity after moving its data directory to this machine')
+    .option('-d, --detach', 'run in the background and return once the node is ready');
+}
+
+const unisolatedHelp =
+  'run other people’s work without a sandbox or on the host network if this node cannot isolate it';
+
+/** Defines `up`, `join`, `down`, `restart` and the other commands for the local node. */
+export function define(program: MusterCommand, run: Run): void {
+  leaf(program, 'setup', 'install what this machine needs, and run its node at boot', [
+    ['sudo muster setup', 'show the changes, prompt once, and run the self-test'],
+    ['sudo muster setup --dry-run', 'only show the changes'],
+    ['sudo muster setup --no-start', 'prepare a machine that will join a cluster'],
+  ])
+    .option('-y, --yes', 'skip the confirmation prompt')
+    .option('--dry-run', 'show the changes without making them')
+    .option('--no-start', 'only install packages, the AppArmor profile and firewall rules')
+    .action(run(async () => (await import('../install/setup.ts')).setup));
+
+  addDaemonOptions(
+    leaf(program, 'up', 'start the local node; the first start creates a cluster', [
+      ['muster up', 'in the foreground, until Ctrl-C'],
+      ['muster up --detach', 'in the background'],
+      ['muster up --name nas --bind 192.168.1.10', 'set the name and listen address'],
+      ['muster up --http-port 443', 'serve the console on port 443'],
+    ]),
+  )
+    .option('--accept-loss', 'start with the recoverable data of a corrupt store')
+    .option('--allow-unisolated', unisolatedHelp)
+    .option('--welcome', 'print a new sign-in link and join code')
+    .action(run(async () => (await import('./up-down.ts')).up));
+
+  addDaemonOptions(
+    leaf(program, 'join [code-or-address]', 'join this machine to a cluster', [
+      ['muster join', 'discover clusters, request to join and show six verification digits'],
+      ['muster join muster1-…', 'use a code from `muster nodes invite`'],
+      ['muster join 192.168.1.10', 'contact a node directly, without discovery'],
+      ['muster join 192.168.1.10 --detach', 'keep running in the background'],
+      ['muster join muster1-… --ephemeral --wall-time 1h', 'work for at most an hour, then leave'],
+    ]),
+  )
+    .option('-y, --yes', 'do not prompt if exactly one cluster is found')
+    .addOption(
+      new Option(
+        '--allow-upgrades',
+        'let cluster admins upgrade this node with executables that the controller signs',
+      ).conflicts('ephemeral'),
+    )
+    .option('--allow-unisolated', unisolatedHelp)
+    .option('--new-identity', 'join with a new identity, after this node was removed')
+    .addOption(
+      new Option(
+        '--ephemeral',
+        'run a temporary worker in the foreground, which leaves the cluster when it ends',
+      ).conflicts(['detach', 'moved', 'newIdentity', 'reach']),
+    )
+    .duration('--wall-time <duration>', 'with --ephemeral: end within this time', {
+      minMs: poolLimits.wallTimeMsMin,
+      maxMs: poolLimits.wallTimeMsMax,
+    })
+    .duration(
+      '--idle-timeout <duration>',
+      'with --ephemeral: end after this long without a task, or never with 0 (default: 5m)',
+    )
+    .action(run(async () => (await import('./join.ts')).join));
+
+  leaf(program, 'down', 'stop the local node; its tasks keep running', [
+    ['muster down', 'the next `muster up` reattaches to running tasks'],
+    ['muster down --stop-tasks', 'let tasks and services save their data, as before a reboot'],
+    ['muster down --kill-tasks', 'kill its tasks too'],
+  ])
+    .option('--stop-tasks', 'first stop its tasks in dependency order, with their grace periods')
+    .option('--kill-tasks', 'also kill its tasks, and stop its gateway and memory servers')
+    .duration(
+      '--timeout <duration>',
+      'how long to wait for the node to stop (default: 30s, plus 10m with --stop-tasks)',
+    )
+    .action(run(async () => (await import('./up-down.ts')).down));
+
+  leaf(program, 'restart', 'restart the local node; its tasks keep running', [
+    ['muster restart', 'apply changes in muster.toml; the flags and the environment stay the same'],
+  ])
+    .option('--allow-unisolated', unisolatedHelp)
+    .duration('--timeout <duration>', 'how long to wait for the node (default: 2m)')
+    .action(run(async () => (await import('./up-down.ts')).restart));
+
+  leaf(program, 'leave', 'permanently remove this machine from its cluster', [
+    ['muster leave', 'prompt for confirmation; fails if tasks are running'],
+    ['muster leave --force --yes', 'stop and reschedule running tasks; no prompt'],
+  ])
+    .option('--force', 'leave even if tasks are running or the controller is unreachable')
+    .option('-y, --yes', 'skip the confirmation prompt')
+    .action(run(async () => (await import('./up-down.ts')).leave));
+
+  defineProgram(program, run);
+
+  leaf(program, 'lab', 'run a multi-node test cluster on this machine', [
+    ['muster lab', 'three nodes on 127.0.0.1 to .3, until Ctrl-C; works beside a real node'],
+    ['muster lab --nodes 5', 'five nodes'],
+    ['muster lab --directory ~/lab', 'keep the cluster’s state between runs'],
+  ])
+    .number('--nodes <n>', 'number of nodes (default: 3)', { min: 1, max: 9 })
+    .option(
+      '--directory <directory>',
+      'directory for the state (default: a temporary directory, removed on exit)',
+    )
+    .action(run(async () => (await import('./lab.ts')).lab));
+
+  defineDaemon(program, run);
+}
+
+/** Defines the commands that manage the installed executable. */
+function defineProgram(program: MusterCommand, run: Run): void {
+  leaf(program, 'upgrade [file]', 'upgrade this node to the cluster’s version', [
+    ['sudo muster upgrade', 'for a single-binary installation; tasks keep running'],
+    ['sudo muster upgrade ./muster-linux-x64', 'upgrade from a file, as on the controller'],
+    ['muster upgrade --all', 'upgrade the other nodes to the controller’s version'],
+  ])
+    .option('--all', 'upgrade all other nodes, one at a time; stop at the first failure')
+    .addOption(
+      new Option(
+        '--allow-remote',
+        'only allow cluster admins to upgrade this node with executables that the controller signs',
+      ).conflicts(['all', 'older']),
+    )
+    .option('--older', 'allow a downgrade')
+    .option('--no-restart', 'do not restart the systemd service')
+    .action(run(async () => (await import('../install/upgrade.ts')).upgrade));
+
+  const keys = group(program, 'signing-key', 'show or change the key that verifies upgrades');
+  const keyActions = () => import('../install/signing-key.ts');
+  leaf(
+    keys,
+    'show',
+    'show this machine’s pinned key and local build key',
+    [['sudo muster signing-key show', 'only a controller has a local build key']],
+    { isDefault: true },
+  ).action(run(async () => (await keyActions()).showSigningKey));
+  leaf(keys, 'pin <key>', 'accept only upgrades that are signed with this public key', [
+    ['sudo muster signing-key pin ed25519:…', 'replace the pinned key'],
+  ]).action(run(async () => (await keyActions()).pinSigningKey));
+
+  leaf(program, 'uninstall', 'remove Muster from this machine', [
+    ['sudo muster uninstall', 'keep the keys and data for a later reinstall'],
+    ['sudo muster uninstall --data', 'leave the cluster and delete everything'],
+  ])
+    .option('--data', 'also delete the data directory, including keys, results and settings')
+    .option('--force', 'uninstall even if tasks are running or other nodes need this controller')
+    .option('-y, --yes', 'skip the confirmation prompt')
+    .action(run(async () => (await import('../install/uninstall.ts')).uninstall));
+}
+
+/** Defines `daemon`, which manages the node's systemd unit. */
+function defineDaemon(program: MusterCommand, run: Run): void {
+  const daemon = group(
+    program,
+    'daemon',
+    'run the local node at boot, with systemd (experimental: launchd, Windows Task Scheduler)',
+  );
+  const actions = () =>
+    portableSystem === null
+      ? import('../install/system-service.ts')
+      : import('../install/portable-service.ts');
+
+  addScopeOptions(
+    leaf(daemon, 'install', 'install, enable and start the systemd unit', [
+      ['sudo muster daemon install', 'system service, with data in /var/lib/muster'],
+      ['muster daemon install', 'user service, without root'],
+      ['muster daemon install --print', 'preview the unit'],
+    ]),
+  )
+    .option('--print', 'print the unit instead of installing it')
+    .action(run(async () => (await actions()).installService));
+
+  addScopeOptions(
+    leaf(daemon, 'uninstall', 'stop the node and remove its unit; data and tasks are kept', [
+      ['muster daemon uninstall', 'removes only a unit that `muster daemon install` wrote'],
+    ]),
+  ).action(run(async () => (await actions()).uninstallService));
+
+  addScopeOptions(
+    leaf(daemon, 'status', 'show the systemd service’s status; exit with 1 if it is not active', [
+      ['muster daemon status', 'state, PID and restart count'],
+    ]),
+  ).action(run(async () => (await actions()).showService));
+}
+
+function addScopeOptions(command: MusterCommand): MusterCommand {
+  return command
+    .addOption(new Option('--system', 'use a system service (default for root)').conflicts('user'))
+    .option('--user', 'use a user service (default for other users)');
+}

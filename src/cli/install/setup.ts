@@ -1,0 +1,142 @@
+/** Handler for `muster setup`: shows a plan, applies it after one confirmation, and runs the self-test. */
+import { existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { hasTaskUids, tooFewUids } from '../../cluster/install/model/uid-map.ts';
+import { membershipPath } from '../../lib/data-directory.ts';
+import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
+import { needsLinux, portableSystem } from '../../lib/operating-system.ts';
+import { printable } from '../../lib/printable.ts';
+import { type Cli, commandName } from '../cli.ts';
+import { runDoctorCommand } from '../cluster/doctor.ts';
+import { down, unsavedSettings, up } from '../daemon/up-down.ts';
+import { requireConfirmation } from '../prompt.ts';
+import { interruptedAdoption, preparedPath } from './adoption-record.ts';
+import {
+  appArmorChanges,
+  type Change,
+  firewallChanges,
+  installOpenRc,
+  packageChanges,
+  packageRepairs,
+  refuseNixos,
+} from './setup-machine.ts';
+import {
+  accessChanges,
+  adoption,
+  invokingUser,
+  isNodeRunning,
+  resumedAdoption,
+} from './setup-user.ts';
+import { installService, restartService, serviceRemovals, serviceState } from './system-service.ts';
+import { createSystemctl, unitName } from './systemd.ts';
+
+interface SetupOptions {
+  readonly yes?: boolean;
+  readonly dryRun?: boolean;
+  readonly start?: boolean;
+}
+
+/** Returns 1 if the user declines, a change fails or the self-test finds a blocker. */
+export async function setup(
+  cli: Cli,
+  _: readonly string[],
+  { yes = false, dryRun = false, start: wantsStart = true }: SetupOptions,
+): Promise<number> {
+  const { assertDataFormat, readConfig } = await cli.daemonCode.config();
+  if (portableSystem !== null) throw needsLinux('muster setup');
+  if (process.getuid?.() !== 0)
+    throw new MusterError('PERMISSION_DENIED', 'setting up this machine requires root', {
+      suggestion: `run: sudo ${commandName()} setup`,
+    });
+  const user = await invokingUser(cli);
+  const isMember = existsSync(membershipPath(cli.home));
+  const interrupted = isMember ? undefined : await interruptedAdoption(cli.home);
+  const candidate = interrupted ? preparedPath(cli.home) : user?.nodeHome;
+  const adopted = isMember ? undefined : candidate;
+  for (const home of [cli.home, adopted]) if (home) await assertDataFormat(home);
+  const config = await readConfig(adopted ?? cli.home, { configPath: null });
+  // During a package installation, apt is locked and the user cannot confirm that workloads restart.
+  const isInPackage = cli.env['DPKG_MAINTSCRIPT_PACKAGE'] !== undefined;
+  const start = wantsStart && !(isInPackage && adopted);
+  if (start !== wantsStart)
+    await cli.note(`to adopt the node in ${adopted}, run: sudo muster setup`);
+  if (start && existsSync('/etc/NIXOS')) return await refuseNixos(cli, config);
+  const hasVirtualIp = config['gateway.virtual_ip'].text !== null;
+  const machine = [
+    ...(isInPackage ? [] : await packageRepairs(cli)),
+    ...(isInPackage ? [] : await packageChanges(cli, { hasVirtualIp })),
+    ...(await appArmorChanges()),
+    ...(await firewallChanges(cli, config)),
+  ];
+  const node: Change[] = [];
+  if (start) {
+    await assertCanStart(cli, adopted ?? cli.home);
+    if (interrupted) node.push(await resumedAdoption(cli, interrupted));
+    else if (user && adopted) node.push(await adoption(cli, user, adopted));
+    if (user) node.push(...(await accessChanges(cli, user, config)));
+    node.push(await startChange(cli, [...machine, ...node], { isNew: !isMember && !adopted }));
+    if (user?.nodeHome && user.nodeHome !== adopted)
+      await cli.note(`root already has a node, so the node in ${user.nodeHome} stays separate`);
+  }
+  const plan = [...machine, ...node].map(({ description }) => `  ${printable(description)}\n`);
+  await cli.out.write(plan.length > 0 ? `Setup will:\n${plan.join('')}` : 'Nothing to change.\n');
+  if (dryRun || plan.length === 0) return 0;
+  if (!yes && !(await requireConfirmation(cli, 'the setup requires confirmation'))) return 1;
+
+  const failures: string[] = [];
+  for (const change of [...machine, ...node]) {
+    await cli.note(`→ ${printable(change.description)}`);
+    await change.apply().catch((error: unknown) => {
+      // A node is still useful without a package or a firewall rule.
+      if (!machine.includes(change)) throw error;
+      failures.push(errorText(toMusterError(error)));
+    });
+  }
+  const status = start ? await runDoctorCommand(cli, [], {}) : 0;
+  if (start && !isMember && !adopted)
+    await cli.note(
+      `open the console: sudo ${commandName()} signin-link; save the key of the backups: sudo ${commandName()} recovery-key show`,
+    );
+  if (failures.length === 0) return status;
+  throw new MusterError('UNSATISFIABLE', 'the setup is incomplete', {
+    details: failures.join('; '),
+    suggestion: `fix the cause, and repeat: sudo ${commandName()} setup`,
+  });
+}
+
+/** Rejects before the first change if the node would not work, or would lose settings such as `--bind`. */
+async function assertCanStart(cli: Cli, home: string): Promise<void> {
+  if (!hasTaskUids(await readFile('/proc/self/uid_map', 'utf8').catch(() => undefined)))
+    throw new MusterError('UNSATISFIABLE', tooFewUids.message, tooFewUids);
+  // This rejects a unit that belongs to another program or data directory.
+  await serviceRemovals(cli);
+  const unsaved = (await serviceState(cli)) === 'active' ? [] : await unsavedSettings(home);
+  if (unsaved.length === 0) return;
+  throw new MusterError('CONFLICT', 'the running node has settings that the service would lose', {
+    details: unsaved.join(', '),
+    suggestion: `put them in ${home}/muster.toml, start the node without them, and try again`,
+  });
+}
+
+async function startChange(
+  cli: Cli,
+  earlier: readonly Change[],
+  { isNew }: { readonly isNew: boolean },
+): Promise<Change> {
+  const hasSystemd = await createSystemctl('system').isRunning();
+  const isActive = (await serviceState(cli)) === 'active';
+  const hasOpenRc = !hasSystemd && existsSync('/run/openrc/softlevel');
+  const how =
+    hasSystemd || hasOpenRc
+      ? `now and at every boot, as ${hasSystemd ? unitName : 'an OpenRC service'}`
+      : 'now; without systemd, have your init system run `muster up --detach` and `muster down --stop-tasks`';
+  return {
+    description: `${isNew ? 'create a new cluster, and ' : ''}run the node ${how}`,
+    async apply() {
+      if (!isActive && (await isNodeRunning(cli.home))) await down(cli, [], {});
+      if (hasOpenRc) return await installOpenRc(cli.home);
+      await (hasSystemd ? installService(cli, [], {}) : up(cli, [], { detach: true }));
+      if (isActive && earlier.some((change) => change.needsRestart?.())) await restartService(cli);
+    },
+  };
+}

@@ -1,0 +1,173 @@
+/** Command definitions for lending rules and shared directories. */
+
+import { closeActions, lendable, ruleRanges } from '../../domain/nodes/lending-rules.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { formatSize, parseSize } from '../../lib/size.ts';
+import {
+  group,
+  invalidFlagValue,
+  leaf,
+  type MusterCommand,
+  parseDurationWithin,
+  parseNumber,
+  type Run,
+} from '../command.ts';
+import { defineGrants } from '../grants/commands.ts';
+
+const onOff = ['on', 'off'];
+const nodeFlag = [
+  '--on, --node <node>',
+  'apply to another node, if its owner allows changes by admins',
+] as const;
+
+/** Defines `lend` and `shares`. */
+export function define(program: MusterCommand, run: Run): void {
+  const lend = group(program, 'lend', 'control when and how much of this machine tasks may use');
+  const actions = () => import('./actions.ts');
+
+  leaf(
+    lend,
+    'show',
+    'show the lending state and rules',
+    [
+      ['muster lend', 'current state, rules and next change'],
+      ['muster lend show --node nas', 'for another node'],
+    ],
+    { isDefault: true },
+  )
+    .option('--on, --node <node>', 'show another node')
+    .action(run(async () => (await actions()).showLending));
+
+  leaf(lend, 'off', 'stop accepting new tasks on this machine', [
+    ['muster lend off', 'undo with: muster lend on'],
+    ['muster lend off --for 2h', 'resume automatically after two hours'],
+  ])
+    .duration('--for <duration>', 'resume lending after this time', {
+      minMs: 60_000,
+      maxMs: taskLimits.timeoutMsMax,
+    })
+    .option(...nodeFlag)
+    .action(run(async () => (await actions()).lendOff));
+
+  leaf(lend, 'on', 'resume lending, subject to the lending rules', [
+    ['muster lend on', 'undo muster lend off'],
+  ])
+    .option(...nodeFlag)
+    .action(run(async () => (await actions()).lendOn));
+
+  defineRules(lend, run);
+
+  leaf(
+    lend,
+    'confirm',
+    'give one version of a Compose project paths or privileges on this machine',
+    [['muster lend confirm shop 0123456789abcdef0123456789abcdef', 'as shown by muster deploy']],
+  )
+    .argument('<project>', 'project name')
+    .argument('<digest>', 'digest of the version, from the plan of the deployment')
+    .repeated('--read <path>', 'let the project mount this file or directory read-only')
+    .repeated('--write <path>', 'let the project mount this file or directory for writing')
+    .option('--no-locks', 'with --write, let several services use one path on NFS or FUSE')
+    .option('--privileged', 'let the project run privileged (default if no path is given)')
+    .action(run(async () => (await actions()).confirmProject));
+
+  leaf(lend, 'withdraw', 'withdraw the paths and privileges of a confirmed project', [
+    ['muster lend withdraw shop', 'running replicas continue, but no new one starts'],
+  ])
+    .argument('<project>', 'project name')
+    .action(run(async () => (await actions()).withdrawProject));
+
+  defineShares(program, run);
+}
+
+function defineShares(program: MusterCommand, run: Run): void {
+  const shares = group(program, 'shares', 'manage the directories that tasks may mount');
+  const actions = () => import('./actions.ts');
+  leaf(shares, 'create [directory]', 'give tasks access to a directory on this machine', [
+    ['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND'],
+    ['muster shares create /srv/photos --write', 'then: --mount /srv/photos:/photos:rw'],
+    ['muster shares create /mnt/nfs/apps --as apps --write', 'on each node that has mounted it'],
+    ['muster shares create /srv/data --as data --serve', 'then, on any node: --mount data:/data'],
+  ])
+    .option('--read-only', 'let tasks read the files that every user can read (default)')
+    .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
+    .option(
+      '--as <name>',
+      'name of a served share, or of a file system that several nodes have mounted',
+    )
+    .option('--serve', 'let tasks on other nodes mount the directory by its name')
+    .option('--no-locks', 'with --write, allow writers that cannot lock each other out')
+    .repeated('--user <name>', 'with --serve, admit only the work of this user, or of key:NAME')
+    .action(run(async () => (await actions()).share));
+  leaf(shares, 'list', 'list the shared directories', [
+    ['muster shares list', 'includes the access and the name'],
+  ])
+    .option('--all', 'list the shares of all nodes')
+    .action(run(async () => (await actions()).share));
+  leaf(shares, 'remove <directory>', 'stop sharing a directory with new tasks', [
+    ['muster shares remove /mnt/models', 'running tasks on this node keep their access'],
+  ]).action(run(async () => (await actions()).unshare));
+  defineGrants(shares, 'share', run);
+}
+
+function defineRules(lend: MusterCommand, run: Run): void {
+  leaf(lend, 'set', 'change the lending rules; omitted rules are unchanged', [
+    ["muster lend set --hours '19:00-07:00'", 'only at night'],
+    ["muster lend set --hours 'mon-fri 19:00-07:00, sat-sun'", 'weeknights and weekends'],
+    [
+      'muster lend set --idle 10m --when-closed return',
+      'only while idle; otherwise reschedule tasks',
+    ],
+    ['muster lend set --mains on --battery 50', 'for a laptop'],
+    ['muster lend set --cpus 2 --memory 4g', 'lend only part of the machine'],
+    ['muster lend set --hours always --idle off --cpus all', 'remove these rules'],
+  ])
+    .option('--hours <times>', 'lend during these hours (local time), or "always"')
+    .valueOrWord('--idle <duration>', 'lend after this much user inactivity, or "off"', {
+      word: 'off',
+      parse: (text) => parseDurationWithin(text, ruleRanges.idle),
+    })
+    .valueOrWord(
+      '--sleep-after <duration>',
+      'suspend after this long without work or user activity, or "off"',
+      { word: 'off', parse: (text) => parseDurationWithin(text, ruleRanges.sleepAfter) },
+    )
+    .choice('--mains <on|off>', 'lend only on mains power', onOff)
+    .valueOrWord('--battery <percent>', 'minimum battery charge, or "off"', {
+      word: 'off',
+      parse: (text) => parseNumber(text, ruleRanges.battery),
+    })
+    .valueOrWord('--temperature <degrees>', 'maximum CPU temperature in °C, or "off"', {
+      word: 'off',
+      parse: (text) => parseNumber(text, ruleRanges.temperature),
+    })
+    .valueOrWord('--cpus <n>', 'number of CPUs to lend, or "all"', {
+      word: 'all',
+      parse: (text) =>
+        parseNumber(text, { min: lendable.cpusMin, max: lendable.cpusMax, fractions: true }),
+    })
+    .valueOrWord('--memory <size>', 'amount of memory to lend, or "all"', {
+      word: 'all',
+      parse: parseLentMemory,
+    })
+    .choice(
+      '--when-closed <policy>',
+      'what running tasks do when lending stops: finish, pause, or return to the queue',
+      closeActions,
+    )
+    .choice(
+      '--privileged <on|off>',
+      'allow cluster admins to run privileged containers, which gives them root here',
+      onOff,
+    )
+    .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)
+    .option(...nodeFlag)
+    .action(run(async () => (await import('./actions.ts')).setLending));
+}
+
+function parseLentMemory(text: string): number {
+  const bytes = parseSize(text);
+  if (bytes >= lendable.memoryBytesMin) return bytes;
+  const details = `expected at least ${formatSize(lendable.memoryBytesMin)}`;
+  throw invalidFlagValue(null, text, { details });
+}

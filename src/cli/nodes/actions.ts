@@ -1,0 +1,335 @@
+/** Handlers for `muster nodes`. */
+
+import type { MusterClient } from '../../client/muster-client.ts';
+import type {
+  ActiveJoinCodeView,
+  JoinCodeView,
+  JoinRequestView,
+} from '../../cluster/membership/enrolment/api.ts';
+import { defaultLocalRoleFor } from '../../cluster/membership/identity/model/trust.ts';
+import type {
+  LocalRoleView,
+  LocalUserView,
+  NodeTrustView,
+  NodeView,
+} from '../../core/nodes/api/nodes.ts';
+import { clusterLimits } from '../../domain/cluster/limits.ts';
+import type { NodeState } from '../../domain/nodes/liveness.ts';
+import type { LocalRole, NodeRole } from '../../domain/nodes/node-roles.ts';
+import { localRoles, localRoleText } from '../../domain/roles.ts';
+import { compareNames } from '../../lib/compare-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { type Cli, listing, showing } from '../cli.ts';
+import { canPrompt, confirm, promptLine } from '../prompt.ts';
+import { fromNow, viewOf, yesNo } from '../render/column.ts';
+import { renderJsonLine } from '../render/json.ts';
+import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';
+
+type Arguments = readonly string[];
+
+export async function listNodes(
+  cli: Cli,
+  _: Arguments,
+  options: { state?: NodeState; role?: NodeRole; on?: string; watch?: boolean },
+): Promise<void> {
+  const { state, role, on: where } = options;
+  const client = await cli.client();
+  if (options.watch) return watchNodes(cli, client, options);
+  const nodes = await client.all('GET /nodes', { state, role, where });
+  await cli.showList(nodeListView, nodes, 'no matching nodes');
+}
+
+/** Reprints the list on every change until interrupted or the output is closed. */
+async function watchNodes(
+  cli: Cli,
+  client: MusterClient,
+  { state, role }: { readonly state?: string; readonly role?: string },
+): Promise<void> {
+  let before = '';
+  for await (const { nodes, knownBy } of client.followNodes()) {
+    const selected = nodes
+      .filter((node) => state === undefined || node.state === state)
+      .filter((node) => role === undefined || node.roles.includes(role))
+      .toSorted((a, b) => compareNames(a.name, b.name));
+    const shown = cli.format === 'json' ? renderJsonLine(selected) : shownText(selected);
+    if (shown === before) continue;
+    before = shown;
+    // Clear the screen and draw from the top.
+    if (cli.format === 'table' && cli.out.isTty) await cli.out.write('\x1b[H\x1b[J');
+    if (knownBy !== null)
+      await cli.note(
+        `the controller is unreachable; showing the local view of ${printable(knownBy)}`,
+      );
+    if (cli.format === 'json') await cli.out.write(shown);
+    else await cli.showList(nodeListView, selected, 'no matching nodes');
+  }
+}
+
+/** Serialises the displayed cells, to detect whether the table has changed. */
+function shownText(nodes: readonly NodeView[]): string {
+  const columns = nodeListView.columns;
+  return JSON.stringify(
+    nodes.map((node) => columns.map(({ text, value }) => (text ?? value)(node))),
+  );
+}
+
+export async function inviteNode(
+  cli: Cli,
+  _: Arguments,
+  options: {
+    ttl?: number;
+    role?: readonly NodeRole[];
+    gateway?: boolean;
+    allowUpgrades?: boolean;
+    allowUnisolated?: boolean;
+    localRole?: LocalRole;
+    untrusted?: boolean;
+  },
+): Promise<void> {
+  const { ttl, role, gateway, allowUpgrades, localRole, untrusted } = options;
+  const code = await cli.request('POST /join/codes', {
+    ttl_ms: ttl,
+    roles: role,
+    gateway,
+    allow_upgrades: allowUpgrades,
+    allow_unisolated: options.allowUnisolated,
+    local_role: localRole,
+    untrusted,
+  });
+  await cli.showOne(joinCodeView, code);
+  if (cli.format !== 'table' || cli.quiet) return;
+  await cli.note(
+    'run COMMAND on the new machine, or INSTALL COMMAND if Muster is not installed there',
+  );
+  if (code.trusted)
+    await cli.note('the machine will be trusted with secrets; for a borrowed one, use --untrusted');
+}
+
+/** Finds a join request by ID or name, or the only pending one if `selected` is absent. */
+async function findRequest(client: MusterClient, selected?: string): Promise<JoinRequestView> {
+  const requests = await client.request('GET /nodes/requests');
+  const found = requests.filter(
+    ({ id, name }) => !selected || id === selected || name === selected,
+  );
+  const [first] = found;
+  if (first && found.length === 1) return first;
+  const names = found.map(({ id, name }) => `${name} (${id})`).join(', ');
+  if (first) {
+    throw new MusterError('CONFLICT', 'multiple join requests match', {
+      details: names,
+      suggestion: 'compare the verification digits, then select a request by ID',
+    });
+  }
+  throw new MusterError('NOT_FOUND', 'join request not found', {
+    details: selected
+      ? `no pending request from '${selected.slice(0, clusterLimits.nodeNameLengthMax)}'`
+      : 'there are no pending requests',
+    suggestion: 'run muster join ADDRESS on the new machine, then muster nodes requests here',
+  });
+}
+
+export async function approveRequest(
+  cli: Cli,
+  [selected]: Arguments,
+  options: { digits?: string; yes?: boolean; localRole?: LocalRole; untrusted?: boolean },
+): Promise<number> {
+  const client = await cli.client();
+  const request = await findRequest(client, selected);
+  const digits = options.digits?.replaceAll(/\s/g, '');
+  const isConfirmed = digits !== undefined || options.yes === true;
+  const machine = `${printable(request.name)} at ${printable(request.address)}`;
+  const untrusted =
+    options.untrusted ?? (!isConfirmed && canPrompt(cli) && (await promptIsBorrowed(machine)));
+  const localRole = options.localRole ?? defaultLocalRoleFor(untrusted);
+  if (!isConfirmed) {
+    const question =
+      `${machine} should show the verification digits ${digitsText(request.digits)}. ` +
+      `It will join as ${untrusted ? 'an untrusted' : 'a trusted'} node. ` +
+      `Its local users will be able to ${localRoleText[localRole]} (--local-role). Approve?`;
+    // If the user cannot be prompted, require the request to be named. The only pending request is
+    // not necessarily the one that the user expects.
+    if (selected === undefined && !canPrompt(cli)) throw requestNotNamed(request);
+    if (!(await confirm(cli, question, true))) return 1;
+  }
+  const approved = await client.request('POST /nodes/requests/:id/approve', {
+    id: request.id,
+    ...(digits !== undefined && { digits }),
+    local_role: localRole,
+    untrusted,
+  });
+  await cli.showOne(joinRequestView, approved);
+  return 0;
+}
+
+/** An empty answer selects trusted. Any answer that is not a clear yes selects untrusted. */
+async function promptIsBorrowed(machine: string): Promise<boolean> {
+  const question = `Do you trust ${machine} with secrets and certificates? Answer no for a borrowed machine. [Y/n] `;
+  return !/^(y|yes|)$/i.test(await promptLine(question));
+}
+
+function requestNotNamed({ id, name, digits }: JoinRequestView): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'specify which join request to approve', {
+    details: `${name} (${id}) is waiting, with verification digits ${digitsText(digits)}`,
+    suggestion: `compare the digits, then run: muster nodes approve ${name}`,
+  });
+}
+
+export async function denyRequest(cli: Cli, [selected]: Arguments): Promise<void> {
+  const client = await cli.client();
+  const request = await findRequest(client, selected);
+  await cli.showOne(
+    joinRequestView,
+    await client.request('POST /nodes/requests/:id/deny', { id: request.id }),
+  );
+}
+
+export const setDraining =
+  (enabled: boolean) =>
+  async (cli: Cli, [id = '']: Arguments): Promise<void> => {
+    await showChanged(cli, await cli.request('POST /nodes/:id/drain', { id, enabled }));
+  };
+
+export const setTrust =
+  (trusted: boolean) =>
+  async (cli: Cli, [id = '']: Arguments): Promise<void> => {
+    const result = await cli.request('POST /nodes/:id/trust', { id, trusted });
+    await cli.showOne(trustView, result);
+    for (const note of result.notes) await cli.note(printable(note));
+  };
+
+export async function setGateway(cli: Cli, [id = '', state]: Arguments): Promise<void> {
+  if (state !== 'on' && state !== 'off') {
+    throw new MusterError('INVALID_ARGUMENT', 'expected on or off after the node’s name', {
+      suggestion: 'for example: muster nodes gateway nas on',
+    });
+  }
+  await showChanged(
+    cli,
+    await cli.request('POST /nodes/:id/gateway', { id, enabled: state === 'on' }),
+  );
+  if (state === 'off')
+    await cli.note(
+      'if the machine may be hostile, replace the custom certificates that it has held',
+    );
+}
+
+export async function labelNode(cli: Cli, [name = '', ...labels]: Arguments): Promise<void> {
+  const node = await cli.request('POST /nodes/:id/labels', { id: name, labels });
+  await showChanged(cli, node);
+}
+
+export async function setPrice(cli: Cli, [id = '', text = '']: Arguments): Promise<void> {
+  if (!/^(none|\d+(\.\d*)?|\.\d+)$/.test(text)) {
+    throw new MusterError('INVALID_ARGUMENT', `invalid price: ${text.slice(0, 64)}`, {
+      suggestion: 'use a number such as 0.35, or none to remove the price',
+    });
+  }
+  const price = text !== 'none' && { price: Number(text) };
+  await cli.showOne(nodeView, await cli.request('POST /nodes/:id/price', { id, ...price }));
+}
+
+/** Shows the updated node as a single table row, or in full for other formats. */
+async function showChanged(cli: Cli, node: NodeView): Promise<void> {
+  if (cli.format === 'table') return await cli.showList(nodeListView, [node], '');
+  await cli.showOne(nodeView, node);
+}
+
+export async function renameNode(cli: Cli, [oldName = '', name = '']: Arguments): Promise<void> {
+  const node = await cli.request('POST /nodes/:id/name', { id: oldName, name });
+  await cli.showOne(nodeView, node);
+}
+
+export async function setLocalRole(cli: Cli, [name = '', selected]: Arguments): Promise<void> {
+  const role = localRoles.find((one) => one === selected);
+  if (role === undefined) {
+    throw new MusterError('INVALID_ARGUMENT', 'unknown local role', {
+      details: `expected one of ${localRoles.join(', ')}`,
+    });
+  }
+  const set = await cli.request('POST /nodes/:id/local-role', { id: name, local_role: role });
+  await cli.showOne(localRoleView, set);
+}
+
+export async function setLocalUser(
+  cli: Cli,
+  [id = '', user]: Arguments,
+  { clear = false }: { readonly clear?: boolean },
+): Promise<void> {
+  if (clear === (user !== undefined)) {
+    throw new MusterError('INVALID_ARGUMENT', 'specify either a user name or --clear', {
+      suggestion: `to see the current mapping, run: muster nodes show ${id}`,
+    });
+  }
+  const set = await cli.request('POST /nodes/:id/local-user', { id, local_user: user ?? null });
+  await cli.showOne(localUserView, set);
+}
+
+export async function removeNode(
+  cli: Cli,
+  [name = '']: Arguments,
+  options: { yes?: boolean },
+): Promise<number> {
+  const node = await cli.request('GET /nodes/:id', { id: name });
+  const question = `Remove ${printable(node.name)} from the cluster? It will have to join again to return.`;
+  if (!options.yes && !(await confirm(cli, question, true))) return 1;
+  await cli.showOne(nodeView, await cli.request('DELETE /nodes/:id', { id: node.id }));
+  return 0;
+}
+
+export const showNode = showing(machineView, (cli, id) => cli.request('GET /nodes/:id', { id }));
+export const listRequests = listing(
+  joinRequestView,
+  (cli) => cli.request('GET /nodes/requests'),
+  'no pending join requests',
+);
+
+const localRole = {
+  title: 'local role',
+  as: (role: LocalRole) => `${role} (local users may ${localRoleText[role]})`,
+} as const;
+
+const joinCodeView = viewOf<JoinCodeView>('code', {
+  id: [],
+  code: {},
+  command: {},
+  trusted: { as: yesNo },
+  local_role: localRole,
+  install_command: { title: 'install command' },
+  powershell_command: { title: 'on Windows' },
+  expires_at: { title: 'expires', as: fromNow },
+});
+
+const localRoleView = viewOf<LocalRoleView>('node', { node: {}, local_role: localRole });
+
+const localUserView = viewOf<LocalUserView>('node', {
+  node: {},
+  local_user: { title: 'local user' },
+  local_role: localRole,
+});
+
+const trustView = viewOf<NodeTrustView>('node', {
+  node: {},
+  trusted: { as: yesNo },
+  local_role: localRole,
+  tasks_stopped: {},
+  notes: [],
+});
+
+const openJoinCodeView = viewOf<ActiveJoinCodeView>('id', {
+  id: {},
+  roles: { value: (code) => code.roles.join(' ') },
+  local_role: {},
+  trusted: { as: yesNo },
+  created_at: {},
+  expires_at: { title: 'expires', as: fromNow },
+});
+
+export const listInvites = listing(
+  openJoinCodeView,
+  (cli) => cli.request('GET /join/codes'),
+  'no active join codes; create one with: muster nodes invite',
+);
+export const revokeInvite = showing(openJoinCodeView, (cli, id) =>
+  cli.request('DELETE /join/codes/:id', { id }),
+);

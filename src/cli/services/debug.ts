@@ -1,0 +1,54 @@
+/** Handler for `muster exec --debug`, which runs a command in a copy of a service's replica. */
+
+import { findWorkload, onlyServiceOf } from '../../client/workloads.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { volumeAccessOf } from '../../domain/tasks/storage-spec.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Cli } from '../cli.ts';
+import { takesStdin } from '../tasks/follow-task.ts';
+import { runSpec } from '../tasks/run.ts';
+import { commandOf, exec, type StreamOptions } from '../terminals/actions.ts';
+
+export function execOrDebug(
+  cli: Cli,
+  args: readonly string[],
+  options: StreamOptions & { readonly debug?: boolean },
+): Promise<number> {
+  const [name = '', ...words] = args;
+  return options.debug
+    ? debugService(cli, name, commandOf(words), options)
+    : exec(cli, args, options);
+}
+
+async function debugService(
+  cli: Cli,
+  name: string,
+  command: readonly string[],
+  { tty: wantsTerminal = true, stdin = true }: StreamOptions,
+): Promise<number> {
+  const client = await cli.client();
+  const workload = await findWorkload(client, name, 'active');
+  if (workload.kind === 'task') {
+    throw new MusterError('NOT_FOUND', `--debug needs a service, and none is named ${name}`, {
+      suggestion: `to get the files of a failed task, run: muster cp ${name}:. DIRECTORY`,
+    });
+  }
+  const { name: id, state } = onlyServiceOf(workload);
+  // Only this function holds the response, so it is safe to treat as mutable.
+  const spec = (await client.request('GET /services/:id/debug', { id })) as TaskSpec;
+  if (state === 'running' && volumeAccessOf(spec) === 'exclusive') {
+    throw new MusterError(
+      'CONFLICT',
+      `${id} is running, and no other task can write to its volumes`,
+      {
+        suggestion: `omit --debug, or first run: muster stop ${id}`,
+      },
+    );
+  }
+  if (command.length > 0) spec.command = [...command];
+  const tty = wantsTerminal && stdin && process.stdin.isTTY && cli.out.isTty;
+  if (tty) spec.terminal = true;
+  else if (stdin && (await takesStdin(cli, {}))) spec.stdin = 'stream';
+  if (tty) await cli.note(`muster: this is a copy of ${id}; only changes to its mounts are kept`);
+  return await runSpec(cli, spec, { tty });
+}

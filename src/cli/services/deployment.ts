@@ -1,0 +1,75 @@
+/** Helpers shared by the commands that deploy single services and Compose projects. */
+
+import { once } from 'node:events';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ServiceView } from '../../apps/services/api.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
+import { untilStopped } from '../../client/services.ts';
+import { publicPortNames } from '../../domain/tasks/port-spec.ts';
+import type { Cli } from '../cli.ts';
+import { withInterruptCleanup } from '../environment.ts';
+import { RolloutProgress } from './rollout-progress.ts';
+
+/** Poll interval while waiting for a service. */
+const pollMs = 300;
+
+/** Maximum wait for gateways to start and give the service a URL. */
+const gatewayMsMax = 10_000;
+
+/** Converts a replica count to the API's request fields. */
+export function replicaCountFields(replicas: number | 'each' | undefined) {
+  if (replicas === 'each') return { each_node: true };
+  return replicas === undefined ? {} : { replicas };
+}
+
+/**
+ * Waits for the rollout to finish, or for the replicas of a stopped service to exit. Returns the service and
+ * an error message, which is null on success.
+ */
+export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
+  const progress = new RolloutProgress();
+  let service = first;
+  while (service.state === 'starting' || service.state === 'updating') {
+    for (const line of progress.lines(service, performance.now())) await cli.note(line);
+    await delay(pollMs);
+    service = await client.request('GET /services/:id', { id: service.name });
+  }
+  if (service.state === 'stopped') service = await untilStopped(client, service.name);
+  service = await withAddress(client, service);
+  const { name, state, failure } = service;
+  if (failure?.version === first.version) {
+    const problem = `the update failed and was rolled back: ${failure.reason}`;
+    return { service, problem };
+  }
+  if (state === 'failed') return { service, problem: `the service exited: ${service.reason}` };
+  const summary = 'the service is not becoming ready and keeps being restarted';
+  const failingText = `${summary}. See: muster services show ${name}; muster services logs ${name}`;
+  const problem = state === 'failing' ? failingText : null;
+  return { service, problem };
+}
+
+/** Waits for the service's URL. Gateways start listening only once there is a service to serve. */
+export async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
+  if (found.state !== 'running' || found.url !== null) return found;
+  let service = await client.request('GET /services/:id', { id: found.name });
+  if (publicPortNames(service.spec ?? {}).length === 0) return found;
+  const nodes = await client.all('GET /nodes');
+  if (!nodes.some(({ state, roles }) => state === 'online' && roles.includes('gateway')))
+    return found;
+  for (let waitedMs = 0; service.url === null && waitedMs < gatewayMsMax; waitedMs += pollMs) {
+    await delay(pollMs);
+    service = await client.request('GET /services/:id', { id: found.name });
+  }
+  return { ...found, url: service.url };
+}
+
+/** Waits for an operation that Ctrl-C does not cancel. On Ctrl-C, prints the note and exits. */
+export function withInterruptNote<T>(cli: Cli, note: string, wait: () => Promise<T>): Promise<T> {
+  return withInterruptCleanup(cli.remoteCaller, (signal) => {
+    const interrupted = once(signal, 'abort').then(async () => {
+      await cli.note(note);
+      throw new Error('interrupted');
+    });
+    return Promise.race([wait(), interrupted]);
+  });
+}

@@ -1,0 +1,128 @@
+/** `sbatch`: submits a script. */
+import { isUtf8 } from 'node:buffer';
+import { readFileSync } from 'node:fs';
+import { basename, resolve } from 'node:path';
+import {
+  declaredOptions,
+  directivesOf,
+  type Options,
+  parseOptions,
+} from '../../apps/slurm/model/options.ts';
+import { invalid } from '../../apps/slurm/model/values.ts';
+import { retryWhileUnavailable } from '../../client/reconnecting.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { isArrayId } from '../../lib/ids.ts';
+import type { Cli } from '../cli.ts';
+import { type SlurmCommand, usage } from './command.ts';
+import { jobOptions, jobVariablesHelp, submit } from './submit.ts';
+
+const declaration = `${jobOptions} array/a= wrap= parsable wait/W requeue no-requeue`;
+
+export const sbatch: SlurmCommand = {
+  options: declaration,
+  operands: '[SCRIPT [ARGUMENT...]]',
+  epilogue: jobVariablesHelp,
+  async run(cli, given, [file, ...args]) {
+    const { wrap } = given;
+    if (wrap !== undefined && file !== undefined)
+      throw invalid('Script arguments not permitted with --wrap option');
+    const script = wrap === undefined ? readScript(file) : `#!/bin/sh\n${wrap}\n`;
+    const options = usage(() => {
+      const directives = parseOptions(declaration, wrap === undefined ? directivesOf(script) : []);
+      if (directives.operands.length > 0)
+        throw invalid(`Invalid directive found in batch script: ${directives.operands[0]}`);
+      return override(override(directives.options, optionsFromVariables(cli.env)), given);
+    });
+    const { output = 'array' in options ? 'slurm-%A_%a.out' : 'slurm-%j.out' } = options;
+    const { id, work_id: workId } = await submit(cli, 'sbatch', options, {
+      name: wrap === undefined ? basename(file ?? 'sbatch') : 'wrap',
+      script,
+      args,
+      variables: {
+        ENVIRONMENT: 'BATCH',
+        MUSTER_SLURM_COMMAND: file && resolve(file),
+        MUSTER_SLURM_INPUT: fileOf(options['input']),
+        MUSTER_SLURM_OUTPUT: fileOf(output),
+        MUSTER_SLURM_ERROR: fileOf(options['error']),
+        MUSTER_SLURM_REQUEUE: mayRequeue(options, script) ? '1' : '0',
+      },
+    });
+    if ('parsable' in options) await cli.out.write(`${id}\n`);
+    else if (!('quiet' in options)) await cli.out.write(`Submitted batch job ${id}\n`);
+    return 'wait' in options ? await waitFor(cli, id, workId) : 0;
+  },
+};
+
+/**
+ * A requeued job of Snakemake 7 takes its half-written outputs for complete, and succeeds. After NODE_FAIL,
+ * Snakemake deletes them instead. Slurm leaves the default to each site.
+ */
+function mayRequeue(options: Options, script: string): boolean {
+  if ('no-requeue' in options) return false;
+  return 'requeue' in options || !/-m snakemake .*--target-jobs /.test(script);
+}
+
+const fileOf = (pattern: string | undefined) => (pattern === 'none' ? '/dev/null' : pattern);
+
+function readScript(file = '/dev/stdin'): string {
+  let bytes: Buffer;
+  try {
+    bytes = readFileSync(file === '/dev/stdin' ? 0 : file);
+  } catch {
+    throw invalid(`Unable to open file ${file}`);
+  }
+  const script = bytes.toString();
+  if (!script.startsWith('#!'))
+    throw invalid('the script has no interpreter line', 'start it with a line such as #!/bin/sh');
+  if (script.includes('\r\n'))
+    throw invalid('the script has Windows line endings', 'convert it with dos2unix');
+  // The kernel's limit for a variable includes its name.
+  const bytesMax = taskLimits.argumentBytesMax - 1024;
+  if (bytes.length <= bytesMax && isUtf8(bytes) && !bytes.includes(0)) return script;
+  throw invalid(
+    `the script must be UTF-8 text of at most ${bytesMax} bytes`,
+    'submit a short script that runs it',
+  );
+}
+
+function override(earlier: Options, later: Options): Options {
+  const { 'no-requeue': _replaced, ...others } = earlier;
+  return { ...('requeue' in later ? others : earlier), ...later };
+}
+
+const variableAliases: Options = { timelimit: 'time', 'array-inx': 'array', 'mem-per-node': 'mem' };
+
+/** Reads variables such as `SBATCH_PARTITION`. */
+function optionsFromVariables(env: Options): Options {
+  const names = Object.keys(env).filter((name) => name.startsWith('SBATCH_'));
+  return Object.fromEntries(
+    names.flatMap((variable) => {
+      const name = variable.slice('SBATCH_'.length).toLowerCase().replaceAll('_', '-');
+      const option = declaredOptions(declaration).find(
+        ({ long }) => long === (variableAliases[name] ?? name),
+      );
+      if (!option) throw invalid(`Muster does not support the variable ${variable}`, 'unset it');
+      return option.kind || !/^(0|no)$/i.test(env[variable] ?? '')
+        ? [[option.long, env[variable]]]
+        : [];
+    }),
+  );
+}
+
+/**
+ * Resolves with the highest exit code. A job that ended in another way counts as 1. A node reports the
+ * exit code 128 + n as signal n, and a script ends with that code far more often than its shell is killed.
+ */
+async function waitFor(cli: Cli, id: number, workId: string): Promise<number> {
+  const route = isArrayId(workId) ? 'GET /arrays/:id/wait' : 'GET /tasks/:id/wait';
+  const poll = () => cli.request(route, { id: workId });
+  for (let hasEnded = false; !hasEnded; )
+    hasEnded = (await retryWhileUnavailable(poll, `job ${id}`, Infinity)).ended_at !== null;
+  const { exitOf, findJobs } = await import('./jobs.ts');
+  const jobs = await findJobs(cli, { jobs: String(id) });
+  return jobs.reduce((highest, job) => {
+    const [code, signal] = exitOf(job);
+    const status = job.state === 'FAILED' && job.signal ? 128 + signal : code;
+    return Math.max(highest, status, Number(job.state !== 'COMPLETED'));
+  }, 0);
+}

@@ -1,0 +1,140 @@
+/** `scontrol show`, with those of Slurm's fields that Muster has a value for. */
+
+import { resolve } from 'node:path';
+import { slurmLimits } from '../../apps/slurm/limits.ts';
+import { defaultPartition } from '../../apps/slurm/model/job-state.ts';
+import { expandHosts, invalid } from '../../apps/slurm/model/values.ts';
+import type { NodeView } from '../../core/nodes/api/nodes.ts';
+import { printable } from '../../lib/printable.ts';
+import { type SlurmCommand, slurmVersion } from './command.ts';
+import { duration, localTime, size } from './format.ts';
+import {
+  collapseArrays,
+  elapsedMs,
+  endOf,
+  exitOf,
+  findJobs,
+  type Job,
+  partitionOf,
+  recently,
+} from './jobs.ts';
+import { gresOf, nodeStateOf, workersOf } from './sinfo.ts';
+
+const configuration = {
+  AccountingStorageType: 'accounting_storage/slurmdbd',
+  ClusterName: 'muster',
+  DependencyParameters: 'kill_invalid_depend',
+  JobRequeue: 1,
+  KillWait: '30 sec',
+  MaxArraySize: slurmLimits.slurmArrayElementsMax,
+  MaxJobCount: slurmLimits.slurmJobsMax,
+  MinJobAge: '300 sec',
+  MpiDefault: 'none',
+  SLURM_VERSION: slurmVersion,
+};
+
+const operands = 'show job [ID] | show node [NAME] | show hostnames LIST | show config';
+
+export const scontrol: SlurmCommand = {
+  options: 'oneliner/o details/d',
+  operands,
+  async run(cli, options, words) {
+    const [, entity, id] =
+      /^show (job|node|hostname|config)(?:id|s)?(?:[ =](\S+))?$/i.exec(words.join(' ')) ?? [];
+    const [separator, end] = 'oneliner' in options ? [' ', ''] : ['\n   ', '\n'];
+    const record = (lines: readonly string[]) =>
+      lines.map((line) => printable(line)).join(separator) + end;
+    const print = (lines: readonly string[]) =>
+      cli.out.write(lines.map((line) => `${line}\n`).join(''));
+    switch (entity?.toLowerCase() ?? '') {
+      case 'job': {
+        const jobs = collapseArrays(await findJobs(cli, { jobs: id }, id ? {} : recently()));
+        if (jobs.length > 0) return await print(jobs.map(jobLines).map(record));
+        if (id === undefined) return await print(['No jobs in the system']);
+        await cli.note('slurm_load_jobs error: Invalid job id specified');
+        return 1;
+      }
+      case 'node': {
+        const nodes = (await workersOf(cli)).filter(
+          ({ name }) => !id || expandHosts(id).includes(name),
+        );
+        if (id && nodes.length === 0) throw invalid(`Node ${id} not found`);
+        return await print(nodes.map(nodeLines).map(record));
+      }
+      case 'hostname':
+        return await print(expandHosts(id ?? ''));
+      case 'config':
+        return await print(
+          Object.entries(configuration).map(([name, value]) => `${name.padEnd(23)} = ${value}`),
+        );
+      default:
+        throw invalid(
+          `Muster supports only: ${operands}`,
+          'to change a job or a node, see muster tasks --help and muster nodes --help',
+        );
+    }
+  },
+};
+
+function jobLines(job: Job): readonly string[] {
+  const { array, details, reason } = job;
+  const { directory = '(null)', output, error = output, input = '/dev/null', dependency } = details;
+  const throttle = array?.max_running ? ` ArrayTaskThrottle=${array.max_running}` : '';
+  const element = array
+    ? ` ArrayJobId=${array.id} ArrayTaskId=${job.indexes ?? array.index}${throttle}`
+    : '';
+  const values: Readonly<Record<string, number | string | undefined>> = {
+    A: array?.id ?? job.id,
+    a: job.indexes ? undefined : array?.index,
+    j: job.id,
+    u: job.user,
+    x: job.name,
+    N: job.node ?? undefined,
+    '%': '%',
+  };
+  const pathOf = (pattern = '') =>
+    resolve(
+      directory,
+      pattern.replace(
+        /%(\d?)(.)/g,
+        (whole, width: string, letter: string) =>
+          values[letter]?.toString().padStart(Number(width), '0') ?? whole,
+      ),
+    );
+  return [
+    `JobId=${job.id}${element} JobName=${job.name}`,
+    `UserId=${job.user}(${details['uid'] ?? '?'}) Account=${details['account'] ?? '(null)'}`,
+    `JobState=${job.state} Reason=${reason} Dependency=${(reason === 'Dependency' && dependency) || '(null)'}`,
+    `Requeue=${details['requeue'] ?? '(null)'} Restarts=${job.restarts} ExitCode=${exitOf(job).join(':')}`,
+    `RunTime=${duration(elapsedMs(job))} TimeLimit=${duration(job.timeout_ms)}`,
+    `SubmitTime=${localTime(job.created_at, '')}`,
+    `StartTime=${localTime(job.started_at, 'Unknown')} EndTime=${localTime(endOf(job), 'Unknown')}`,
+    `Partition=${partitionOf(job)}`,
+    `NodeList=${job.node ?? ''}`,
+    `NumNodes=1 NumCPUs=${job.cpus} NumTasks=${details['tasks'] ?? 1} CPUs/Task=${details['cpus_per_task'] ?? 1}`,
+    `MinMemoryNode=${size(job.memory_bytes ?? 0)}`,
+    ...(job.gpus > 0 ? [`TresPerNode=gres:gpu:${job.gpus}`] : []),
+    `Command=${details['command'] ?? '(null)'}`,
+    `WorkDir=${directory}`,
+    ...(details['comment'] ? [`Comment=${details['comment']}`] : []),
+    ...(output
+      ? [`StdErr=${pathOf(error)}`, `StdIn=${pathOf(input)}`, `StdOut=${pathOf(output)}`]
+      : []),
+    `MusterTask=${job.task_id ?? '(null)'}`,
+  ];
+}
+
+function nodeLines(node: NodeView): readonly string[] {
+  const [memory, reserved] = [node.memory_bytes, node.memory_reserved_bytes].map((bytes) =>
+    Math.floor(bytes / 2 ** 20),
+  );
+  return [
+    `NodeName=${node.name}`,
+    `CPUAlloc=${node.cpus_reserved} CPUTot=${node.cpus}`,
+    `AvailableFeatures=${node.tags.join() || '(null)'}`,
+    `Gres=${gresOf(node)}`,
+    `RealMemory=${memory} AllocMem=${reserved}`,
+    `State=${nodeStateOf(node).toUpperCase()}`,
+    `Partitions=${[defaultPartition, ...node.tags].join()}`,
+  ];
+}

@@ -1,0 +1,269 @@
+/** Collects and uploads the files named with `--input`. */
+
+import { existsSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import { basename, join, posix, resolve } from 'node:path';
+import type { MusterClient } from '../../client/muster-client.ts';
+import type { ScannedDirectory } from '../../client/sync/scan.ts';
+import type { Input } from '../../client/upload-files.ts';
+import { isRegularFile, wholeMs } from '../../domain/tasks/file-tree.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { InputDirectory, TreeEntry } from '../../domain/tasks/spec.ts';
+import { textOfName } from '../../lib/byte-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { isWindows } from '../../lib/operating-system.ts';
+import type { Cli } from '../cli.ts';
+import { showTransfer } from '../progress.ts';
+
+/**
+ * Splits `LOCAL[:PATH]`. A colon in the name of an existing file is not a separator. Without a
+ * path, the file or directory keeps its base name.
+ */
+export function splitInput(
+  text: string,
+  exists: (path: string) => boolean,
+): { local: string; path: string } {
+  const colon = text.lastIndexOf(':');
+  // On Windows, a colon after the first character belongs to a drive letter.
+  if (colon <= (isWindows && /^[a-z]:[\\/]/i.test(text) ? 1 : 0) || exists(text))
+    return { local: text, path: basename(resolve(text)) };
+  return { local: text.slice(0, colon), path: text.slice(colon + 1) };
+}
+
+/** Normalises a path within the work directory. Throws INVALID_ARGUMENT if it would escape. */
+export function insidePath(path: string): string {
+  const normal = posix.normalize(path).replace(/\/$/, '');
+  if (path !== '' && !normal.startsWith('/') && normal !== '..' && !normal.startsWith('../')) {
+    return normal;
+  }
+  throw new MusterError('INVALID_ARGUMENT', '--input: the path must be inside the work directory', {
+    details: `got '${path}'`,
+    suggestion: 'use --input LOCAL:PATH with a relative path, e.g. data.csv:in/data.csv',
+  });
+}
+
+/** A file or directory that a flag names. */
+interface Source {
+  readonly flag: string;
+  readonly local: string;
+  readonly path: string;
+  readonly directory?: ScannedDirectory & { readonly modifiedAtMs: number };
+}
+
+/**
+ * Returns the files named by the flags, expanding directories. Rejects with NOT_FOUND or
+ * INVALID_ARGUMENT. Remote callers may not read this machine's files.
+ * @param onSkipped Called for directory entries that cannot be sent: dangling symlinks, pipes,
+ *   sockets.
+ */
+export async function collectInputs(
+  cli: Pick<Cli, 'remoteCaller'>,
+  flags: readonly string[],
+  onSkipped: (localPath: string) => void = () => {},
+): Promise<readonly Input[]> {
+  return await listInputs(await findSources(cli, flags, onSkipped));
+}
+
+/** The fields of a spec or of a job array's item. Empty lists are omitted. */
+type SentInputs = { inputs?: TreeEntry[]; input_directories?: InputDirectory[] };
+
+/** The part of a spec or request that listed inputs may fill. The other fields need the rest. */
+const listedFraction = 0.75;
+/** The JSON of a listed entry without its path: field names, hash, size, mode and time. */
+const entryBytes = 160;
+
+/**
+ * Uploads the named files for each task of one request. The largest directories go as archives, until the
+ * rest can be listed.
+ * @param common The inputs that each task lists already.
+ */
+export async function sendInputs(
+  cli: Cli,
+  flagsOfTasks: readonly (readonly string[])[],
+  common: readonly TreeEntry[] = [],
+): Promise<readonly SentInputs[]> {
+  const archived = new Map<string, InputDirectory>();
+  const tasks: { listed: readonly Input[]; directories: InputDirectory[] }[] = [];
+  const bytesMax = Math.min(
+    listedFraction * taskLimits.specBytesMax - Buffer.byteLength(JSON.stringify(common)),
+    // Equal parts keep the first tasks from using the space that the later ones need.
+    (listedFraction * taskLimits.requestBytesMax) / flagsOfTasks.length,
+  );
+  for (const flags of flagsOfTasks) {
+    const scannedAtMs = Date.now();
+    const skipped: string[] = [];
+    const unsent = flags.filter((flag) => !archived.has(flag));
+    const sources = await findSources(cli, unsent, (path) => skipped.push(path));
+    if (skipped.length > 0)
+      await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
+    const packed = tooLargeToList(sources, taskLimits.filesPerTaskMax - common.length, bytesMax);
+    const listed = await listInputs(sources.filter((source) => !packed.includes(source)));
+    for (const { flag, path, directory } of packed)
+      if (directory)
+        archived.set(flag, { path, ...(await uploadDirectory(cli, directory, scannedAtMs)) });
+    tasks.push({ listed, directories: flags.flatMap((flag) => archived.get(flag) ?? []) });
+  }
+  const files = await uploadInputs(
+    cli,
+    await cli.client(),
+    tasks.flatMap(({ listed }) => listed),
+  );
+  let end = 0;
+  return tasks.map(({ listed: { length }, directories }) => ({
+    ...(length > 0 && { inputs: files.slice(end, (end += length)) }),
+    ...(directories.length > 0 && { input_directories: directories }),
+  }));
+}
+
+function tooLargeToList(
+  sources: readonly Source[],
+  entriesMax: number,
+  bytesMax: number,
+): readonly Source[] {
+  const sizeOf = ({ directory }: Source) => 1 + (directory?.entries.length ?? 0);
+  let [count, bytes] = [0, 0];
+  return sources
+    .toSorted((a, b) => sizeOf(a) - sizeOf(b))
+    .filter((source) => {
+      count += sizeOf(source);
+      bytes += listedBytesOf(source);
+      return (count > entriesMax || bytes > bytesMax) && sizeOf(source) > 1;
+    });
+}
+
+/** Estimates the size of a source's entries in a request. Scanned names have one character per byte. */
+function listedBytesOf(source: Source): number {
+  const baseBytes = entryBytes + Buffer.byteLength(source.path);
+  return (source.directory?.entries ?? []).reduce(
+    (sum, { path, link = '' }) => sum + baseBytes + path.length + link.length,
+    baseBytes,
+  );
+}
+
+async function uploadDirectory(cli: Cli, directory: ScannedDirectory, scannedAtMs: number) {
+  const { uploadArchives } = await import('../../client/sync/sync-directory.ts');
+  const { defaultCacheDirectory } = await import('../../client/sync/sync-state.ts');
+  await using cleanup = new AsyncDisposableStack();
+  const { sync } = await uploadArchives(await cli.client(), directory, scannedAtMs, {
+    cacheDirectory: defaultCacheDirectory(cli.env),
+    onStart: (totalBytes) =>
+      cleanup.adopt(showTransfer(cli, 'uploading', totalBytes), (bar) => bar.end()).add,
+  });
+  return sync;
+}
+
+async function findSources(
+  { remoteCaller }: Pick<Cli, 'remoteCaller'>,
+  flags: readonly string[],
+  onSkipped: (localPath: string) => void,
+): Promise<readonly Source[]> {
+  if (remoteCaller !== null && flags.length > 0) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'local files cannot be uploaded from a remote command line',
+      {
+        details: flags.join(' ').slice(0, 200),
+        suggestion: 'use muster run on your own machine, or the console’s submit form',
+      },
+    );
+  }
+  const sources: Source[] = [];
+  for (const flag of flags) {
+    const { local, path: given } = splitInput(flag, existsSync);
+    const stats = await stat(local).catch(() => undefined);
+    // For a file, a destination such as `in/` or `.` is the directory to put it in.
+    const isInto = (given.endsWith('/') || given === '.') && stats?.isFile();
+    const path = insidePath(isInto ? `${given}/${basename(local)}` : given);
+    if (stats?.isDirectory()) {
+      const scanned = (await import('../../client/sync/scan.ts')).scanInputDirectory(local);
+      for (const entry of scanned.skipped) onSkipped(`${local}/${entry}`);
+      sources.push({
+        flag,
+        local,
+        path,
+        directory: { ...scanned, modifiedAtMs: wholeMs(stats.mtimeMs) },
+      });
+    } else sources.push({ flag, local, path });
+  }
+  return sources;
+}
+
+async function listInputs(sources: readonly Source[]): Promise<readonly Input[]> {
+  const byPath = new Map<string, Input>();
+  for (const source of sources)
+    for (const input of await inputsOf(source)) {
+      const { localPath, file } = input;
+      const earlier = byPath.get(file.path);
+      if (earlier && !(earlier.file.directory && file.directory))
+        throw sameDestination(`${earlier.localPath} and ${localPath} would both be ${file.path}`);
+      byPath.set(file.path, input);
+    }
+  const all = [...byPath.values()].toSorted(
+    (a, b) => Number(isRegularFile(b.file)) - Number(isRegularFile(a.file)),
+  );
+  if (all.length <= taskLimits.filesPerTaskMax) return all;
+  // At the limit, list only the directories that no other entry implies.
+  const parents = new Set(all.map(({ file }) => posix.dirname(file.path)));
+  const needed = all.filter(({ file }) => !(file.directory && parents.has(file.path)));
+  if (needed.length > taskLimits.filesPerTaskMax) throw tooManyFiles();
+  return needed;
+}
+
+async function inputsOf({ local, path, directory }: Source): Promise<readonly Input[]> {
+  if (directory === undefined) {
+    const { inspectFile } = await import('../../client/files.ts');
+    return [{ localPath: local, file: await inspectFile(local, path) }];
+  }
+  const inputs = directory.entries.map(({ type, link, mode, modifiedAtMs, ...entry }): Input => {
+    const name = Buffer.from(entry.path, 'latin1');
+    const file = {
+      path: posix.join(path, textOfName(name)),
+      size_bytes: entry.sizeBytes,
+      ...(type === 'file' && { mode }),
+      ...(type === 'directory' && { directory: true }),
+      ...(link
+        ? { link: textOfName(Buffer.from(link, 'latin1')) }
+        : { modified_at_ms: modifiedAtMs }),
+    };
+    return { localPath: Buffer.concat([Buffer.from(`${local}/`), name]), file };
+  });
+  const top = { path, size_bytes: 0, directory: true, modified_at_ms: directory.modifiedAtMs };
+  return path === '.' ? inputs : [{ localPath: local, file: top }, ...inputs];
+}
+
+function sameDestination(details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', '--input: two files have the same destination', {
+    details,
+    suggestion: 'give one of the files another path: --input LOCAL:PATH',
+  });
+}
+
+function tooManyFiles(): MusterError {
+  return new MusterError('INVALID_ARGUMENT', '--input: too many files', {
+    details: `the limit per task is ${taskLimits.filesPerTaskMax}`,
+    suggestion: 'pass the directory that contains them, or share it with muster shares create',
+  });
+}
+
+/** Uploads the files that the cluster does not have yet, and resolves with the descriptions of all files. */
+export async function uploadInputs(
+  cli: Cli,
+  client: MusterClient,
+  inputs: readonly Input[],
+): Promise<TreeEntry[]> {
+  if (inputs.length === 0) return [];
+  const { uploadFiles } = await import('../../client/upload-files.ts');
+  const { defaultCacheDirectory } = await import('../../client/sync/sync-state.ts');
+  const cacheDirectory = join(defaultCacheDirectory(cli.env), 'inputs');
+  const total = inputs.reduce((sum, { file }) => sum + file.size_bytes, 0);
+  const bar = showTransfer(cli, 'uploading', total);
+  try {
+    return await uploadFiles(client, inputs, {
+      cacheDirectory,
+      onBytes: bar.add,
+      openHandover: cli.openHandover,
+    });
+  } finally {
+    await bar.end();
+  }
+}

@@ -1,0 +1,120 @@
+/** Hints and status messages printed while a task is followed, and task exit codes. */
+import { constants } from 'node:os';
+import { posix } from 'node:path';
+import type { StateEventView } from '../../core/tasks/api/logs.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import type { TaskState } from '../../domain/tasks/states.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import type { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { type Cli, commandName } from '../cli.ts';
+
+/** Prints a status message to stderr, but only if it is a terminal. */
+export function printStatus(cli: Cli, text: string): void {
+  if (!cli.err.isTty || cli.quiet) return;
+  // Ignore errors. If the terminal has closed, the command's next write reports that.
+  cli.err.write(`${printable(text)}\n`).catch(() => {});
+}
+
+/** Prints the `warn` rules that a submission violates. */
+export async function printPolicyWarnings(
+  cli: Cli,
+  { policy_warnings: warnings = [] }: { readonly policy_warnings?: readonly string[] },
+): Promise<void> {
+  for (const warning of warnings) await cli.note(`muster: policy warning: ${printable(warning)}`);
+}
+
+/** Returns a callback that reports only the first of several consecutive disconnections. */
+export function disconnectReporter(cli: Cli): (error: MusterError) => void {
+  let lastAt = -Infinity;
+  const quietMs = 10_000;
+  return (error) => {
+    const now = performance.now();
+    if (now - lastAt > quietMs) printStatus(cli, `muster: ${error.message}; reconnecting …`);
+    lastAt = now;
+  };
+}
+
+/** Maximum number of command words that are checked. */
+const wordsMax = 100;
+
+/**
+ * Returns the local files that the command mentions but that were not uploaded, a common mistake.
+ * @param known Paths of the task's inputs and outputs in the work directory.
+ */
+export function forgottenFiles(
+  command: readonly string[],
+  known: readonly string[],
+  isFile: (path: string) => boolean,
+): readonly string[] {
+  const words = command.flatMap((word) => word.split(/[\s;&|<>()'"=]+/)).slice(0, wordsMax);
+  const paths = words.map((word) => posix.normalize(word));
+  // The command may unpack its files from an uploaded archive.
+  if (paths.some((path) => /\.(tar(\.\w+)?|tgz|zip)$/.test(path) && known.includes(path)))
+    return [];
+  const isForgotten = (path: string) =>
+    /\w[./]\w/.test(path) && !/^(\/|\.\.\/)/.test(path) && !known.includes(path) && isFile(path);
+  return [...new Set(paths.filter(isForgotten))];
+}
+
+/** Explains why a task ended. Returns undefined if its output and exit code are enough. */
+export function endNotice(task: TaskView): string | undefined {
+  const { id, state, reason, signal, exit_code } = task;
+  if (state === 'completed' || (state === 'failed' && exit_code && !reason)) return undefined;
+  const cause = reason ? printable(reason) : signal && `killed by ${signal}`;
+  // Avoid repeating the state in a reason such as `cancelled by key:ci`.
+  if (cause?.startsWith(state)) return `muster: task ${id}: ${cause}`;
+  return `muster: task ${id}: ${state}${cause ? ` (${cause})` : ''}`;
+}
+
+/**
+ * Names the files that a task wrote without declaring them. Returns undefined if there are none.
+ * @param id What to fetch: the task, or its job array.
+ */
+export function undeclaredNotice(task: TaskView, id = task.id): string | undefined {
+  const { count = 0, examples = [] } = task.undeclared_files ?? {};
+  if (examples.length === 0) return undefined;
+  const names = printable(examples.join(', ')) + (count > examples.length ? ' …' : '');
+  return `muster: files that are not in --output stay on the node for up to a day (${names}); download them with: ${commandName()} fetch ${id} --all`;
+}
+
+/** Explains why a running task is waiting again. Returns undefined for any other change of state. */
+export function requeueNotice(
+  previous: TaskState | undefined,
+  { state, attempt, reason }: StateEventView,
+): string | undefined {
+  if (previous !== 'running' || (state !== 'pending' && state !== 'queued')) return undefined;
+  return `muster: attempt ${attempt} ended${reason ? ` (${reason})` : ''}; the task will run again`;
+}
+
+/** Explains the exit code 127 of a setup command. Returns undefined for any other result. */
+export function setupHint(task: Pick<TaskView, 'reason_code'>): string | undefined {
+  if (task.reason_code !== 'setup_failed') return undefined;
+  return 'muster: hint: the setup command cannot use programs in home directories; install the program in /usr/local/bin on the nodes, or upload it with --input';
+}
+
+/** Suggests `sh -c` for a command such as `'ls | wc -l'`. Returns undefined for other commands. */
+export function shellHint([program = '', ...more]: readonly string[]): string | undefined {
+  if (more.length > 0 || !/[\s|&;<>]/.test(program.trim())) return undefined;
+  return `muster: hint: this command needs a shell: ${commandName()} run -- sh -c ${shellWords([program])}`;
+}
+
+const timeoutExitCode = 8;
+
+/** Returns 128 plus the signal number, as shells do. */
+export function signalExitCode(signal: string): number {
+  const numbers: Readonly<Record<string, number>> = constants.signals;
+  return 128 + (numbers[signal] ?? 0);
+}
+
+/**
+ * Returns the exit code of `muster run`: the command's own, 128 + n for signal n, 8 for a timeout,
+ * or 1 if there is no exit status (the task was lost, cancelled before it ran, or its outputs were
+ * not stored).
+ */
+export function taskExitCode(task: Pick<TaskView, 'state' | 'exit_code' | 'signal'>): number {
+  if (task.state === 'completed') return 0;
+  if (task.state === 'timeout') return timeoutExitCode;
+  if (task.exit_code) return task.exit_code;
+  return task.signal ? signalExitCode(task.signal) : 1;
+}

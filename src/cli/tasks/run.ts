@@ -1,0 +1,187 @@
+/** Handler for `muster run`. */
+
+import type { SubmitOptions } from '../../client/client.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { formatSize } from '../../lib/size.ts';
+import { type Cli, commandName } from '../cli.ts';
+import { rejectBatchScript } from '../slurm/batch-script.ts';
+import { requireTerminal, stayAttachedToTask } from '../terminals/actions.ts';
+import { isStdinShared, sendStdin, stdinSource, TaskFollower, takesStdin } from './follow-task.ts';
+import {
+  endNotice,
+  forgottenFiles,
+  printPolicyWarnings,
+  printStatus,
+  setupHint,
+  shellHint,
+  signalExitCode,
+  taskExitCode,
+  undeclaredNotice,
+} from './notices.ts';
+import {
+  fetchHint,
+  fetchOutputs,
+  normalizeGlob,
+  prepareDirectory,
+  printOutputRegions,
+  selectOutputs,
+  storedOutputs,
+} from './outputs.ts';
+import { isFile, prepareSpec } from './prepare-spec.ts';
+import { localFlags, type RunOptions } from './spec.ts';
+
+/** Submits a task and, unless `--detach` is set, follows it until it ends. */
+export async function run(
+  cli: Cli,
+  command: readonly string[],
+  options: RunOptions & { readonly dryRun?: boolean },
+): Promise<number> {
+  requireCommand(command, options);
+  if (cli.remoteCaller === null) rejectBatchScript(command);
+  const isSchedule =
+    options.every !== undefined && !(options.nodes ?? options.array ?? options.each);
+  if (options.dryRun && !isSchedule) {
+    await (await import('./actions.ts')).plan(cli, command, options);
+    return 0;
+  }
+  if (options.nodes !== undefined)
+    return await (await import('../arrays/actions.ts')).runMultiNode(cli, command, options);
+  if (options.tty) requireTerminal(options);
+  if (options.array || options.each) {
+    return await (await import('../arrays/actions.ts')).runJobArray(cli, command, options);
+  }
+  if (options.every !== undefined) return await runEvery(cli, command, options);
+  const { maxRunning, keepOrder, failFast } = options;
+  if (maxRunning !== undefined || keepOrder || failFast) {
+    throw new MusterError('INVALID_ARGUMENT', 'this flag requires a job array', {
+      details: '--max-running, --keep-order and --fail-fast do not apply to a single task',
+      suggestion: 'add --array, for example: --array 1-1000',
+    });
+  }
+  const globs = localFlags(options.output).map(normalizeGlob);
+  if (globs.length > 0 && !options.detach) await prepareDirectory(options.outputDir ?? '.');
+  const stdin = !options.tty && (await takesStdin(cli, options));
+  return await runSpec(cli, await prepareSpec(cli, command, options, stdin), options);
+}
+
+/** Like `run`, for a complete spec. */
+export async function runSpec(cli: Cli, spec: TaskSpec, options: RunOptions): Promise<number> {
+  const { command } = spec;
+  const stdin = spec.stdin === 'stream';
+  const globs = localFlags(options.output).map(normalizeGlob);
+  const directory = options.outputDir ?? '.';
+  const client = await cli.client();
+
+  const attach = options.tty
+    ? (id: string, signal: AbortSignal) => stayAttachedToTask(cli, id, signal)
+    : undefined;
+  const following = options.detach ? undefined : new TaskFollower(cli, client, attach);
+  const task = await client.submitTask(spec, submitOptions(options));
+  const transfer = stdin ? sendStdin(client, task.id, process.stdin) : undefined;
+  await printPolicyWarnings(cli, task);
+  if (!following) {
+    await printId(cli, task);
+    if (options.tty)
+      printStatus(cli, `muster: the task starts when you attach: ${commandName()} exec ${task.id}`);
+    if (globs.length > 0)
+      printStatus(
+        cli,
+        `muster: when the task has ended, fetch its outputs with: ${fetchHint(task.id)}`,
+      );
+    await transfer?.done;
+    return 0;
+  }
+  const end = await following.untilEnd(task.id, transfer);
+  if (end === 'left') {
+    if (globs.length > 0)
+      await cli.note(`muster: fetch the outputs later with: ${fetchHint(task.id)}`);
+    return signalExitCode('SIGINT');
+  }
+  if (end === 'unread') return signalExitCode('SIGPIPE');
+  const { files, unmatched } = selectOutputs(await storedOutputs(cli, end), globs);
+  await fetchOutputs(cli, client, end.id, { files, directory, globs });
+  if (spec.memory_outputs) await printOutputRegions(cli, client, end.id);
+  await warnAboutLostInput(cli, end, transfer?.takenBytes() ?? 0, options);
+  const undeclared = undeclaredNotice(end);
+  if (undeclared) await cli.note(undeclared);
+  const notice = endNotice(end);
+  for (const glob of unmatched) {
+    if (!notice?.includes(glob)) await cli.note(`muster: no output file matches ${glob}`);
+  }
+  if (notice) await cli.note(notice);
+  else if (end.reason !== null && (spec.reuse || spec.verify))
+    await cli.note(`muster: ${printable(end.reason)}`);
+  if (spec.checkpoint)
+    await (await import('./checkpoints.ts')).printCheckpointNotice(cli, client, end.id);
+  const hint = end.exit_code === 127 ? (setupHint(end) ?? shellHint(command)) : undefined;
+  if (hint) await cli.note(hint);
+  // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
+  else if (
+    end.state === 'failed' &&
+    end.exit_code &&
+    cli.remoteCaller === null &&
+    !(spec.sync ?? spec.input_directories ?? spec.task_inputs) &&
+    !spec.project_network
+  ) {
+    // The outputs have just been downloaded, so they are local files too.
+    const known = [...(spec.inputs ?? []), ...end.outputs].map(({ path }) => path);
+    const [file] = forgottenFiles(command, known, isFile);
+    if (file)
+      await cli.note(
+        `muster: hint: ${file} was not uploaded; add --input ${file}, or --sync for the whole directory`,
+      );
+  }
+  return following.interrupted && !end.exit_code && !end.signal
+    ? signalExitCode('SIGINT')
+    : taskExitCode(end);
+}
+
+/** Warns if input that a shell loop expects may have gone to the task instead, even with `--quiet`. */
+async function warnAboutLostInput(
+  cli: Cli,
+  { usage }: TaskView,
+  takenBytes: number,
+  { stdin: isRequested }: RunOptions,
+): Promise<void> {
+  // Unread input is lost only if it came from a pipe. A file is read without moving its offset.
+  if (stdinSource() !== 'pipe' || usage?.stdin_read) return;
+  const advice = 'in a shell loop, use --no-stdin';
+  if (usage?.stdin_unread_bytes) {
+    const size = formatSize(usage.stdin_unread_bytes);
+    await cli.err.write(`muster: the task ignored ${size} read from stdin; ${advice}\n`);
+  } else if (takenBytes > 0 && !isRequested && isStdinShared()) {
+    // The task ended before its input arrived, or its node cannot tell whether it read any.
+    const size = formatSize(takenBytes);
+    await cli.err.write(`muster: the task may have ignored ${size} read from stdin; ${advice}\n`);
+  }
+}
+
+async function runEvery(
+  cli: Cli,
+  command: readonly string[],
+  options: RunOptions,
+): Promise<number> {
+  const spec = await prepareSpec(cli, command, options, false);
+  return await (await import('../schedules/actions.ts')).createSchedule(cli, spec, options);
+}
+
+/** A command is required unless an image supplies a default one. */
+export function requireCommand(command: readonly string[], { image }: RunOptions): void {
+  if (command.length > 0 || image !== undefined) return;
+  throw new MusterError('INVALID_ARGUMENT', "missing required argument 'command'", {
+    suggestion: 'put the command after --, or use --image to run an image’s default command',
+  });
+}
+
+function submitOptions({ idempotencyKey }: RunOptions): SubmitOptions {
+  return idempotencyKey === undefined ? {} : { idempotencyKey };
+}
+
+async function printId(cli: Cli, task: TaskView): Promise<void> {
+  if (cli.format === 'table') return cli.out.write(`${task.id}\n`);
+  const columns = [{ key: 'id', value: ({ id }: TaskView) => id }];
+  await cli.showOne({ id: ({ id }) => id, columns }, task);
+}

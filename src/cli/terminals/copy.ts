@@ -1,0 +1,286 @@
+/**
+ * Handler for `muster cp`, whose paths follow the rules of `docker cp`. Files move through a command in the
+ * task, so the copy has exactly the task's view of its files, and its permissions.
+ */
+import { once } from 'node:events';
+import { createReadStream, existsSync } from 'node:fs';
+import { lstat, mkdir, mkdtemp, readdir, realpath, stat } from 'node:fs/promises';
+import { basename, dirname, join, posix, resolve } from 'node:path';
+import { PassThrough } from 'node:stream';
+import { fileError } from '../../client/errors.ts';
+import type { ExecOptions } from '../../client/terminal-client.ts';
+import { connectableTasks, findWorkload } from '../../client/workloads.ts';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import { isTerminal } from '../../domain/tasks/states.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { exactPattern } from '../../lib/glob.ts';
+import { isWindows } from '../../lib/operating-system.ts';
+import { printable } from '../../lib/printable.ts';
+import { startProgram } from '../../lib/system/programs.ts';
+import type { Cli } from '../cli.ts';
+import { withInterruptCleanup } from '../environment.ts';
+import { fetchFromTask } from '../tasks/fetch.ts';
+import { fetchRetainedFiles } from '../tasks/outputs.ts';
+import { extractArchive, mergeInto, removeTree } from './local-tree.ts';
+
+/** The status with which the scripts report a missing path. */
+const missingStatus = 66;
+const errorBytesMax = 4096;
+/** Two of tar's default records, which include the blocks that end an archive. */
+const archiveEndBytes = 20 << 10;
+
+/** Archives the directory `$1` as `.`, or the file `$1` under its name. */
+const sendScript = `[ -e "$1" ] || exit ${missingStatus}
+if [ -d "$1" ]; then cd "$1" && exec tar -cf - .; else cd "\${1%/*}/" && exec tar -chf - "./\${1##*/}"; fi`;
+
+/** Extracts into `$1/$2` if `$1` is a directory, and otherwise into the new directory `$1`. */
+const receiveDirectoryScript = `to=$1; [ -d "$to" ] && to=$to/$2
+[ -d "$to" ] || mkdir "$to" || exit
+cd "$to" && exec tar -xpof -`;
+
+/**
+ * Receives the file `$2` with the mode `$3` and the time `$4`. An existing file changes only after all data
+ * has arrived. It is overwritten instead of replaced, because it may be a mount point or have another owner.
+ * After a hangup, neither a second SIGHUP nor the closed stderr may interrupt the cleanup.
+ */
+const receiveFileScript = `to=$1; [ -d "$to" ] && to=$to/$2
+[ -d "\${to%/*}/" ] || exit ${missingStatus}
+part=\${to%/*}/.muster-cp-$$; [ -w "\${to%/*}/" ] || part=\${TMPDIR:-/tmp}/.muster-cp-$$
+trap 'rm -f "$part"' EXIT; trap 'trap "" HUP; exit 129' HUP; trap '' PIPE
+(umask 77; set -C; cat >"$part") || exit
+if [ -e "$to" ]; then cat "$part" >"$to"; else mv "$part" "$to"; fi || exit
+[ -f "$to" ] && [ -O "$to" ] || exit 0
+chmod "$3" "$to" && TZ=UTC0 touch -m -t "$4" "$to"`;
+
+interface RemotePath {
+  readonly name: string;
+  /** Starts with `/` or `./`, so that no program takes it for an option. */
+  readonly path: string;
+}
+
+function parseRemote(text: string): RemotePath | undefined {
+  const [, name, path = ''] = /^([^./:][^:]*):(.*)$/s.exec(text) ?? [];
+  if (name === undefined || (isWindows && name.length === 1)) return undefined;
+  return { name, path: path.startsWith('/') ? path : `./${path || '.'}` };
+}
+
+/** The name that the source gets inside an existing directory. `DIRECTORY/.` stands for its content. */
+function nameOf(source: string): string {
+  const name = basename(source);
+  return name === '' || name === '..' ? '.' : name;
+}
+
+export async function copy(
+  cli: Cli,
+  [source = '', destination = '']: readonly string[],
+): Promise<void> {
+  const [from, to] = [parseRemote(source), parseRemote(destination)];
+  if ([source, destination].some((path) => path === '-' || path === '')) {
+    throw new MusterError('INVALID_ARGUMENT', 'the source and the destination must be paths', {
+      suggestion: 'for a stream, use: muster exec NAME -- tar -cf - PATH',
+    });
+  }
+  if (from && !to) return await download(cli, from, destination);
+  if (to && !from) return await upload(cli, source, to);
+  throw new MusterError(
+    'INVALID_ARGUMENT',
+    'exactly one of the paths must have the form NAME:PATH',
+    {
+      suggestion: 'start a local path that contains a colon with ./',
+    },
+  );
+}
+
+async function findTask(cli: Cli, name: string, scope: 'all' | 'active'): Promise<TaskView> {
+  const client = await cli.client();
+  const ids = await connectableTasks(client, await findWorkload(client, name, scope));
+  if (ids.length === 1) return await client.request('GET /tasks/:id', { id: ids[0] });
+  throw new MusterError('CONFLICT', `${name} has ${ids.length} replicas, each with its own files`, {
+    suggestion: `name one of them: ${ids.join(', ')}`,
+  });
+}
+
+async function upload(cli: Cli, source: string, { name, path }: RemotePath): Promise<void> {
+  const stats = await stat(source).catch((error: unknown) => {
+    throw fileError(error, source);
+  });
+  const { id, state } = await findTask(cli, name, 'active');
+  if (state !== 'running')
+    throw new MusterError('CONFLICT', `cannot copy into the task: it is ${state}`);
+  if (stats.isDirectory()) {
+    const stdin = archiveOf(source);
+    return await runScript(cli, id, [receiveDirectoryScript, path, nameOf(source)], { stdin });
+  }
+  const mode = (stats.mode & 0o777).toString(8);
+  const time = stats.mtime
+    .toISOString()
+    .replace(/\D/g, '')
+    .replace(/(..)...$/, '.$1');
+  const stdin = contentOf(source);
+  await runScript(cli, id, [receiveFileScript, path, nameOf(source), mode, time], { stdin });
+}
+
+async function* contentOf(path: string): AsyncGenerator<Buffer> {
+  try {
+    // A stream without an encoding yields buffers.
+    yield* createReadStream(path) as AsyncIterable<Buffer>;
+  } catch (error) {
+    throw fileError(error, path);
+  }
+}
+
+/** Fails unless the archive is complete. */
+async function* archiveOf(directory: string): AsyncGenerator<Buffer> {
+  // Without an entry for `.`, a directory that only receives the content keeps its mode.
+  const content = nameOf(directory) === '.' ? await readdir(directory, 'latin1') : [''];
+  const tar = startProgram('tar', ['-cf', '-', '-C', directory, '--null', '-T', '-'], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+  });
+  const closed = once(tar, 'close').catch(() => {});
+  tar.stdin.on('error', () => {}).end(content.map((name) => `./${name}\0`).join(''), 'latin1');
+  try {
+    // The receiver exits at the end-of-archive blocks, so hold them back until the status is known.
+    let held: Buffer = Buffer.alloc(0);
+    // A pipe without an encoding yields buffers.
+    for await (const bytes of tar.stdout as AsyncIterable<Buffer>) {
+      const all = Buffer.concat([held, bytes]);
+      held = all.subarray(-archiveEndBytes);
+      yield all.subarray(0, -archiveEndBytes);
+    }
+    await closed;
+    if (tar.exitCode !== 0)
+      throw new MusterError(
+        'CONFLICT',
+        `the copy is incomplete: tar could not read all of ${directory}`,
+      );
+    yield held;
+  } finally {
+    tar.kill();
+  }
+}
+
+/** Downloads into a private directory first, so that a failed transfer changes nothing. */
+async function download(cli: Cli, { name, path }: RemotePath, destination: string): Promise<void> {
+  const task = await findTask(cli, name, 'all');
+  const isIntoDirectory = (await stat(destination).catch(() => undefined))?.isDirectory() ?? false;
+  const parent = isIntoDirectory ? destination : dirname(destination);
+  await withInterruptCleanup(null, async (signal) => {
+    const staging = await mkdtemp(join(parent, '.muster-cp-')).catch((error: unknown) => {
+      throw fileError(error, parent);
+    });
+    try {
+      const directory = join(staging, 'files');
+      await mkdir(directory);
+      const received = isTerminal(task.state)
+        ? await receiveRetained(cli, task, path, directory)
+        : await receiveLive(cli, task.id, path, { directory, signal });
+      if (!isIntoDirectory && destination.endsWith('/') && !(await lstat(received)).isDirectory())
+        throw new MusterError('NOT_FOUND', `the directory ${destination} does not exist`);
+      const base = existsSync(destination) ? await realpath(destination) : resolve(destination);
+      await mergeInto(received, isIntoDirectory ? join(base, nameOf(path)) : base);
+    } finally {
+      await removeTree(staging);
+    }
+  });
+}
+
+/** Returns the local path of what was received. */
+async function receiveLive(
+  cli: Cli,
+  id: string,
+  path: string,
+  { directory, signal }: { readonly directory: string; readonly signal: AbortSignal },
+): Promise<string> {
+  if (/^\/(proc|sys|dev(?!\/shm))(\/|$)/.test(posix.normalize(path))) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `cannot copy ${path}, which is not a regular file system`,
+      {
+        suggestion: `use: muster exec ${id} -- cat ${path}`,
+      },
+    );
+  }
+  const archive = new PassThrough();
+  const failed = new AbortController();
+  const stdout = (bytes: Uint8Array) =>
+    new Promise<void>((done) => archive.write(bytes, () => done()));
+  // The extraction reads to the end of the stream, so it fails if the script does.
+  void runScript(cli, id, [sendScript, path], {
+    stdout,
+    signal: AbortSignal.any([signal, failed.signal]),
+  }).then(
+    () => archive.end(),
+    (error: unknown) => archive.on('error', () => {}).destroy(toMusterError(error)),
+  );
+  const { hasRoot, skipped } = await extractArchive(archive, directory).finally(() =>
+    failed.abort(),
+  );
+  for (const name of skipped)
+    await cli.err.write(`muster: skipped the special file ${printable(name)}\n`);
+  if (hasRoot) return directory;
+  const file = join(directory, nameOf(path));
+  if ((await lstat(file).catch(() => undefined))?.isFile()) return file;
+  throw new MusterError('INVALID_ARGUMENT', `${path} is not a regular file or a directory`);
+}
+
+/** Like `receiveLive`, for the outputs and the retained files of a task that has ended. */
+async function receiveRetained(
+  cli: Cli,
+  task: TaskView,
+  path: string,
+  directory: string,
+): Promise<string> {
+  const relative = posix.relative('/work', posix.resolve('/work', path));
+  if (/^\.\.(\/|$)/.test(relative)) {
+    throw new MusterError('NOT_FOUND', 'only the working directory of a finished task is kept', {
+      suggestion: `use a relative path from: muster tasks outputs ${task.id}`,
+    });
+  }
+  const client = await cli.client();
+  const patterns = relative === '' ? [] : [exactPattern(relative)];
+  await fetchFromTask(cli, client, task, { patterns, directory, all: relative === '' });
+  const received = join(directory, relative);
+  const [glob] = patterns;
+  const isDeclared = task.outputs.length > 0 && (await lstat(received)).isDirectory();
+  if (glob === undefined || !isDeclared || task.undeclared_files === undefined) return received;
+  // The outputs may be only a part of the directory.
+  const except = (file: string) => existsSync(join(directory, file));
+  await fetchRetainedFiles(cli, client, task.id, { glob, directory, except }).catch(
+    (error: unknown) =>
+      cli.err.write(`muster: copied only the declared outputs: ${toMusterError(error).message}\n`),
+  );
+  return received;
+}
+
+async function runScript(
+  cli: Cli,
+  task: string,
+  [script = '', ...args]: readonly string[],
+  {
+    stdout,
+    ...options
+  }: Pick<ExecOptions, 'stdin' | 'signal'> & {
+    stdout?(this: void, bytes: Uint8Array): Promise<void>;
+  },
+): Promise<void> {
+  let errors = '';
+  const { exit_code: status } = await (await cli.client()).terminals.exec({
+    ...options,
+    target: { task },
+    command: ['sh', '-c', script, 'sh', ...args],
+    async output({ stream, bytes }) {
+      if (stream === 'stdout') await stdout?.(bytes);
+      else errors = `${errors}${Buffer.from(bytes)}`.slice(0, errorBytesMax);
+    },
+  });
+  if (status === 0) return await cli.err.writeTaskOutput(Buffer.from(errors));
+  if (status === missingStatus)
+    throw new MusterError('NOT_FOUND', `no such file or directory in the task: ${args[0]}`);
+  throw new MusterError('CONFLICT', `the copy failed in the task, with status ${status}`, {
+    details: errors.trim(),
+    suggestion:
+      status !== null && status >= 126
+        ? 'the image needs sh and tar; for the files of a volume, use muster volumes export'
+        : 'the task’s user must have access to the files, and they must not change during the copy',
+  });
+}

@@ -1,0 +1,76 @@
+/** Handlers for `muster ssh`: the client configuration, and the ProxyCommand that it names. */
+import { generateKeyPairSync, randomUUID } from 'node:crypto';
+import { link, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { Duplex } from 'node:stream';
+import { fileError } from '../../client/errors.ts';
+import { loginsPath } from '../../client/logins.ts';
+import { findConnectableTask } from '../../client/workloads.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { programArguments } from '../../lib/subprocess.ts';
+import type { Cli } from '../cli.ts';
+import { publicKeyOf, serveSsh } from './ssh-server.ts';
+
+/** All hosts share one key, because the server runs on this machine. */
+const hostKeyAlias = 'muster';
+
+/** With `--cluster`, the hosts are `NAME.CLUSTER-muster`, which the default pattern does not match. */
+const suffixOf = ({ cluster }: Cli) => (cluster === undefined ? '.muster' : `.${cluster}-muster`);
+const pathOf = ({ env }: Cli, name: string) => join(dirname(loginsPath(env)), name);
+const withoutTokens = (text: string) => text.replaceAll('%', '%%');
+
+export async function printSshConfig(cli: Cli): Promise<void> {
+  const knownHosts = pathOf(cli, 'ssh_known_hosts');
+  await writeFile(knownHosts, `${hostKeyAlias} ${await publicKeyOf(await hostKey(cli))}\n`);
+  // An editor starts ssh without the variables and the PATH of the user's shell.
+  const variables = ['MUSTER_HOME', 'XDG_CONFIG_HOME'].flatMap((name) =>
+    cli.env[name] ? `${name}=${name === 'MUSTER_HOME' ? cli.home : cli.env[name]}` : [],
+  );
+  const command = [
+    ...(variables.length > 0 ? ['env', ...variables] : []),
+    ...[process.execPath, ...programArguments(import.meta.url), 'ssh', 'proxy'],
+    ...(cli.cluster === undefined ? [] : ['--cluster', cli.cluster]),
+  ];
+  await cli.out.write(`
+Host *${suffixOf(cli)}
+  ProxyCommand ${withoutTokens(shellWords(command))} -- '%n'
+  HostKeyAlias ${hostKeyAlias}
+  UserKnownHostsFile "${withoutTokens(knownHosts)}"
+`);
+}
+
+/** Serves SSH on stdin and stdout until the client disconnects. */
+export async function proxySsh(cli: Cli, [host = '']: readonly string[]): Promise<void> {
+  if (process.stdin.isTTY) {
+    throw new MusterError('INVALID_ARGUMENT', 'this command is a ProxyCommand for ssh', {
+      suggestion: 'run muster ssh config >> ~/.ssh/config, and then ssh NAME.muster',
+    });
+  }
+  const client = await cli.client();
+  const name = host.endsWith(suffixOf(cli)) ? host.slice(0, -suffixOf(cli).length) : host;
+  // Choose once, so that all channels of a connection reach the same replica.
+  const task = await findConnectableTask(client, name);
+  const socket = Duplex.from({ readable: process.stdin, writable: process.stdout });
+  await serveSsh(socket, await hostKey(cli), { client, task });
+}
+
+/** Returns the private host key as PEM, and creates it on first use. */
+async function hostKey(cli: Cli): Promise<string> {
+  const path = pathOf(cli, 'ssh_host_key');
+  const known = await readFile(path, 'utf8').catch(() => undefined);
+  if (known !== undefined) return known;
+  const temporary = `${path}.${randomUUID()}`;
+  try {
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+    const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    await writeFile(temporary, privateKey.export({ type: 'sec1', format: 'pem' }), { mode: 0o600 });
+    // Of concurrent first uses, one link succeeds, and all read that key.
+    await link(temporary, path).catch(() => {});
+    return await readFile(path, 'utf8');
+  } catch (error) {
+    throw fileError(error, path);
+  } finally {
+    await rm(temporary, { force: true }).catch(() => {});
+  }
+}

@@ -1,0 +1,380 @@
+/** Handlers for the commands that transfer, back up and restore volumes. */
+
+import { createWriteStream } from 'node:fs';
+import { access, constants, open, rename, rm } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { Readable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import { setTimeout as delay } from 'node:timers/promises';
+import { createGunzip, createGzip } from 'node:zlib';
+import type { ReplicationView, SnapshotView, VolumeOperationView } from '../../apps/volumes/api.ts';
+import {
+  failoverWarning,
+  lossText,
+  promotionText,
+  roundedDuration,
+} from '../../apps/volumes/model/replication-text.ts';
+import { shellWords } from '../../lib/command-text.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
+import { definedFields } from '../../lib/pick.ts';
+import type { Cli } from '../cli.ts';
+import { requireConfirmation } from '../prompt.ts';
+import { viewOf } from '../render/column.ts';
+import { untilReady, withInterruptNote } from '../services/deployment.ts';
+
+type Arguments = readonly string[];
+
+interface RepositoryFlags {
+  readonly passwordSecret?: string;
+  readonly s3KeyIdSecret?: string;
+  readonly s3KeySecret?: string;
+  readonly s3Region?: string;
+}
+
+interface ReplaceFlags {
+  readonly on?: string;
+  readonly replace?: boolean;
+  readonly stop?: boolean;
+}
+
+interface CopyFlags {
+  readonly live?: boolean;
+  readonly maxPause?: number;
+}
+
+const pollMs = 250;
+
+const operationView = viewOf<VolumeOperationView>('id', {
+  id: [],
+  volume: {},
+  kind: { title: 'operation' },
+  state: {},
+  error: [],
+  warnings: [],
+  started_at: [],
+});
+
+function repositoryFields(flags: RepositoryFlags) {
+  return {
+    password_secret: flags.passwordSecret,
+    s3_key_id_secret: flags.s3KeyIdSecret,
+    s3_key_secret: flags.s3KeySecret,
+    s3_region: flags.s3Region,
+  };
+}
+
+/** Waits for an operation, which continues on the controller if this command is interrupted. */
+async function untilEnded(cli: Cli, started: VolumeOperationView, suggestion?: string) {
+  let operation = started;
+  const note = `muster: stopped waiting, but the ${started.kind} continues; see muster volumes list`;
+  await withInterruptNote(cli, note, async () => {
+    while (operation.state === 'running') {
+      await delay(pollMs);
+      operation = await cli.request('GET /volume-operations/:id', { id: operation.id });
+    }
+  });
+  const { kind, volume, error } = operation;
+  if (error !== null)
+    throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, {
+      details: error,
+      suggestion,
+    });
+  await printWarnings(cli, operation);
+  return operation;
+}
+
+async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
+  await cli.showOne(operationView, await untilEnded(cli, started));
+  if (stop) await untilServicesReady(cli, started.volume);
+}
+
+async function lastOperation(cli: Cli, volume: string) {
+  return (await cli.request('GET /volumes')).find(({ name }) => name === volume)?.operation;
+}
+
+async function printWarnings(cli: Cli, operation: VolumeOperationView | null | undefined) {
+  for (const warning of operation?.warnings ?? []) await cli.note(`muster: warning: ${warning}`);
+}
+
+/** Waits for the services that `--stop` interrupted. Their failure does not undo the operation. */
+async function untilServicesReady(cli: Cli, volume: string): Promise<void> {
+  const volumes = await cli.request('GET /volumes');
+  await untilAllReady(cli, volumes.find(({ name }) => name === volume)?.used_by ?? []);
+}
+
+async function untilAllReady(cli: Cli, users: readonly string[]): Promise<void> {
+  const client = await cli.client();
+  for (const service of await client.all('GET /services')) {
+    if (!users.includes(service.name) || service.state !== 'starting') continue;
+    const { problem } = await untilReady(cli, client, service);
+    await cli.note(
+      problem === null ? `${service.name}: ready` : `muster: ${service.name}: ${problem}`,
+    );
+  }
+}
+
+const fileError = (action: 'read' | 'write', path: string) => (error: unknown) => {
+  throw new MusterError('INVALID_ARGUMENT', `cannot ${action} ${path}`, {
+    details: error instanceof Error ? error.message : String(error),
+  });
+};
+
+export async function exportVolume(
+  cli: Cli,
+  [name = '', path = '-']: Arguments,
+  { live, maxPause }: CopyFlags,
+): Promise<void> {
+  if (path === '-' && cli.out.isTty) {
+    throw new MusterError('INVALID_ARGUMENT', 'cannot write an archive to a terminal', {
+      suggestion: `name a file: muster volumes export ${name} ${name}.tar`,
+    });
+  }
+  if (path !== '-') await access(dirname(path), constants.W_OK).catch(fileError('write', path));
+  const archive: AsyncIterable<Buffer> = await (await cli.client()).exportVolume(
+    name,
+    definedFields({ live, max_pause_ms: maxPause }),
+  );
+  // An interrupted export must not replace an earlier archive.
+  const partial = `${path}.partial`;
+  try {
+    if (path === '-') {
+      for await (const chunk of archive) await cli.out.write(chunk);
+    } else {
+      const file = createWriteStream(partial, { mode: 0o600 });
+      await (/\.t?gz$/.test(path)
+        ? pipeline(archive, createGzip(), file)
+        : pipeline(archive, file));
+      await rename(partial, path);
+    }
+  } catch (error) {
+    if (path !== '-') await rm(partial, { force: true });
+    throw new MusterError('UNAVAILABLE', `the export of volume ${name} is incomplete`, {
+      details: errorText(error),
+    });
+  }
+  await printWarnings(cli, await lastOperation(cli, name));
+}
+
+export async function importVolume(
+  cli: Cli,
+  [name = '', path = '-']: Arguments,
+  flags: ReplaceFlags,
+) {
+  const file = path === '-' ? undefined : await open(path).catch(fileError('read', path));
+  if ((await file?.stat())?.isDirectory()) {
+    await file?.close();
+    throw new MusterError('INVALID_ARGUMENT', `${path} is a directory, not a tar archive`, {
+      suggestion: `run: ${shellWords(['tar', '-C', path, '-c', '.'])} | muster volumes import ${name} -`,
+    });
+  }
+  const archive = Readable.from(decompressed(file?.createReadStream() ?? process.stdin), {
+    objectMode: false,
+  });
+  const options = definedFields({ node: flags.on, replace: flags.replace, stop: flags.stop });
+  await (await cli.client()).importVolume(name, archive, options).finally(() => archive.destroy());
+  await printWarnings(cli, await lastOperation(cli, name));
+  await cli.note(`muster: imported volume ${name}`);
+  if (flags.stop) await untilServicesReady(cli, name);
+}
+
+/** Decompresses the input if it starts with the magic number of gzip. */
+async function* decompressed(input: Readable): AsyncGenerator<Buffer> {
+  const chunks: AsyncIterableIterator<Buffer, undefined> = input[Symbol.asyncIterator]();
+  const { value: first = Buffer.alloc(0) } = await chunks.next();
+  async function* all() {
+    yield first;
+    yield* chunks;
+  }
+  if (first[0] !== 0x1f || first[1] !== 0x8b) return yield* all();
+  const gunzip = createGunzip();
+  // An error destroys `gunzip`, whose iterator then throws it.
+  pipeline(all(), gunzip).catch(() => undefined);
+  yield* gunzip;
+}
+
+export async function moveVolume(
+  cli: Cli,
+  [id = '', node = '']: Arguments,
+  { stop }: ReplaceFlags,
+) {
+  await follow(
+    cli,
+    await cli.request('POST /volumes/:id/move', { id, node, ...definedFields({ stop }) }),
+    stop,
+  );
+}
+
+interface BackupFlags extends RepositoryFlags, CopyFlags {
+  readonly to?: string;
+  readonly schedule?: string;
+  readonly timeZone?: string;
+  readonly keep?: number;
+  readonly preCommand?: string;
+  readonly service?: string;
+  readonly stop?: boolean;
+  readonly off?: boolean;
+}
+
+export async function backUpVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: BackupFlags,
+): Promise<void> {
+  const { to, schedule, keep, preCommand, service, stop, off } = flags;
+  const localZone = schedule && Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const settings = definedFields({
+    ...{ to, schedule, keep, service, stop, ...repositoryFields(flags) },
+    time_zone: flags.timeZone ?? localZone,
+    pre_command: preCommand,
+    live: flags.live,
+    max_pause_ms: flags.maxPause,
+  });
+  if (!off)
+    return await follow(
+      cli,
+      await cli.request('POST /volumes/:id/backup', { id, ...settings }),
+      stop,
+    );
+  if (Object.keys(settings).length > 0)
+    throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
+  await cli.request('DELETE /volumes/:id/backup', { id });
+  await cli.note(`muster: volume ${id} is no longer backed up; its snapshots are kept`);
+}
+
+export async function listSnapshots(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: RepositoryFlags & { readonly from?: string },
+) {
+  const source = definedFields({ from: flags.from, ...repositoryFields(flags) });
+  const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
+  const snapshots = await cli.request('GET /volumes/:id/snapshots', { id, ...source });
+  await cli.showList(view, snapshots, `the repository has no snapshots of volume ${id}`);
+}
+
+interface RestoreFlags extends RepositoryFlags, ReplaceFlags {
+  readonly from?: string;
+  readonly snapshot?: string;
+  readonly into?: string;
+}
+
+export async function restoreVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: RestoreFlags,
+): Promise<void> {
+  const { from, snapshot, into, on: node, replace, stop } = flags;
+  const options = definedFields({
+    from,
+    snapshot,
+    into,
+    node,
+    replace,
+    stop,
+    ...repositoryFields(flags),
+  });
+  await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), stop);
+}
+
+const replicationView = viewOf<ReplicationView>('name', {
+  name: {},
+  from: {},
+  to: {},
+  state: { tone: ({ state }) => (state === 'ok' || state === 'pending' ? 'plain' : 'danger') },
+  age_ms: { title: 'age', as: roundedDuration },
+  every_ms: { title: 'every', as: roundedDuration },
+  pause_ms: { title: 'pause', as: (ms) => `${ms}ms` },
+  failover: {},
+  volumes: {
+    title: 'data',
+    value: (it) => [...it.volumes, ...it.paths].join(', '),
+    mayShrink: true,
+  },
+  error: { mayShrink: true },
+  is_source_online: [],
+  services: [],
+  paths: [],
+  copied_at: [],
+  age_ms_max: [],
+  last_promotion: [],
+});
+
+interface ReplicateFlags extends CopyFlags {
+  readonly to?: string;
+  readonly every?: number;
+  readonly failover?: 'manual' | 'auto';
+  readonly acceptSource?: boolean;
+  readonly off?: boolean;
+}
+
+export async function replicateVolume(
+  cli: Cli,
+  [id]: Arguments,
+  { to, every, failover, maxPause, acceptSource, off }: ReplicateFlags,
+): Promise<void> {
+  const settings = definedFields({
+    to,
+    failover,
+    every_ms: every,
+    max_pause_ms: maxPause,
+    accept_source: acceptSource,
+  });
+  const hasSettings = Object.keys(settings).length > 0;
+  if (!id) {
+    if (hasSettings || off)
+      throw new MusterError('INVALID_ARGUMENT', 'name the volume, project or service to replicate');
+    const empty = 'no replications; start one with: muster volumes replicate NAME --to NODE';
+    return await cli.showList(
+      replicationView,
+      await cli.request('GET /volume-replications'),
+      empty,
+    );
+  }
+  if (off) {
+    if (hasSettings)
+      throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with other settings');
+    await cli.request('DELETE /volumes/:id/replication', { id });
+    return await cli.note(`muster: ${id} is no longer replicated`);
+  }
+  const started = await cli.request('POST /volumes/:id/replication', { id, ...settings });
+  if (failover === 'auto') await cli.note(`muster: warning: ${failoverWarning}`);
+  await untilEnded(
+    cli,
+    started,
+    `Muster will retry; to end that, run: muster volumes replicate ${id} --off`,
+  );
+  const replication = await cli.request('GET /volumes/:id/replication', { id });
+  await cli.showOne(replicationView, replication);
+  await cli.note(lossText(replication));
+  await untilAllReady(cli, replication.services);
+}
+
+export async function promoteVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  {
+    yes,
+    lastCopy,
+    force,
+  }: { readonly force?: boolean; readonly yes?: boolean; readonly lastCopy?: boolean },
+): Promise<number> {
+  const before = await cli.request('GET /volumes/:id/replication', { id });
+  const usesLastCopy = lastCopy === true || !before.is_source_online;
+  await cli.note(promotionText(before, usesLastCopy, force));
+  if (!yes && !(await requireConfirmation(cli, 'a promotion needs confirmation'))) return 1;
+  const started = await cli.request('POST /volumes/:id/promote', {
+    id,
+    last_copy: usesLastCopy,
+    ...(force && { force }),
+  });
+  await untilEnded(
+    cli,
+    started,
+    usesLastCopy ? undefined : 'if the current files are lost, pass --last-copy',
+  );
+  const after = await cli.request('GET /volumes/:id/replication', { id });
+  await cli.showOne(replicationView, after);
+  await cli.note(`muster: ${after.last_promotion}`);
+  await untilAllReady(cli, after.services);
+  return 0;
+}

@@ -1,0 +1,188 @@
+/** Handlers for the verbs that accept the name of any task, job array, service or project. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ServiceView } from '../apps/services/api.ts';
+import { findWorkload, servicesOf, type Workload } from '../client/workloads.ts';
+import type { TaskView } from '../core/tasks/api/tasks.ts';
+import { MusterError } from '../lib/errors.ts';
+import { printable } from '../lib/printable.ts';
+import { resolveArrayId } from './arrays/find-array.ts';
+import type { Cli } from './cli.ts';
+import * as tasks from './tasks/actions.ts';
+import { replicasWithoutController } from './tasks/local-logs.ts';
+import type { LogOptions } from './tasks/log-history.ts';
+import { showLocalLogs, showLogs, showLogsOf } from './tasks/logs.ts';
+import { taskListView } from './tasks/views.ts';
+
+type Arguments = readonly string[];
+
+const services = () => import('./services/actions.ts');
+const projects = () => import('./compose/actions.ts');
+const pollMs = 300;
+
+/** Resolves all names before anything is changed. */
+async function findAll(cli: Cli, names: Arguments, scope: 'all' | 'active') {
+  const found: Workload[] = [];
+  for (const name of names) found.push(await findWorkload(await cli.client(), name, scope));
+  return {
+    taskNames: found.flatMap(({ kind, name }) => (kind === 'task' ? name : [])),
+    others: found.filter(({ kind }) => kind !== 'task'),
+  };
+}
+
+function replicasOf(cli: Cli, { tasks: replicas = [] }: ServiceView): Promise<TaskView[]> {
+  return Promise.all(replicas.map(({ id }) => cli.request('GET /tasks/:id', { id })));
+}
+
+export async function ps(cli: Cli, [text]: Arguments, options: tasks.ListOptions): Promise<void> {
+  if (text === undefined) return await tasks.listTasks(cli, [], options);
+  const client = await cli.client();
+  const workload = await findWorkload(client, text);
+  const { kind, name } = workload;
+  const array = kind === 'task' ? await resolveArrayId(client, name) : null;
+  if (array !== null) return await tasks.listTasks(cli, [], { ...options, array });
+  const filter = (['node', 'owner', 'mine', 'name', 'array', 'since'] as const).find(
+    (key) => key in options,
+  );
+  if (filter !== undefined) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `--${filter} cannot be used with the name of a ${kind}`,
+      {
+        suggestion: `use: muster ps --name ${name} --${filter} …`,
+      },
+    );
+  }
+  const all =
+    kind === 'task'
+      ? [await cli.request('GET /tasks/:id', { id: name })]
+      : (await Promise.all(servicesOf(workload).map((one) => replicasOf(cli, one)))).flat();
+  const rows = all.filter(({ state }) => options.state?.includes(state) ?? true);
+  await cli.showList(
+    taskListView(),
+    rows.slice(0, options.limit),
+    `no tasks; see: muster why ${text}`,
+  );
+}
+
+export async function show(cli: Cli, [text = '']: Arguments): Promise<void> {
+  const { kind, name } = await findWorkload(await cli.client(), text);
+  if (kind === 'task') await tasks.showTask(cli, [name]);
+  else if (kind === 'service') await (await services()).showService(cli, [name]);
+  else await (await projects()).showProject(cli, [name]);
+}
+
+export function logs(
+  cli: Cli,
+  args: Arguments,
+  options: Readonly<Record<string, unknown>>,
+): Promise<void> {
+  return showLogsOf(cli, args, options, showOutput);
+}
+
+async function showOutput(cli: Cli, [text = '']: Arguments, options: LogOptions): Promise<void> {
+  // Resolving a name needs a controller.
+  const local = await replicasWithoutController(
+    cli,
+    ({ service, task_id: id, attempt }) =>
+      (service === text || id.startsWith(text)) && (options.attempt ?? attempt) === attempt,
+  );
+  if (local.length > 0) return await showLocalLogs(cli, local, options);
+  const { kind, name } = await findWorkload(await cli.client(), text);
+  if (kind === 'task') await showLogs(cli, [name], options);
+  else if (kind === 'service') await (await services()).serviceLogs(cli, [name], options);
+  else await (await projects()).projectLogs(cli, [name], options);
+}
+
+export async function why(cli: Cli, [text = '']: Arguments): Promise<void> {
+  const workload = await findWorkload(await cli.client(), text);
+  if (workload.kind === 'task') return await tasks.why(cli, [workload.name]);
+  const explanations = await Promise.all(servicesOf(workload).map((one) => explain(cli, one)));
+  if (cli.format === 'json') return await cli.writeJson({ services: explanations });
+  for (const { name, state, reason, details } of explanations) {
+    const summary = `${name} is ${state}${reason === null ? '' : `: ${reason}`}`;
+    await cli.out.write(`${[summary, ...details].map((line) => printable(line)).join('\n  ')}\n`);
+  }
+}
+
+async function explain(cli: Cli, service: ServiceView) {
+  const { name, state, reason, failure } = service;
+  const details = failure ? [`version ${failure.version} was rolled back: ${failure.reason}`] : [];
+  let hasCrashed = false;
+  for (const { id, state: replicaState, attempts = [] } of await replicasOf(cli, service)) {
+    const last = attempts.findLast(
+      (attempt) => attempt.ended_at !== null && attempt.state !== 'completed',
+    );
+    if (last) {
+      const cause = last.reason ?? last.signal ?? `exit code ${last.exit_code}`;
+      details.push(
+        `attempt ${last.attempt} of replica ${id} ended on ${last.node} at ${last.ended_at}: ${cause}`,
+      );
+      hasCrashed = true;
+    }
+    if (replicaState === 'queued')
+      details.push(`a replica waits for a node; see: muster why ${id}`);
+  }
+  // The explanation is useful without this hint, which the caller's scopes may not allow.
+  const replications = await cli.request('GET /volume-replications').catch(() => []);
+  for (const one of replications.filter((it) => it.services.includes(name)))
+    if (one.state === 'held' && one.error) details.push(one.error);
+    else if (!one.is_source_online && one.to && one.copied_at)
+      details.push(
+        `to continue from the copy on ${one.to}, run: muster volumes promote ${one.name}`,
+      );
+  if (hasCrashed)
+    details.push(`see muster logs ${name} --since 1h, or muster exec --debug ${name}`);
+  return { name, state, reason, details };
+}
+
+export async function stop(
+  cli: Cli,
+  names: Arguments,
+  options: tasks.CancelOptions,
+): Promise<number> {
+  if (options.all || names.length === 0) return await tasks.cancelTasks(cli, names, options);
+  const { taskNames, others } = await findAll(cli, names, 'active');
+  if (others.length > 0 && options.signal !== undefined) {
+    throw new MusterError('INVALID_ARGUMENT', '--signal applies only to tasks', {
+      suggestion: 'omit it; a service stops with the signal from its --stop-signal',
+    });
+  }
+  let status = 0;
+  for (const { kind, name } of others) {
+    if (kind === 'project') await (await projects()).stopProject(cli, [name]);
+    else status |= await (await services()).serviceActionHandler('stop')(cli, [name]);
+  }
+  return (taskNames.length > 0 && (await tasks.cancelTasks(cli, taskNames, options))) || status;
+}
+
+export async function wait(
+  cli: Cli,
+  names: Arguments,
+  { timeout = Infinity }: tasks.WaitOptions,
+): Promise<number> {
+  const deadline = performance.now() + timeout;
+  const { taskNames, others } = await findAll(cli, names, 'all');
+  let status = taskNames.length > 0 ? await tasks.waitTasks(cli, taskNames, { timeout }) : 0;
+  for (const service of others.flatMap(servicesOf)) {
+    const problem = await waitUntilReady(cli, service, deadline);
+    await cli.note(printable(`${service.name}: ${problem ?? 'ready'}`));
+    if (problem !== null) status ||= 1;
+  }
+  return status;
+}
+
+/** Resolves with null, or with the reason why the service will not become ready. Rejects with TIMEOUT. */
+async function waitUntilReady(cli: Cli, { name, version }: ServiceView, deadline: number) {
+  const { outcomeOf } = await projects();
+  for (;;) {
+    const service = await cli.request('GET /services/:id', { id: name });
+    const outcome = service.state === 'stopped' ? 'stopped' : outcomeOf(service, version);
+    if (outcome !== undefined) return outcome;
+    if (performance.now() >= deadline) {
+      throw new MusterError('TIMEOUT', `timed out waiting for ${name}, which is ${service.state}`, {
+        suggestion: `see: muster why ${name}`,
+      });
+    }
+    await delay(pollMs);
+  }
+}

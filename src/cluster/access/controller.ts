@@ -1,0 +1,97 @@
+/** Applies the access table to callers, and turns a refusal into an error. */
+
+import { type ApiRole, apiRoles } from '../../domain/roles.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Owned } from '../../lib/principals.ts';
+import {
+  type AuthenticatedCaller,
+  permissionDenied,
+  sudoSuggestion,
+} from '../../platform/http/api/caller.ts';
+import { owner } from './model/conditions.ts';
+import { allows, type Owners, type Subject } from './model/decide.ts';
+import { type Action, type FactsOf, rules } from './model/rules.ts';
+
+/** The argument can be omitted for a rule that reads only the principal. */
+type Facts<Of extends Action> = undefined extends FactsOf<Of> ? [] : [facts: FactsOf<Of>];
+
+export interface Actor {
+  readonly principal: Subject;
+}
+
+/** Decides whether a principal may perform an action on a resource. */
+export class Authoriser {
+  readonly #owners: Owners;
+
+  constructor(owners: Owners) {
+    this.#owners = owners;
+  }
+
+  may<Of extends Action>({ principal }: Actor, action: Of, ...[facts]: Facts<Of>): boolean {
+    // `Facts` omits the argument only if its type is `undefined`.
+    return allows(rules[action], principal, facts as FactsOf<Of>, this.#owners);
+  }
+
+  /** Throws PERMISSION_DENIED, which names the lowest role that would allow the action. */
+  require<Of extends Action>(caller: AuthenticatedCaller, action: Of, ...facts: Facts<Of>): void {
+    if (this.may(caller, action, ...facts)) return;
+    const { principal } = caller;
+    const isEnough = (role: ApiRole) =>
+      this.may({ principal: { ...principal, role } }, action, ...facts);
+    throw permissionDenied(principal, apiRoles.find(isEnough) ?? 'admin');
+  }
+
+  /** Whether the caller may read more than the summary of work. */
+  mayRead(caller: Actor, { owner: name, ownerId, createdAt }: Owned, isGranted = false): boolean {
+    return this.may(caller, 'work.read', { owner: name, ownerId, createdAt, isGranted });
+  }
+
+  /** Throws PERMISSION_DENIED unless `mayRead` holds. */
+  requireRead(caller: Actor, work: Owned, isGranted = false): void {
+    if (this.mayRead(caller, work, isGranted)) return;
+    const { actor, role } = caller.principal;
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      'reading logs, outputs and specs requires ownership, a grant or the operator role',
+      {
+        details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}`,
+        suggestion:
+          sudoSuggestion({ actor }) ??
+          `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
+      },
+    );
+  }
+
+  /**
+   * Throws CONFLICT unless the caller may put data into the resource.
+   * @param what Names the resource in the error, such as `the secret TOKEN`.
+   */
+  requireEntrust(caller: Actor, resource: Owned, what: string, suggestion: string): void {
+    if (!this.may(caller, 'data.entrust', resource)) throw disclosure(resource, what, suggestion);
+  }
+
+  /** Whether the caller owns the resource. Use it for views and lookups, and `may` for decisions. */
+  owns({ principal }: Actor, resource: Owned): boolean {
+    return owner(principal, resource, this.#owners);
+  }
+
+  /** Stands in for the caller when the rights of a resource's owner decide. */
+  ownerOf(resource: Owned, role: ApiRole | null): Actor {
+    return { principal: { id: resource.ownerId, actor: resource.owner, role } };
+  }
+}
+
+/** Returns the command that gives an actor the operator role. */
+export function promotionOf(actor: string): string {
+  const [kind, name, group] = actor.split(/[:/]/);
+  if (kind === 'user') return `muster users role ${name} operator`;
+  // The role of a node's socket group is fixed.
+  if (kind === 'node' && group === undefined) return `muster nodes local-role ${name} operator`;
+  return 'muster keys create --name NAME --role operator';
+}
+
+/** The error for an action that would reveal the caller's data to the owner of a resource. */
+export function disclosure(resource: Owned, what: string, suggestion: string): MusterError {
+  const message = `${what} belongs to ${resource.owner}, who would gain access to your data`;
+  return new MusterError('CONFLICT', message, { suggestion });
+}

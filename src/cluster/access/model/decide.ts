@@ -1,0 +1,56 @@
+/** The form of an access rule, and how it is evaluated. */
+
+import type { ApiRole, Scope } from '../../../domain/roles.ts';
+import type { Owned } from '../../../lib/principals.ts';
+
+/** The fields of a principal that rules can read. */
+export interface Subject {
+  readonly id: string;
+  readonly actor: string;
+  readonly role: ApiRole | null;
+  /** The scopes that an API key is limited to. Absent means all. */
+  readonly scopes?: readonly Scope[] | undefined;
+}
+
+/** What rules can look up about the owners of resources. */
+export interface Owners {
+  /** The id of the user who has taken over the resource because its owner's node was mapped. */
+  mappedUserIdOf(resource: Owned): string | undefined;
+  /** The name under which memory servers know the current holder of a name. */
+  memoryNameOf(owner: string): string;
+  /** Whether two owners have the same name, or one is a node that is mapped to the other. */
+  isSamePerson(owner: string, other: string): boolean;
+  /** Whether both owners are the local users of trusted nodes, in a cluster without user accounts. */
+  areMachinesOfOnePerson(owner: string, other: string): boolean;
+  /** Null if the owner no longer exists or has no role. */
+  roleOfAnyOwner(owner: string): ApiRole | null;
+}
+
+export type Condition<Facts = unknown> = (
+  principal: Subject,
+  facts: Facts,
+  owners: Owners,
+) => boolean;
+
+/** A list of clauses. A rule allows an action if all conditions of at least one clause hold. */
+export type Rule<Facts> = readonly (readonly Condition<Facts>[])[];
+
+/** Builds a rule. Each argument is a clause: one condition, or several that must all hold. */
+export function anyOf<Facts>(
+  ...clauses: readonly (Condition<Facts> | Condition<Facts>[])[]
+): Rule<Facts> {
+  return clauses.map((clause) => (Array.isArray(clause) ? clause : [clause]));
+}
+
+export function not<Facts>(condition: Condition<Facts>): Condition<Facts> {
+  return (principal, facts, owners) => !condition(principal, facts, owners);
+}
+
+export function allows<Facts>(
+  rule: Rule<Facts>,
+  principal: Subject,
+  facts: Facts,
+  owners: Owners,
+): boolean {
+  return rule.some((clause) => clause.every((holds) => holds(principal, facts, owners)));
+}

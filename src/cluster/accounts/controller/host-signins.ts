@@ -1,0 +1,191 @@
+/**
+ * Sign-in with the operating system accounts of the controller's host, and their mapping to roles.
+ */
+
+import { type ApiRole, apiRoles, isUserName } from '../../../domain/roles.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { type Config, listOf } from '../../../platform/config/model/config.ts';
+import type { HostAccounts } from '../ports.ts';
+
+/** Interval at which the groups of signed-in accounts are checked again. */
+const refreshIntervalMs = 60_000;
+/** Number of accounts that are looked up concurrently. */
+const concurrentLookups = 16;
+/** Minimum duration of a failed sign-in. Exceeds PAM's own failure delay (pam_unix: 2 s ± 25%). */
+const failureDelayMs = 3000;
+
+export interface HostSigninDeps {
+  readonly accounts: HostAccounts;
+  readonly roles: HostRoles;
+  /** The node name that qualifies host accounts, as in `alice@nas`. */
+  node(): string;
+  readonly clock: Clock;
+  /**
+   * Whether a cluster user has this name. A cluster user shadows the host account of the same name.
+   */
+  isClusterUser(name: string): boolean;
+  /** Returns the names of all accounts that have sessions or API keys, including cluster users. */
+  dependents(): Iterable<string>;
+}
+
+/** Reads the role assignments for host accounts from the `pam.*` settings. */
+export function hostRoles(config: Config): HostRoles {
+  return {
+    admin: listOf(config, 'pam.admins'),
+    operator: listOf(config, 'pam.operators'),
+    submitter: listOf(config, 'pam.submitters'),
+    viewer: listOf(config, 'pam.viewers'),
+    guest: listOf(config, 'pam.guests'),
+  };
+}
+
+export type HostSignin =
+  | { readonly kind: 'good'; readonly user: string }
+  /** `user` is null if the name is not an account that is allowed to sign in. */
+  | { readonly kind: 'refused'; readonly user: string | null; readonly reason: string | null };
+
+/** Authenticates host accounts, and tracks their roles while they have sessions or keys. */
+export class HostSignins {
+  readonly #deps: HostSigninDeps;
+  /** The role of each account at the last refresh. */
+  readonly #roles = new Map<string, ApiRole>();
+  #cancel: (() => void) | null = null;
+  #isStopped = true;
+
+  constructor(deps: HostSigninDeps) {
+    this.#deps = deps;
+  }
+
+  /** Loads the roles of accounts that are still signed in, and starts the periodic refresh. */
+  async start(): Promise<void> {
+    this.#isStopped = false;
+    await this.#refresh();
+  }
+
+  /** Idempotent. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancel?.();
+    this.#cancel = null;
+  }
+
+  /** Returns the current role of a user such as `alice@nas`, or undefined if the user has none. */
+  roleOf(user: string): ApiRole | undefined {
+    const name = hostAccountOf(user, this.#deps.node());
+    return name === undefined || this.#deps.isClusterUser(name) ? undefined : this.#roles.get(name);
+  }
+
+  /**
+   * Checks a password. Every failure takes the same time, whichever account is named. Only accounts
+   * that have a role are passed to PAM, so an attacker cannot guess the passwords of other accounts
+   * or lock them out. Rejects with UNAVAILABLE, TIMEOUT or RESOURCE_EXHAUSTED.
+   */
+  async verify(name: string, password: string, source: string): Promise<HostSignin> {
+    const failureDelay = this.#pause(failureDelayMs);
+    const signin = await this.#verify(name, password, source);
+    if (signin.kind === 'good') failureDelay.cancel();
+    else await failureDelay.elapsed;
+    return signin;
+  }
+
+  async #verify(name: string, password: string, source: string): Promise<HostSignin> {
+    const { accounts, node } = this.#deps;
+    const role = await this.#lookUpRole(name);
+    if (role === undefined) return { kind: 'refused', user: null, reason: null };
+    const user = hostUser(name, node());
+    const verdict = await accounts.verify(name, password, source);
+    if (verdict.kind !== 'good') {
+      const reason = verdict.kind === 'unusable' ? verdict.reason : null;
+      return { kind: 'refused', user, reason };
+    }
+    this.#roles.set(name, role);
+    return { kind: 'good', user };
+  }
+
+  /** Whether a host account of this name may sign in. */
+  async hasAccount(name: string): Promise<boolean> {
+    return (await this.#lookUpRole(name)) !== undefined;
+  }
+
+  async #lookUpRole(name: string): Promise<ApiRole | undefined> {
+    const { accounts, roles } = this.#deps;
+    if (!isUserName(name) || !mayHaveRole(roles, name)) return undefined;
+    const groups = await accounts.groupsOf(name);
+    return groups && hostRole(roles, name, groups);
+  }
+
+  /**
+   * Refreshes the roles. An account loses its role when it is removed from its group, deleted or
+   * locked. Never rejects.
+   */
+  async #refresh(): Promise<void> {
+    try {
+      await this.#refreshRoles();
+    } finally {
+      if (!this.#isStopped) {
+        this.#cancel = this.#deps.clock.after(refreshIntervalMs, () => void this.#refresh());
+      }
+    }
+  }
+
+  async #refreshRoles(): Promise<void> {
+    const names = [...this.#signedIn()];
+    for (let at = 0; at < names.length; at += concurrentLookups) {
+      const refreshRole = async (name: string) => {
+        const isClosed = await this.#deps.accounts.isLockedOrExpired(name);
+        const role = isClosed ? undefined : await this.#lookUpRole(name);
+        if (role === undefined) this.#roles.delete(name);
+        else this.#roles.set(name, role);
+      };
+      await Promise.all(names.slice(at, at + concurrentLookups).map(refreshRole));
+    }
+  }
+
+  #signedIn(): ReadonlySet<string> {
+    const { dependents, node } = this.#deps;
+    const names = [...dependents()].flatMap((user) => hostAccountOf(user, node()) ?? []);
+    return new Set(names);
+  }
+
+  #pause(delayMs: number): { readonly elapsed: Promise<void>; cancel(): void } {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    return { elapsed: promise, cancel: this.#deps.clock.after(delayMs, resolve) };
+  }
+}
+
+/** The host accounts that have each role: account names, and groups as `@group`. */
+type HostRoles = Readonly<Partial<Record<ApiRole, readonly string[]>>>;
+
+/** Highest role first, so that an account that matches several roles gets the highest. */
+const order: readonly ApiRole[] = apiRoles.toReversed();
+
+/** Whether the account could have a role, either by name or through a group not yet looked up. */
+export function mayHaveRole(roles: HostRoles, name: string): boolean {
+  return order.some((role) =>
+    roles[role]?.some((entry) => entry === name || entry.startsWith('@')),
+  );
+}
+
+/** Returns the account's role, or undefined if it is not allowed to sign in. */
+export function hostRole(
+  roles: HostRoles,
+  name: string,
+  groups: readonly string[],
+): ApiRole | undefined {
+  const entries = new Set([name, ...groups.map((group) => `@${group}`)]);
+  return order.find((role) => roles[role]?.some((entry) => entries.has(entry)));
+}
+
+/**
+ * Returns the qualified name, such as `alice@nas`, which cannot collide with the cluster user
+ * `alice`.
+ */
+export function hostUser(name: string, node: string): string {
+  return `${name}@${node}`;
+}
+
+/** Returns `alice` for `alice@nas` if `node` is `nas`, and undefined for other users. */
+export function hostAccountOf(user: string, node: string): string | undefined {
+  const suffix = `@${node}`;
+  return user.endsWith(suffix) ? user.slice(0, -suffix.length) : undefined;
+}

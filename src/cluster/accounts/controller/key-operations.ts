@@ -1,0 +1,105 @@
+/** Handlers for the API key endpoints. */
+import { userOfActor } from '../../../domain/roles.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller.ts';
+import { creatorOfCaller, userOf } from '../../../platform/http/api/caller.ts';
+import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import type { keys as endpoints, KeyView } from '../api/keys.ts';
+import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
+import type { Identities } from './identities.ts';
+import type { Keys, NewKey } from './keys.ts';
+import { type OwnedWork, workLeftBy } from './user-operations.ts';
+
+export function keyOperations({
+  work,
+  keys,
+  identities,
+}: {
+  readonly work: OwnedWork;
+  readonly keys: Keys;
+  readonly identities: Identities;
+}): Operations<typeof endpoints, Call> {
+  return {
+    list: () => keys.list().map(keyView),
+    async create(
+      { user, personal = false, expires_in_ms: expiresInMs = null, ...request },
+      { caller, commit },
+    ) {
+      if (user !== undefined && personal) throw twoPrincipalsError(user);
+      if (user !== undefined) identities.requireUser(user);
+      const { name } = request;
+      const leftovers = keys.findByName(name) ? undefined : workLeftBy(work, `key:${name}`);
+      if (leftovers)
+        throw new MusterError('CONFLICT', `the name ${name} is still in use`, leftovers);
+      const newKey = {
+        ...request,
+        expiresInMs,
+        user: user ?? userOf(caller),
+        isPersonal: user !== undefined,
+        ...(personal && actingAsCaller(caller.principal.actor)),
+        requestsPerMinute: request.requests_per_minute ?? null,
+        maker: creatorOfCaller(caller),
+      };
+      const { record, key } = await keys.create(newKey, commit);
+      return { ...keyView(record), key };
+    },
+    setLimits: async ({ id, requests_per_minute: perMinute }, { commit }) =>
+      keyView(await keys.setRateLimit(id, perMinute, commit)),
+    /**
+     * Revokes a key and all credentials that were created with it. Rejects with CONFLICT if the
+     * caller's own credential is among those created with the key.
+     */
+    async remove({ id }, { caller, commit }) {
+      const key = keys.get(id);
+      const isItself = caller.principal.kind === 'key' && caller.principal.keyId === key.id;
+      if (!isItself && identities.isDerivedFromKey(creatorOfCaller(caller), key.id))
+        throw selfRevocationError(key);
+      const revocations = () => identities.revokeCreatedBy({ kind: 'key', id: key.id });
+      return keyView(await keys.remove(key.id, commit.with(revocations)));
+    },
+  };
+}
+
+/** Returns the fields of a key that acts as its creator. Throws INVALID_ARGUMENT. */
+function actingAsCaller(actor: string): Pick<NewKey, 'user' | 'isPersonal' | 'isLocal'> {
+  if (actor === 'local') return { isLocal: true };
+  const user = userOfActor(actor);
+  if (user !== null) return { user, isPersonal: true };
+  throw new MusterError('INVALID_ARGUMENT', `a key cannot act as ${actor}`, {
+    details: 'a personal key acts as a user, or as the local users of the controllers',
+    suggestion: 'name a user: muster keys create --user NAME',
+  });
+}
+
+function twoPrincipalsError(user: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `a key cannot act both as you and as ${user}`, {
+    suggestion: 'pass either --personal or --user',
+  });
+}
+
+function selfRevocationError({ name }: ApiKeyRecord): MusterError {
+  return new MusterError(
+    'CONFLICT',
+    'cannot remove this key: your current credential was created with it and would be revoked too',
+    {
+      details: name,
+      suggestion: 'remove it locally on the controller, or with a key that was created there',
+    },
+  );
+}
+
+function keyView(record: ApiKeyRecord): KeyView {
+  return {
+    id: record.id,
+    name: record.name,
+    role: record.role,
+    scopes: record.scopes ?? null,
+    user: record.user ?? null,
+    is_personal: record.isPersonal ?? false,
+    acts_as: principalOfKey(record) ?? null,
+    requests_per_minute: record.requestsPerMinute ?? null,
+    created_at: isoTime(record.createdAt),
+    expires_at: isoTimeOrNull(record.expiresAt),
+  };
+}

@@ -1,0 +1,128 @@
+/** Console sign-in, with a password or a sign-in link. */
+import { MusterError } from '../../../lib/errors.ts';
+import type { Caller, CredentialKind } from '../../../platform/http/api/caller.ts';
+import type { Audit } from './audit.ts';
+import type { HostSignin, HostSignins } from './host-signins.ts';
+import {
+  type Origin,
+  rememberedSessionMs,
+  type Secret,
+  type Sessions,
+  sessionMs,
+} from './sessions.ts';
+import type { Users } from './users.ts';
+
+export interface SigninDeps {
+  readonly sessions: Sessions;
+  readonly users: Users;
+  /** Host account sign-in, or null if it is disabled. */
+  readonly hostSignins: HostSignins | null;
+  readonly audit: Audit;
+}
+
+export interface Credentials {
+  readonly name: string;
+  readonly password: string;
+  /** Makes the session last 30 days instead of 8 hours. */
+  readonly remember: boolean;
+}
+
+/** Authenticates sign-in attempts, starts sessions and audits failures. */
+export class SigninOperations {
+  readonly #deps: SigninDeps;
+
+  constructor(deps: SigninDeps) {
+    this.#deps = deps;
+  }
+
+  /** Records that the client at `source` presented an invalid credential to the API server. */
+  async recordInvalidCredential(source: string, what: CredentialKind): Promise<void> {
+    const caller: Caller = { principal: null, source };
+    const change = { action: `${what}.use`, subject: `an unknown ${what}` };
+    await this.#deps.audit.deniedRepeatedly(caller, change);
+  }
+
+  /** Records that a listener other than the API server rejected the client at `source`. */
+  async recordRejectedClient(source: string, listener: string, reason?: string): Promise<void> {
+    const change = {
+      action: `${listener}.connect`,
+      subject: 'an unauthenticated client',
+      ...(reason !== undefined && { details: reason }),
+    };
+    await this.#deps.audit.deniedRepeatedly({ principal: null, source }, change);
+  }
+
+  /** Exchanges a sign-in link's token for a session. Rejects with UNAUTHENTICATED. */
+  async redeem(caller: Caller, token: string, agent: string | null): Promise<Secret> {
+    const { audit, sessions } = this.#deps;
+    const session = await sessions.redeem(token, originOf(caller, agent), ({ name, role }) =>
+      audit.auditedCommit(caller, { ...begin, subject: name, details: `by link, role ${role}` }),
+    );
+    if (session !== undefined) return session;
+    await audit.denied(caller, { ...begin, subject: 'a sign-in link' });
+    throw new MusterError('UNAUTHENTICATED', 'the sign-in link is invalid or has expired', {
+      details: 'a link can be used once and expires after ten minutes',
+      suggestion: 'create a new link on the node with: muster signin-link',
+    });
+  }
+
+  /** Checks a password and starts a session. Rejects with UNAUTHENTICATED or RESOURCE_EXHAUSTED. */
+  async signIn(caller: Caller, credentials: Credentials, agent: string | null): Promise<Secret> {
+    const { audit, sessions } = this.#deps;
+    const { remember } = credentials;
+    const signin = await this.#verify(caller, credentials);
+    if (signin.kind === 'refused') {
+      // Write the name to the audit log only if the account exists: an unknown name may be a
+      // password typed into the wrong field.
+      const subject = signin.user ?? 'an unknown user';
+      await audit.denied(caller, { ...begin, subject });
+      throw refused(signin.reason);
+    }
+    const { user } = signin;
+    const change = { ...begin, subject: user, ...(remember && { details: 'for 30 days' }) };
+    const commit = audit.auditedCommit(caller, change, `user:${user}`);
+    // `admin` is only an upper bound. Each request uses the account's current role.
+    const maker = { kind: 'user', id: user } as const;
+    const holder = { name: user, user, role: 'admin', maker } as const;
+    const lifetimeMs = remember ? rememberedSessionMs : sessionMs;
+    return await sessions.create(holder, lifetimeMs, originOf(caller, agent), commit);
+  }
+
+  /** Checks a password. A cluster user takes precedence over a host account of the same name. */
+  async #verify(caller: Caller, { name, password }: Credentials): Promise<HostSignin> {
+    const { users, hostSignins } = this.#deps;
+    const isUser = users.find(name) !== undefined;
+    if (!isUser && hostSignins !== null) {
+      return await hostSignins.verify(name, password, caller.source);
+    }
+    const isValid = (await users.verify(name, password)) !== undefined;
+    if (isValid) return { kind: 'good', user: name };
+    return { kind: 'refused', user: isUser ? name : null, reason: null };
+  }
+
+  /**
+   * Whether the user has a session from this address. If so, failed attempts from other addresses
+   * do not lock the user out.
+   */
+  isSignedInFrom(name: string, source: string): boolean {
+    return this.#deps.sessions
+      .list()
+      .some(({ record }) => record.user === name && record.origin?.source === source);
+  }
+}
+
+const begin = { action: 'session.begin' } as const;
+
+/**
+ * Builds the error for a rejected sign-in.
+ * @param reason Why the account cannot be used, or null for the generic error. Only a client that
+ *   supplied the correct password may see a reason.
+ */
+function refused(reason: string | null): MusterError {
+  if (reason === null) return new MusterError('UNAUTHENTICATED', 'incorrect user name or password');
+  return new MusterError('UNAUTHENTICATED', 'this account cannot sign in', { details: reason });
+}
+
+function originOf({ source }: Caller, agent: string | null): Origin {
+  return { source, agent };
+}

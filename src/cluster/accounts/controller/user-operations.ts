@@ -1,0 +1,187 @@
+/** Handlers for the user endpoints. */
+
+import type { UserRecord } from '../../../domain/roles.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller.ts';
+import { userOf } from '../../../platform/http/api/caller.ts';
+import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import type { users as endpoints, UserView } from '../api/users.ts';
+import type { Identities } from './identities.ts';
+import type { Sessions } from './sessions.ts';
+import type { Users } from './users.ts';
+
+/** The tasks, job arrays, schedules and services of an owner such as `user:anna` and its sign-in links. */
+export interface OwnedWork {
+  /** Describes each piece of work that runs or will run, such as `service web`. */
+  activeOf(owner: string): readonly string[];
+  stop(owner: string, reason: string): Promise<void>;
+}
+
+export interface UserDeps {
+  readonly work: OwnedWork;
+  /** Returns what a new user of this name would inherit, or undefined if the name is free. */
+  readonly leftoversOf: (name: string) => Leftovers | undefined;
+  readonly users: Users;
+  readonly sessions: Sessions;
+  readonly identities: Identities;
+  /** Called after the scheduling limits of an account may have changed. */
+  readonly onLimitsChanged: () => void;
+}
+
+/** Something that refers to a removed user, key or node by name. */
+export interface Leftovers {
+  readonly details: string;
+  readonly suggestion: string;
+}
+
+/** Number of items that a message lists. */
+const listedMax = 10;
+
+export function abbreviatedList(items: readonly string[]): string {
+  const rest = items.length - listedMax;
+  return `${items.slice(0, listedMax).join(', ')}${rest > 0 ? ` and ${rest} more` : ''}`;
+}
+
+/** Active work has the role and the caches of its owner's name, so it reserves that name. */
+export function workLeftBy(work: OwnedWork, owner: string): Leftovers | undefined {
+  const active = work.activeOf(owner);
+  if (active.length === 0) return undefined;
+  return {
+    details: `an earlier ${owner.split(':')[0]} of this name has active work: ${abbreviatedList(active)}`,
+    suggestion:
+      'choose another name, or end that work with muster tasks cancel, muster schedules pause and muster services stop',
+  };
+}
+
+/** Returns the handlers of the user endpoints. */
+export function userOperations({
+  work,
+  leftoversOf,
+  users,
+  sessions,
+  identities,
+  onLimitsChanged,
+}: UserDeps): Operations<typeof endpoints, Call> {
+  const viewOf = (user: UserRecord) => userView(user, sessions);
+  return {
+    list: () => users.list().map(viewOf),
+    async create(fields, { commit }) {
+      const { name } = fields;
+      const leftovers = users.find(name) === undefined ? leftoversOf(name) : undefined;
+      if (leftovers)
+        throw new MusterError('CONFLICT', `the name ${name} is still in use`, leftovers);
+      return viewOf(await users.create(fields, commit));
+    },
+    /** The new role applies to the user's sessions and API keys from their next request. */
+    async setRole({ name, role }, { commit }) {
+      rejectExternal(
+        users.find(name),
+        'role',
+        'change the groups at the provider, or the oidc.* settings',
+      );
+      return viewOf(await users.change(name, { role }, commit));
+    },
+    /**
+     * Admins can set any user's password. Users who change their own must supply the current
+     * password; if it is incorrect, this rejects with UNAUTHENTICATED. Revokes the account's other
+     * sessions.
+     */
+    async setPassword({ name, password, current_password: current = '' }, { caller, commit }) {
+      rejectExternal(users.find(name), 'password', 'change it at the provider');
+      const isSelf = userOf(caller) === name;
+      if (isSelf && users.find(name) === undefined) throw hostAccountError();
+      if (isSelf && (await users.verify(name, current)) === undefined) {
+        throw new MusterError('UNAUTHENTICATED', 'the current password is incorrect');
+      }
+      const { principal } = caller;
+      const currentSessionId = principal.kind === 'session' ? principal.sessionId : undefined;
+      const revocations = () =>
+        sessions.revokeCreatedBy({ kind: 'user', id: name }, currentSessionId);
+      return viewOf(await users.setPassword(name, password, commit.with(revocations)));
+    },
+    /**
+     * Disabling keeps the account, revokes its sessions and sign-in links, and suspends its keys
+     * until it is enabled again. Rejects with CONFLICT for the caller's own account, to prevent a
+     * lockout.
+     */
+    async setDisabled({ name, disabled }, { caller, commit }) {
+      if (disabled && userOf(caller) === name) {
+        throw new MusterError('CONFLICT', 'you cannot disable your own account', {
+          suggestion: 'ask another admin to disable it',
+        });
+      }
+      const revocations = () =>
+        disabled ? sessions.revokeCreatedBy({ kind: 'user', id: name }) : [];
+      return viewOf(await users.change(name, { disabled }, commit.with(revocations)));
+    },
+    async setLimits({ name, weight, max_running: maxRunning, ...quotas }, { commit }) {
+      const { max_cpus: maxCpus, max_memory_bytes: maxMemoryBytes, max_gpus: maxGpus } = quotas;
+      const { requests_per_minute: requestsPerMinute } = quotas;
+      const fields = {
+        ...(weight !== undefined && { weight }),
+        ...(maxRunning !== undefined && { maxRunning }),
+        ...(maxCpus !== undefined && { maxCpus }),
+        ...(maxMemoryBytes !== undefined && { maxMemoryBytes }),
+        ...(maxGpus !== undefined && { maxGpus }),
+        ...(requestsPerMinute !== undefined && { requestsPerMinute }),
+      };
+      const user = await users.change(name, fields, commit);
+      onLimitsChanged();
+      return viewOf(user);
+    },
+    /**
+     * Removes a user, and revokes the user's sessions, sign-in links and API keys, and all
+     * credentials created with them.
+     */
+    async remove({ name, work: action }, { commit }) {
+      const owner = `user:${users.get(name).name}`;
+      const active = work.activeOf(owner);
+      if (active.length > 0 && action === undefined) {
+        throw new MusterError('CONFLICT', `${name} has active work`, {
+          details: abbreviatedList(active),
+          suggestion: `run muster users remove ${name} with --work stop or --work keep`,
+        });
+      }
+      const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
+      const user = await users.remove(name, commit.with(revocations));
+      onLimitsChanged();
+      if (action === 'stop') await work.stop(owner, `the user ${name} was removed`);
+      return viewOf(user);
+    },
+  };
+}
+
+function rejectExternal(user: UserRecord | undefined, what: string, suggestion: string): void {
+  if (user?.oidc === undefined) return;
+  throw new MusterError('CONFLICT', `the ${what} of ${user.name} is managed by single sign-on`, {
+    details: `the provider is ${user.oidc.issuer}`,
+    suggestion,
+  });
+}
+
+function hostAccountError(): MusterError {
+  return new MusterError('CONFLICT', 'cannot change the password of a host account', {
+    suggestion: 'run passwd on the host that you signed in to',
+  });
+}
+
+function userView(user: UserRecord, sessions: Sessions): UserView {
+  const { name, role, createdAt, passwordChangedAt, disabled = false } = user;
+  const { weight = 1, maxRunning = null } = user;
+  return {
+    name,
+    role,
+    created_at: isoTime(createdAt),
+    issuer: user.oidc?.issuer ?? null,
+    password_changed_at: user.oidc ? null : isoTime(passwordChangedAt),
+    disabled,
+    weight,
+    max_running: maxRunning,
+    max_cpus: user.maxCpus ?? null,
+    max_memory_bytes: user.maxMemoryBytes ?? null,
+    max_gpus: user.maxGpus ?? null,
+    requests_per_minute: user.requestsPerMinute ?? null,
+    sessions: sessions.list().filter(({ record }) => record.user === name).length,
+  };
+}

@@ -1,0 +1,98 @@
+/** The format, parsing and validation of API keys. */
+import { caFingerprintBytes } from '../../../domain/cluster/join-code.ts';
+import type { ApiRole, Creator, Scope } from '../../../domain/roles.ts';
+import { decodeBase32, encodeBase32 } from '../../../lib/base32.ts';
+import { equalBytes, fromHex } from '../../../lib/bytes.ts';
+import { type Parsed, parseFailure } from '../../../lib/errors.ts';
+
+/**
+ * An API key has the form `mk1_<CA fingerprint>_<key id>_<secret>`, with each part in base32. The
+ * fingerprint lets a client that has only a server address and the key download `/ca.pem` over an
+ * unverified connection, check it, and trust that CA from then on.
+ */
+export interface ApiKey {
+  /** First 16 bytes of the SHA-256 of the cluster CA's certificate (DER). */
+  readonly caFingerprint: Uint8Array;
+  /** Identifies the stored record: 8 base32 characters. */
+  readonly keyId: string;
+  /** 20 random bytes. That is too much entropy to guess, so an unsalted hash is safe to store. */
+  readonly secret: Uint8Array;
+}
+
+/** A stored API key (collection `api_keys`, keyed by id). Times are wall-clock milliseconds. */
+export interface ApiKeyRecord {
+  readonly id: string;
+  readonly name: string;
+  readonly role: ApiRole;
+  /** The parts of the API that the key can use. Absent: the whole API. */
+  readonly scopes?: readonly Scope[];
+  /**
+   * The account that a personal key acts as, or else the account that created the key. It limits the key's
+   * role, and removing it revokes the key.
+   */
+  readonly user?: string;
+  /**
+   * The key, user or node that created the key. Absent if it was created locally on a controller.
+   */
+  readonly maker?: Creator;
+  /** A personal key acts as its `user`, who owns the work that it creates. */
+  readonly isPersonal?: boolean;
+  /** The key acts as `local`, the local users of the controllers. */
+  readonly isLocal?: boolean;
+  /** An earlier key had the same name. */
+  readonly isSuccessor?: boolean;
+  /** Request rate limit. Absent or null: no limit. */
+  readonly requestsPerMinute?: number | null;
+  /** SHA-256 of the secret, lower-case hex. */
+  readonly hash: string;
+  readonly createdAt: number;
+  /** Null if the key never expires. */
+  readonly expiresAt: number | null;
+}
+
+/** Returns the principal that a personal key acts as, or undefined if the key is its own principal. */
+export function principalOfKey({ user, isPersonal, isLocal }: ApiKeyRecord): string | undefined {
+  if (isLocal) return 'local';
+  return isPersonal && user !== undefined ? `user:${user}` : undefined;
+}
+
+/** Number of random bytes in a key id. */
+export const apiKeyIdBytes = 5;
+/** Number of random bytes in a secret. */
+export const apiKeySecretBytes = 20;
+const pattern = /^mk1_([0-9a-z]{26})_([0-9a-z]{8})_([0-9a-z]{32})$/;
+
+/** Formats a key as a string. Does not check the sizes of the parts. */
+export function formatApiKey(key: ApiKey): string {
+  return `mk1_${encodeBase32(key.caFingerprint)}_${key.keyId}_${encodeBase32(key.secret)}`;
+}
+
+/**
+ * Parses a key, ignoring case and surrounding white space. Never throws. Errors never quote the
+ * key.
+ */
+export function parseApiKey(text: string): Parsed<ApiKey> {
+  const parts = text.length > 256 ? null : pattern.exec(text.trim().toLowerCase());
+  if (!parts) return parseFailure('invalid API key: expected the form mk1_…_…_…');
+  const [fingerprint, keyId, secret] = parts.slice(1).map(decodeBase32);
+  if (fingerprint?.length !== caFingerprintBytes || !keyId || !secret) {
+    return parseFailure('invalid API key: check it for typing mistakes');
+  }
+  return { ok: true, value: { caFingerprint: fingerprint, keyId: encodeBase32(keyId), secret } };
+}
+
+/**
+ * Checks a presented secret against a stored key, including its expiry.
+ * @param record The record stored under the key's id, if any.
+ * @param secretHash SHA-256 of the presented secret.
+ * @param wallNow The current time in wall-clock milliseconds.
+ */
+export function apiKeyVerdict(
+  record: ApiKeyRecord | undefined,
+  secretHash: Uint8Array,
+  wallNow: number,
+): 'valid' | 'unknown' | 'expired' {
+  const stored = record && fromHex(record.hash);
+  if (!stored || !equalBytes(stored, secretHash)) return 'unknown';
+  return record.expiresAt === null || wallNow < record.expiresAt ? 'valid' : 'expired';
+}

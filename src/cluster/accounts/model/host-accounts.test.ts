@@ -1,0 +1,35 @@
+/** Tests the mapping of host accounts and groups to roles. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { isUserName } from '../../../domain/roles.ts';
+import { hostAccountOf, hostRole, hostUser, mayHaveRole } from '../controller/host-signins.ts';
+
+const roles = { admin: ['@sudo', 'carol'], operator: ['alice', '@users'], viewer: ['@users'] };
+
+test('an account gets its highest matching role, and an unlisted account gets none', () => {
+  assert.equal(hostRole(roles, 'alice', ['alice', 'users']), 'operator');
+  assert.equal(hostRole(roles, 'alice', ['alice', 'sudo']), 'admin');
+  assert.equal(hostRole(roles, 'carol', []), 'admin');
+  assert.equal(hostRole(roles, 'mallory', ['mallory']), undefined);
+});
+
+test('account names and group names do not match each other', () => {
+  assert.equal(hostRole(roles, 'sudo', ['alice']), undefined);
+  assert.equal(hostRole(roles, 'mallory', ['carol', '@sudo']), undefined);
+});
+
+test('unlisted names need no lookup when the settings name no groups', () => {
+  const named = { admin: ['carol'], operator: [], viewer: [] };
+  assert.equal(mayHaveRole(named, 'carol'), true);
+  assert.equal(mayHaveRole(named, 'mallory'), false);
+  assert.equal(mayHaveRole(roles, 'mallory'), true);
+});
+
+test('a host account name cannot collide with a cluster user name', () => {
+  const user = hostUser('alice', 'nas');
+  assert.equal(user, 'alice@nas');
+  assert.equal(isUserName(user), false);
+  assert.equal(hostAccountOf(user, 'nas'), 'alice');
+  assert.equal(hostAccountOf(user, 'other'), undefined);
+  assert.equal(hostAccountOf('alice', 'nas'), undefined);
+});

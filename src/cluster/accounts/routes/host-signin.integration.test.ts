@@ -1,0 +1,100 @@
+/** Tests of signing in with a host account through PAM. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir, userInfo } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { startCluster } from '../../../daemon/testing/setup.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+import { TestClient, type TestResponse } from '../../../platform/http/testing/client.ts';
+import type { AuditView } from '../api/audit.ts';
+import type { IdentityView } from '../api/sessions.ts';
+import { PamAccounts } from '../pam/pam-accounts.ts';
+
+const system = createSystemClock();
+const silent: Log = { debug() {}, info() {}, warn() {}, error() {} };
+const { username } = userInfo();
+const directory = mkdtempSync(join(tmpdir(), 'muster-pam-'));
+
+const module = join(directory, 'module.sh');
+writeFileSync(module, '#!/bin/sh\n[ "$(cat)" = "the host password" ]\n', { mode: 0o755 });
+const service = `auth required pam_exec.so quiet expose_authtok ${module}\naccount required pam_permit.so\n`;
+writeFileSync(join(directory, 'test'), service);
+const { cluster, client } = await startCluster({
+  hostAccounts: {
+    accounts: new PamAccounts({ service: 'test', serviceDirectory: directory }, system, silent),
+    roles: { admin: [], operator: [username], viewer: [] },
+  },
+});
+const local = new TestClient(`${cluster.home}/muster.sock`);
+after(() => {
+  rmSync(directory, { recursive: true });
+});
+
+const signIn = (password: string, name = username) =>
+  client.call('POST', '/api/v1/session', { json: { name, password } });
+const cookieOf = ({ headers }: TestResponse) => String(headers['set-cookie']).split(';')[0] ?? '';
+const audited = async () =>
+  (await local.call('GET', '/api/v1/audit')).json.data as readonly AuditView[];
+
+test('a host account signs in through PAM and gets the configured role', async () => {
+  const response = await signIn('the host password');
+  assert.equal(response.status, 201, response.text);
+  const cookie = cookieOf(response);
+  const identity = (await client.call('GET', '/api/v1/session', { cookie })).json
+    .data as IdentityView;
+  const user = `${username}@first`;
+  assert.deepEqual(
+    [identity.actor, identity.user, identity.role],
+    [`user:${user}`, user, 'operator'],
+  );
+  const [line] = await audited();
+  assert.deepEqual(
+    [line?.actor, line?.action, line?.subject, line?.result],
+    [`user:${user}`, 'session.begin', user, 'ok'],
+  );
+});
+
+test('the password of a host account cannot be changed through the API', async () => {
+  const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
+  const cookie = cookieOf(await signIn('the host password'));
+  const json = { password: 'another good password', current_password: 'the host password' };
+  const path = `/api/v1/users/${username}@first/password`;
+  const rejected = await client.call('POST', path, { json, cookie, headers });
+  assert.equal(rejected.status, 409, rejected.text);
+  assert.match(rejected.text, /passwd/);
+});
+
+test('failed sign-ins are audited without passwords or unknown names', async () => {
+  const wrong = await signIn('a wrong password');
+  const unknown = await signIn('the host password', 'mallory');
+  assert.deepEqual([wrong.status, unknown.status], [401, 401]);
+  assert.equal(wrong.json['message'], unknown.json['message']);
+  const lines = JSON.stringify(await audited());
+  assert.match(
+    lines,
+    new RegExp(`"subject":"${username}@first","source":"127.0.0.1","result":"denied"`),
+  );
+  assert.doesNotMatch(lines, /mallory|wrong password|host password/);
+});
+
+test('a cluster user shadows the host account of the same name and ends its sessions', async () => {
+  const cookie = cookieOf(await signIn('the host password'));
+  const json = { name: username, role: 'viewer', password: 'a password of the cluster' };
+  assert.equal((await local.call('POST', '/api/v1/users', { json })).status, 201);
+  assert.equal((await client.call('GET', '/api/v1/session', { cookie })).status, 401);
+  assert.equal((await signIn('the host password')).status, 401);
+  const response = await signIn('a password of the cluster');
+  assert.equal(response.status, 201, response.text);
+  const withCookie = { cookie: cookieOf(response) };
+  const identity = (await client.call('GET', '/api/v1/session', withCookie)).json
+    .data as IdentityView;
+  assert.deepEqual([identity.user, identity.role], [username, 'viewer']);
+});
+
+test('failed sign-ins of host accounts are throttled too', async () => {
+  for (let i = 0; i < 6; i++) await signIn('a wrong password');
+  const throttled = await signIn('the host password');
+  assert.equal(throttled.status, 429, throttled.text);
+});

@@ -1,0 +1,136 @@
+/** The roles that an untrusted node may have, and what a change of trust means for a cluster. */
+
+import {
+  defaultLocalRole,
+  isGateway,
+  type NodeRecord,
+} from '../../../../domain/nodes/node-record.ts';
+import type { LocalRole, NodeRole } from '../../../../domain/nodes/node-roles.ts';
+import type { UserRecord } from '../../../../domain/roles.ts';
+import { MusterError } from '../../../../lib/errors.ts';
+
+/** The roles that give a node the cluster's state or the keys of its services. */
+const trustedRoles: readonly NodeRole[] = ['controller', 'gateway'];
+
+/** The roles in effect. The record keeps all of them, so that they return if trust is restored. */
+export function effectiveRoles({ roles, isUntrusted, outbound }: NodeRecord): readonly NodeRole[] {
+  const usable = outbound ? roles.filter((role) => role !== 'memory') : roles;
+  if (isUntrusted) return usable.filter((role) => !trustedRoles.includes(role));
+  return isGateway({ roles }) ? [...new Set<NodeRole>([...usable, 'gateway'])] : usable;
+}
+
+/** Returns a node's roles with or without `gateway`. Throws CONFLICT if the change is not allowed. */
+export function withGatewayRole(node: NodeRecord, isEnabled: boolean): readonly NodeRole[] {
+  const { name, roles } = node;
+  const others = roles.filter((role) => role !== 'gateway');
+  if (!isEnabled && roles.includes('controller')) {
+    throw new MusterError('CONFLICT', `the controller ${name} is always a gateway`, {
+      suggestion: `first run: muster controllers remove ${name}`,
+    });
+  }
+  if (!isEnabled) return others;
+  if (node.isUntrusted) {
+    throw new MusterError('CONFLICT', `the untrusted node ${name} cannot be a gateway`, {
+      suggestion: `trust the node first: muster nodes trust ${name}`,
+    });
+  }
+  if (node.isEphemeral || !roles.includes('worker')) {
+    throw new MusterError('CONFLICT', `the node ${name} cannot be a gateway`, {
+      details: 'a gateway must have the worker role, and must not be ephemeral',
+      suggestion: 'add another machine: muster nodes invite --gateway',
+    });
+  }
+  return [...others, 'gateway'];
+}
+
+/** Throws INVALID_ARGUMENT for a gateway that is not a worker, because only workers run the proxy. */
+export function checkGatewayIsWorker(roles: readonly NodeRole[]): void {
+  if (!roles.includes('gateway') || roles.includes('worker')) return;
+  throw new MusterError('INVALID_ARGUMENT', 'a gateway must also have the worker role', {
+    suggestion:
+      'use muster nodes invite --role worker --gateway; to keep tasks off that node, run muster lend off on it',
+  });
+}
+
+/** The local role of a new node if the admin chooses none. */
+export function defaultLocalRoleFor(isUntrusted: boolean): LocalRole {
+  return isUntrusted ? 'none' : defaultLocalRole;
+}
+
+/** Throws INVALID_ARGUMENT if an untrusted node would get a role that requires trust. */
+export function checkTrustAllows(
+  isUntrusted: boolean | undefined,
+  {
+    roles = [],
+    localRole,
+  }: { readonly roles?: readonly NodeRole[]; readonly localRole?: LocalRole },
+): void {
+  if (!isUntrusted) return;
+  const role = roles.find((one) => trustedRoles.includes(one));
+  if (role !== undefined) {
+    throw new MusterError('INVALID_ARGUMENT', `an untrusted node cannot have the ${role} role`, {
+      suggestion: 'choose the worker or memory role, or invite the machine as trusted',
+    });
+  }
+  if (localRole === 'operator' || localRole === 'admin') {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `an untrusted node cannot have the local role ${localRole}`,
+      {
+        details: 'the node could use that role to read the secrets of other users',
+        suggestion: 'choose none, viewer or submitter, or trust the node: muster nodes trust NODE',
+      },
+    );
+  }
+}
+
+/** Returns the mapping of a node's local users to an account. Throws CONFLICT if it is not allowed. */
+export function localUserFor(node: NodeRecord, user: UserRecord): NodeRecord['localUser'] {
+  const { name, createdAt, role } = user;
+  if (node.isUntrusted) {
+    throw new MusterError('CONFLICT', `the untrusted node ${node.name} cannot act as a user`, {
+      details: `the node could read the secrets of ${name}`,
+      suggestion: `trust the node first: muster nodes trust ${node.name}`,
+    });
+  }
+  if (user.disabled) {
+    throw new MusterError('CONFLICT', `the user ${name} is disabled`, {
+      suggestion: `enable the user first: muster users enable ${name}`,
+    });
+  }
+  if (node.roles.includes('controller') && role !== 'admin') {
+    throw new MusterError(
+      'CONFLICT',
+      `the controller ${node.name} can be mapped only to an admin`,
+      {
+        details: `${name} has the role ${role}, and would control work that was created with the admin role`,
+        suggestion: `choose an admin, or run: muster users role ${name} admin`,
+      },
+    );
+  }
+  return { name, createdAt };
+}
+
+/** What an admin must know after making a node untrusted. Each entry is a complete sentence. */
+export function untrustNotes(name: string, tasksStopped: number): string[] {
+  return [
+    `Tasks and replicas stopped on ${name}: ${tasksStopped}. They are rescheduled on trusted nodes. ` +
+      'Work that allows untrusted nodes and has no secrets, volumes or links keeps running.',
+    `Work that needs a volume on ${name} waits until the node is trusted again. Its memory regions ` +
+      'stay there until they are freed, except that replicated regions move to trusted nodes.',
+    `The local role of ${name} is now none. The API keys, sessions and join codes that its local users ` +
+      'created are revoked.',
+    `Muster cannot take back what ${name} has already received. If the machine may be hostile, replace ` +
+      'the secrets, custom certificates, API keys and passwords that it has seen.',
+    `Clients accept the node and service certificates that ${name} already has for up to 90 days. ` +
+      'To invalidate them now, run `muster ca regen --compromised` and then replace all API keys.',
+  ];
+}
+
+/** What an admin must know after making a node trusted. */
+export function trustNotes({ name, localRole }: NodeRecord): string[] {
+  return [
+    `${name} can now run any work, and receive secrets and certificates.`,
+    `Its local role is still ${localRole}. To change it, run: muster nodes local-role ${name} ROLE`,
+  ];
+}

@@ -1,0 +1,343 @@
+/** Controller handlers for the node endpoints, and the API views of nodes. */
+
+import type { Audit } from '../../../cluster/accounts/controller/audit.ts';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
+import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
+import {
+  checkTrustAllows,
+  localUserFor,
+  trustNotes,
+  untrustNotes,
+  withGatewayRole,
+} from '../../../cluster/membership/identity/model/trust.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
+import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { levelNumber } from '../../../domain/runtimes/isolation.ts';
+import { compareNames } from '../../../lib/compare-names.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller.ts';
+import { type Caller, requireNode } from '../../../platform/http/api/caller.ts';
+import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
+import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
+import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
+import {
+  type nodes as endpoints,
+  type GpuView,
+  type HistoryView,
+  lendingView,
+  type NodeMetricsView,
+  type NodeTrustView,
+  type NodeView,
+} from '../api/nodes.ts';
+import { type HistoryPart, type NodeHistory, seriesOf } from '../inventory/model/node-history.ts';
+import type { NodeDirectory } from './directory.ts';
+import type { NodeMetrics } from './metrics.ts';
+
+/** Dependencies of `nodeOperations`. */
+export interface NodeOperationsDeps {
+  readonly nodeDirectory: NodeDirectory;
+  readonly clock: Clock;
+  readonly metrics: NodeMetrics;
+  readonly enrolment: Enrolment;
+  readonly links: Links;
+  readonly identities: Identities;
+  /** Counts the attempts on the node that may not run on an untrusted node. */
+  readonly countRequiringTrust: (nodeId: string) => number;
+}
+
+/** Returns a predicate for the nodes that match an `--on` selector. Throws INVALID_ARGUMENT. */
+function selectorPredicate(
+  nodeDirectory: NodeDirectory,
+  text: string | undefined,
+): (node: NodeStatus) => boolean {
+  if (text === undefined) return () => true;
+  const { problem, missing } = parseNodeSelector(text);
+  if (problem !== null) {
+    throw new MusterError('INVALID_ARGUMENT', 'invalid node selector in the field where', {
+      details: problem,
+    });
+  }
+  return ({ id }) => {
+    const node = nodeDirectory.live(id);
+    return node !== undefined && missing(node) === undefined;
+  };
+}
+
+/** Creates the handlers that list, inspect and manage nodes. */
+export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endpoints, Call> {
+  const { nodeDirectory, clock, metrics, enrolment, links, identities } = deps;
+  const find = (nameOrId: string) => nodeDirectory.find(nameOrId);
+  return {
+    /** Sorted by name. */
+    list: ({ state, role, where, ...page }) =>
+      pageOf(
+        nodeDirectory
+          .list()
+          .filter((node) => state === undefined || node.state === state)
+          .filter((node) => role === undefined || node.roles.includes(role))
+          .filter(selectorPredicate(nodeDirectory, where))
+          .toSorted((a, b) => compareNames(a.name, b.name))
+          .map(nodeView),
+        page,
+      ),
+    show({ id }) {
+      const node = find(id);
+      const { machine, loads } = node;
+      const {
+        link,
+        reliability = 1,
+        signedState,
+      } = nodeDirectory.live(node.id)?.observations ?? {};
+      return {
+        ...{ ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads },
+        addresses: nodeDirectory.live(node.id)?.registration?.addresses ?? [],
+        observed: {
+          latency_ms: link?.latencyMs ?? null,
+          jitter_ms: link?.jitterMs ?? null,
+          loss_percent: link?.lossPercent ?? null,
+          reliability,
+          state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
+        },
+        local_user: enrolment.node(node.id)?.localUser?.name ?? null,
+        signed_state: signedState
+          ? { statement: signedState.statement, signature: signedState.signature }
+          : null,
+      };
+    },
+    /**
+     * Returns a node's metrics. Also makes the node report every second for a short time, because
+     * the client is likely to poll again.
+     */
+    async metrics({ id, range }) {
+      const node = find(id);
+      metrics.watch(node.id);
+      const view = metricsView(node, metrics.history(node.id), clock.wallNow());
+      if (range === undefined) return view;
+      const { stepMs, summaries } = await metrics.downsampled(node.id, range);
+      const mean = historyView(seriesOf(summaries, 'mean'));
+      const max = historyView(seriesOf(summaries, 'max'));
+      return { ...view, downsampled: { step_ms: stepMs, mean, max } };
+    },
+    /** Sorted by node name, then by GPU index. */
+    gpus({ node, ...page }) {
+      const nodes = node === undefined ? nodeDirectory.list() : [find(node)];
+      const sorted = nodes.toSorted((a, b) => compareNames(a.name, b.name));
+      return pageOf(sorted.flatMap(gpuViews), page);
+    },
+    async drain({ id: nameOrId, enabled }, { commit }) {
+      const { id } = find(nameOrId);
+      await enrolment.updateNode(id, () => ({ draining: enabled }), commit);
+      return nodeView(find(id));
+    },
+    async label({ id: nameOrId, labels }, { commit }) {
+      const { id } = find(nameOrId);
+      const change = (node: NodeRecord) => ({ labels: withLabelChanges(node.labels, labels) });
+      await enrolment.updateNode(id, change, commit);
+      return nodeView(find(id));
+    },
+    async setPrice({ id: nameOrId, price }, { commit }) {
+      const { id } = find(nameOrId);
+      await enrolment.updateNode(id, () => ({ price }), commit);
+      return nodeView(find(id));
+    },
+    async rename({ id: nameOrId, name }, { commit }) {
+      const { id, isUntrusted } = find(nameOrId);
+      const configuredName = isUntrusted ? undefined : nodeDirectory.live(id)?.registration?.name;
+      if (configuredName !== undefined && cleanNodeName(configuredName) !== name)
+        throw configuredNameError(configuredName);
+      await enrolment.renameNode(id, name, commit);
+      return nodeView(find(id));
+    },
+    async setGateway({ id: nameOrId, enabled }, { commit }) {
+      const { id } = find(nameOrId);
+      await enrolment.updateNode(id, (node) => ({ roles: withGatewayRole(node, enabled) }), commit);
+      return nodeView(find(id));
+    },
+    async setLocalRole({ id, local_role: localRole }, { commit }) {
+      const change = ({ isUntrusted }: NodeRecord) => {
+        checkTrustAllows(isUntrusted, { localRole });
+        return { localRole };
+      };
+      const node = await enrolment.updateNode(find(id).id, change, commit);
+      return { node: node.name, local_role: node.localRole };
+    },
+    async setLocalUser({ id, local_user: name }, { commit }) {
+      const change = (node: NodeRecord) => ({
+        localUser: name === null ? undefined : localUserFor(node, identities.requireUser(name)),
+      });
+      const node = await enrolment.updateNode(find(id).id, change, commit);
+      return { node: node.name, local_user: name, local_role: node.localRole };
+    },
+    /**
+     * Forwards a change of lending rules to the node, which accepts it only if the machine's owner
+     * lets cluster admins change them.
+     */
+    async lend({ id, ...change }, { caller }) {
+      const { actor } = caller.principal;
+      const requested = { change, actor, source: caller.source };
+      return lendingView(await links.request(find(id).id, 'lending_request', requested));
+    },
+    setTrust: ({ id, trusted }, { commit }) => setTrust(deps, find(id).id, trusted, commit),
+    async remove({ id: nameOrId }, { commit }) {
+      const node = find(nameOrId);
+      await enrolment.removeNode(node.id, withCredentialRevocation(identities, node.id, commit));
+      return nodeView({ ...node, state: 'removed', cause: 'removed from the cluster' });
+    },
+  };
+}
+
+async function setTrust(
+  { countRequiringTrust, enrolment, identities }: NodeOperationsDeps,
+  nodeId: string,
+  trusted: boolean,
+  commit: AuditedCommit,
+): Promise<NodeTrustView> {
+  const stopped = trusted ? 0 : countRequiringTrust(nodeId);
+  const audited = trusted ? commit : withCredentialRevocation(identities, nodeId, commit);
+  const node = await enrolment.setTrust(nodeId, trusted, audited);
+  const notes = trusted ? trustNotes(node) : untrustNotes(node.name, stopped);
+  return { node: node.name, trusted, local_role: node.localRole, tasks_stopped: stopped, notes };
+}
+
+/** Applies `KEY=VALUE` changes to the labels. Throws CONFLICT above the limit. */
+function withLabelChanges(labels: NodeRecord['labels'], changes: readonly string[]) {
+  const all = new Map(Object.entries(labels ?? {}));
+  for (const change of changes) {
+    const [key = '', value = ''] = change.split('=');
+    if (value === '') all.delete(key);
+    else all.set(key, value);
+  }
+  if (all.size <= clusterLimits.nodeLabelsMax) return Object.fromEntries(all);
+  throw new MusterError('CONFLICT', 'the node has too many labels', {
+    details: `the limit is ${clusterLimits.nodeLabelsMax}`,
+    suggestion: 'remove a label: muster nodes label NODE KEY=',
+  });
+}
+
+function configuredNameError(name: string): MusterError {
+  return new MusterError('CONFLICT', 'the node name is set in its configuration file', {
+    details: `name = ${JSON.stringify(name)}`,
+    suggestion: 'change `name` in muster.toml on that node, then run there: muster restart',
+  });
+}
+
+/**
+ * Removes the calling node. Its tasks are rescheduled; `exclusive` tasks only after its lease
+ * expires.
+ */
+export async function leaveCluster(
+  caller: Caller,
+  {
+    enrolment,
+    identities,
+    audit,
+  }: {
+    readonly enrolment: Enrolment;
+    readonly identities: Identities;
+    readonly audit: Audit;
+  },
+): Promise<void> {
+  const nodeId = requireNode(caller);
+  const commit = audit.auditedCommit(caller, { action: 'node.leave', subject: nodeId });
+  await enrolment.removeNode(nodeId, withCredentialRevocation(identities, nodeId, commit));
+}
+
+/** Extends a commit to also revoke the credentials that the node's local users created. */
+function withCredentialRevocation(
+  identities: Identities,
+  id: string,
+  commit: AuditedCommit,
+): AuditedCommit {
+  return commit.with(() => identities.revokeCreatedBy({ kind: 'node', id }));
+}
+
+function metricsView(
+  node: NodeStatus,
+  history: NodeHistory | undefined,
+  nowMs: number,
+): NodeMetricsView {
+  return {
+    node: node.name,
+    node_id: node.id,
+    metrics: node.metrics,
+    gpus: gpuViews(node),
+    loads: node.loads,
+    recent: historyView(history?.recent(nowMs)),
+  };
+}
+
+function historyView(part: HistoryPart = { at: [], series: {} }): HistoryView {
+  return { at_ms: part.at, series: part.series };
+}
+
+function gpuViews(node: NodeStatus): GpuView[] {
+  const { nic_mbps, nic_max_mbps, clock_drift_s, muster_network_bytes_per_s } = nodeView(node);
+  return node.gpus.map((gpu) => ({
+    ...gpu,
+    node: node.name,
+    node_id: node.id,
+    node_state: node.state,
+    reserved_by: node
+      .holdersOf(gpu.uuid ?? '')
+      .map(({ taskId, memoryBytes }) => ({ task_id: taskId, memory_bytes: memoryBytes })),
+    nic_mbps,
+    nic_max_mbps,
+    clock_drift_s,
+    muster_network_bytes_per_s,
+  }));
+}
+
+/** Builds the API view of a node. */
+export function nodeView(node: NodeStatus): NodeView {
+  const nic = node.machine?.interfaces.find((each) => each.is_default);
+  return {
+    id: node.id,
+    name: node.name,
+    state: node.state,
+    cause: node.cause,
+    draining: node.draining,
+    trusted: !node.isUntrusted,
+    ephemeral: node.isEphemeral === true,
+    outbound_only: node.isOutbound,
+    lending: node.lending && lendingView(node.lending),
+    roles: node.roles,
+    address: node.address,
+    ...(node.virtualIp && { virtual_ip: node.virtualIp }),
+    gateway_port: node.gatewayPort,
+    version: node.version,
+    platform: node.profile?.platform ?? null,
+    os: node.profile?.os ?? null,
+    architecture: node.profile?.architecture ?? null,
+    hostname: node.profile?.hostname ?? null,
+    cpus: node.capacity.milliCpus / 1000,
+    memory_bytes: node.capacity.memoryBytes,
+    cpus_reserved: node.reserved.milliCpus / 1000,
+    memory_reserved_bytes: node.reserved.memoryBytes,
+    gpu_count: node.gpuCount,
+    gpus_reserved: node.gpusHeld,
+    cpu_usage: node.metrics.cpu_usage ?? null,
+    memory_usage: node.metrics.memory_usage ?? null,
+    disk_usage: node.metrics.disk_usage ?? null,
+    temperature: node.metrics.temperature ?? null,
+    nic_mbps: nic?.speed_mbps ?? null,
+    nic_max_mbps: nic?.speed_max_mbps ?? null,
+    clock_drift_s: node.metrics.clock_drift_s ?? null,
+    muster_network_bytes_per_s: node.metrics.muster?.network_bytes_per_s ?? null,
+    tasks_running: node.attemptCount,
+    tags: node.profile?.tags ?? [],
+    drivers: node.profile?.drivers ?? [],
+    isolation_levels: node.profile?.isolationLevels.map(levelNumber) ?? [],
+    transfer_bytes_per_second: node.profile?.transferBytesPerSecond ?? null,
+    ...(node.profile?.microvm && { microvm: node.profile.microvm }),
+    uptime_s: node.metrics.uptime ?? null,
+    last_seen_at: isoTimeOrNull(node.lastSeenAt),
+    joined_at: isoTime(node.joinedAt),
+    labels: node.labels,
+    price: node.price,
+  };
+}

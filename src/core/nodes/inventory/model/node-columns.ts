@@ -1,0 +1,204 @@
+/**
+ * The column values of the node lists. The server filters and sorts by them, and the console
+ * displays and exports them.
+ */
+
+import { asleepCause } from '../../../../domain/nodes/liveness.ts';
+import type { Fields } from '../../../../lib/filter.ts';
+import type { ColumnValues } from '../../../../lib/list-query.ts';
+import { type SelectableNode, selectorFields } from '../../../scheduler/placement/selector.ts';
+
+type Facts<Name extends string, Value> = Readonly<Record<Name, Value>>;
+
+/** The fields of the API's `Node` that the lists use. */
+export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
+  Facts<
+    'address' | 'version' | 'platform' | 'os' | 'architecture' | 'last_seen_at',
+    string | null
+  > &
+  Facts<'cpus' | 'cpus_reserved' | 'memory_bytes' | 'memory_reserved_bytes', number> &
+  Facts<'gpu_count' | 'tasks_running', number> &
+  Facts<'cpu_usage' | 'memory_usage' | 'disk_usage' | 'temperature' | 'uptime_s', number | null> &
+  Facts<
+    'nic_mbps' | 'nic_max_mbps' | 'clock_drift_s' | 'muster_network_bytes_per_s',
+    number | null
+  > &
+  Facts<'roles' | 'tags', readonly string[]> & {
+    readonly draining: boolean;
+    readonly lending: { readonly is_open: boolean } | null;
+    readonly labels: Readonly<Record<string, string>>;
+    readonly trend?: Trend;
+  };
+
+/** The fields of a GPU in `/stream/nodes` that the lists use. */
+export type ListedGpu = Facts<'model' | 'state', string> &
+  Facts<'uuid' | 'bottleneck', string | null> &
+  Facts<'memory_total_bytes' | 'memory_used_bytes', number | null> &
+  Facts<'utilization' | 'temperature' | 'power_watts', number | null> & {
+    readonly id: number;
+    readonly used_by: readonly { readonly name: string; readonly owner: string | null }[];
+  };
+
+/** Percentages at 30-second intervals, oldest first. Null marks a missing sample. */
+export type Trend = readonly (number | null)[];
+
+/** A GPU and its node. A node without GPUs has one row with a null `gpu`. */
+export interface NodeRow {
+  readonly node: ListedNode;
+  readonly gpu: ListedGpu | null;
+}
+
+export const nodeListNames = ['allocation', 'hardware'] as const;
+export type NodeListName = (typeof nodeListNames)[number];
+
+const common = {
+  state: ({ node }) => node.state,
+  memory: ({ node }) => node.memory_bytes,
+  cpu: ({ node }) => node.cpu_usage,
+  trend: ({ node }) => meanOf(node.trend ?? []),
+  seen: ({ node }) => node.last_seen_at,
+  problems: ({ node, gpu }) => problemCountOf(node) + Number(gpu !== null && gpu.state !== 'ok'),
+} satisfies ColumnValues<NodeRow>;
+
+export const nodeListColumns = {
+  allocation: {
+    ...common,
+    name: ({ node }) => node.name,
+    lent: ({ node }) => (node.lending?.is_open === false ? 'no' : 'yes'),
+    roles: ({ node }) => node.roles.join(' '),
+    labels: ({ node }) => labelsOf(node).join(' '),
+    address: ({ node }) => node.address,
+    cpus: ({ node }) => node.cpus,
+    gpus: ({ node }) => node.gpu_count,
+    used: ({ node }) => node.memory_usage,
+    tasks: ({ node }) => node.tasks_running,
+    platform: ({ node }) => node.platform && `${node.platform} ${node.architecture ?? ''}`.trim(),
+    tags: ({ node }) => node.tags.join(' '),
+    version: ({ node }) => node.version,
+    id: ({ node }) => node.id,
+  },
+  hardware: {
+    ...common,
+    pc: ({ node }) => node.name,
+    room: ({ node }) => freeCapacityOf(node)?.cpus ?? null,
+    model: ({ gpu }) => gpu?.model ?? null,
+    users: usersText,
+    vram: ({ gpu }) => gpu?.memory_total_bytes ?? null,
+    util: ({ gpu }) => gpu?.utilization ?? null,
+    temp: ({ gpu }) => gpu?.temperature ?? null,
+    cputemp: ({ node }) => node.temperature,
+    disk: ({ node }) => node.disk_usage,
+    use: gpuStatusOf,
+    gpu: ({ gpu }) => gpu?.id ?? null,
+    bottleneck: ({ gpu }) => gpu?.bottleneck ?? null,
+    nic: ({ node }) => node.nic_mbps,
+    drift: ({ node }) => node.clock_drift_s,
+    io: ({ node }) => node.muster_network_bytes_per_s,
+    uptime: ({ node }) => uptimeMsOf(node),
+    power: ({ gpu }) => gpu?.power_watts ?? null,
+    uuid: ({ gpu }) => gpu?.uuid ?? null,
+  },
+} satisfies Record<NodeListName, ColumnValues<NodeRow>>;
+
+/** Returns the filterable fields: those of node selectors (`--on`) plus the list's columns. */
+export function filterFields(columns: Fields<NodeRow>, filter: string): Fields<NodeRow> {
+  // A filter reads many fields of one node in succession, so convert each node only once.
+  let last: readonly [ListedNode, SelectableNode] | undefined;
+  return selectorFields(
+    filter,
+    ({ node }) => {
+      if (last?.[0] !== node) last = [node, selectableNode(node)];
+      return last[1];
+    },
+    ({ gpu }) => gpu && { model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 },
+    columns,
+  );
+}
+
+function selectableNode(node: ListedNode): SelectableNode {
+  return {
+    id: node.id,
+    name: node.name,
+    labels: new Set(labelsOf(node)),
+    os: node.os ?? '',
+    platform: node.platform ?? '',
+    architecture: node.architecture ?? '',
+    tags: new Set(node.tags),
+    capacity: { milliCpus: node.cpus * 1000, memoryBytes: node.memory_bytes },
+    gpus: { count: node.gpu_count },
+  };
+}
+
+function labelsOf({ labels }: ListedNode): readonly string[] {
+  return Object.entries(labels).map((label) => label.join('='));
+}
+
+/** Returns a node's unreserved capacity, or null if it is not accepting tasks. */
+export function freeCapacityOf(
+  node: ListedNode,
+): { readonly cpus: number; readonly bytes: number } | null {
+  const isOpen = node.state === 'online' && !node.draining && node.lending?.is_open !== false;
+  if (!isOpen) return null;
+  const bytes = Math.max(0, node.memory_bytes - node.memory_reserved_bytes);
+  return { cpus: Math.max(0, node.cpus - node.cpus_reserved), bytes };
+}
+
+/**
+ * A GPU counts as used at or above this utilisation, which is more than rendering a desktop needs.
+ */
+const busyPercent = 50;
+
+/**
+ * Returns whether a GPU is free or used. Null if there is no GPU, or if it is idle but unavailable.
+ */
+export function gpuStatusOf({ node, gpu }: NodeRow): 'free' | 'used' | null {
+  if (gpu === null) return null;
+  // Also check the utilisation, because the driver lists no processes from inside a container.
+  if (gpu.used_by.length > 0 || (gpu.utilization ?? 0) >= busyPercent) return 'used';
+  return gpu.state === 'ok' && freeCapacityOf(node) !== null ? 'free' : null;
+}
+
+/** Formats a GPU's users, or the task count of a node without GPUs. Null if idle. */
+export function usersText({ node: { tasks_running: tasks }, gpu }: NodeRow): string | null {
+  if (gpu === null) return tasks === 0 ? null : `${tasks} ${tasks === 1 ? 'task' : 'tasks'}`;
+  const users = gpu.used_by.map(({ name, owner }) =>
+    owner === null ? name : `${name} (${owner})`,
+  );
+  return users.join(', ') || null;
+}
+
+/** Maximum acceptable clock drift, in seconds. */
+export const driftSMax = 5;
+
+/** Whether the node is unreachable for a reason other than sleep. */
+export function isDown({ state, cause }: ListedNode): boolean {
+  return (state === 'offline' || state === 'suspect') && cause !== asleepCause;
+}
+
+/** Whether the network link is slower than the adapter allows. */
+export function isLinkSlow({ nic_mbps: speed, nic_max_mbps: speedMax }: ListedNode): boolean {
+  return speed !== null && speedMax !== null && speed > 0 && speed < speedMax;
+}
+
+export function isDiskFull({ disk_usage: percent }: ListedNode): boolean {
+  return (percent ?? 0) >= 90;
+}
+
+/** Counts a node's problems. The clock and link of a node that is down are not checked. */
+export function problemCountOf(node: ListedNode): number {
+  const hasDrift = Math.abs(node.clock_drift_s ?? 0) > driftSMax;
+  const count = isDown(node) ? 1 : Number(hasDrift) + Number(isLinkSlow(node));
+  return count + Number(isDiskFull(node));
+}
+
+/** Null unless the node is online, because its last sample may be from an earlier boot. */
+export function uptimeMsOf({ state, uptime_s: seconds }: ListedNode): number | null {
+  return state === 'online' && seconds !== null ? seconds * 1000 : null;
+}
+
+/** Returns the mean of the non-null values, or null if there are none. */
+export function meanOf(values: readonly (number | null)[]): number | null {
+  const measured = values.filter((value) => value !== null);
+  if (measured.length === 0) return null;
+  return measured.reduce((sum, value) => sum + value, 0) / measured.length;
+}

@@ -1,0 +1,178 @@
+/** Collects a node's system, GPU and attempt metrics. */
+
+import type { AttemptLoad, Gpu } from '../../../../domain/nodes/inventory.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import type { AttemptKey, Driver, DriverLoad } from '../../../../execution/ports.ts';
+import type { Clock } from '../../../../lib/ports/clock.ts';
+import type { Log } from '../../../../lib/ports/log.ts';
+import type { DroppedRecords } from '../../../../lib/telemetry.ts';
+import type { DataOf, OutgoingMessage } from '../../../../platform/link/model/messages.ts';
+import type { GpuProbe, Probe } from '../ports.ts';
+
+interface MeasuringDeps {
+  readonly probe: Probe;
+  readonly gpus: GpuProbe;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly heartbeatMs: number;
+  /** Returns the clock drift in seconds, or undefined if unknown. */
+  clockDrift(): number | undefined;
+  droppedRecords(): DroppedRecords;
+  /** Whether attempt directories can be created. */
+  canWrite(): boolean;
+  /** Returns the running attempts. */
+  running(): readonly AttemptKey[];
+  readonly driver: Pick<Driver, 'load' | 'ownerOf'>;
+  /** Returns false if the control link is down. */
+  send(message: OutgoingMessage): boolean;
+}
+
+type Measurement = DataOf<'metrics'>;
+
+/**
+ * Samples this node's metrics once per heartbeat, and more often while a controller requests live
+ * updates. Nothing is persisted.
+ */
+export class MetricsSampler {
+  readonly #deps: MeasuringDeps;
+  #latest: Measurement = { system_metrics: {} };
+  #sampling: Promise<void> | null = null;
+  #reporting: Promise<void> | null = null;
+  /** CPU time of each attempt at the previous sample. */
+  #cpuMs = new Map<string, { readonly cpuMs: number; readonly atMs: number }>();
+  #watchedUntilMs = Number.NEGATIVE_INFINITY;
+  #intervalMs = 0;
+  #cancelTimer: (() => void) | null = null;
+  #isStopped = false;
+
+  constructor(deps: MeasuringDeps) {
+    this.#deps = deps;
+  }
+
+  get latest(): Measurement {
+    return this.#latest;
+  }
+
+  /** Takes a sample, or waits for the one that is in progress. Never rejects. */
+  measure(): Promise<void> {
+    this.#sampling ??= this.#sample()
+      .catch((error: unknown) => {
+        this.#deps.log.warn('metrics collection failed', { problem: String(error) });
+      })
+      .finally(() => {
+        this.#sampling = null;
+      });
+    return this.#sampling;
+  }
+
+  /** Samples and sends metrics now, for changes that affect scheduling. Never rejects. */
+  reportNow(): Promise<void> {
+    this.#reporting ??= this.measure().then(() => {
+      this.#reporting = null;
+      if (!this.#isStopped) this.#deps.send({ message_type: 'metrics', data: this.#latest });
+    });
+    return this.#reporting;
+  }
+
+  /** Handles a controller's request for more frequent metrics for a limited time. */
+  onMetricsRequest({ interval_ms: intervalMs, for_ms: forMs }: DataOf<'metrics_request'>): void {
+    if (this.#isStopped) return;
+    this.#watchedUntilMs = this.#deps.clock.now() + forMs;
+    if (this.#cancelTimer && intervalMs === this.#intervalMs) return;
+    this.#intervalMs = intervalMs;
+    this.#deps.gpus.setSampleInterval(intervalMs);
+    this.#cancelTimer?.();
+    this.#tickLater();
+  }
+
+  /** Idempotent. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancelTimer?.();
+    this.#cancelTimer = null;
+  }
+
+  #tickLater(): void {
+    this.#cancelTimer = this.#deps.clock.after(this.#intervalMs, () => void this.#tick());
+  }
+
+  /** Never rejects. */
+  async #tick(): Promise<void> {
+    const { clock, gpus, heartbeatMs } = this.#deps;
+    this.#cancelTimer = null;
+    if (clock.now() > this.#watchedUntilMs) return gpus.setSampleInterval(heartbeatMs);
+    this.#tickLater();
+    await this.reportNow();
+  }
+
+  async #sample(): Promise<void> {
+    const { probe, gpus, running } = this.#deps;
+    const [metrics, measuredGpus, attempts] = await Promise.all([
+      probe.metrics(),
+      gpus.gpus(),
+      this.#loads(running()),
+    ]);
+    const owned = await Promise.all(measuredGpus.map((gpu) => this.#withOwners(gpu)));
+    const drift = this.#deps.clockDrift();
+    const dropped = this.#deps.droppedRecords();
+    // If task directories cannot be created, report a full disk, so that no tasks are placed here.
+    const disk = this.#deps.canWrite() ? {} : { disk_free_bytes: 0 };
+    this.#latest = {
+      system_metrics: {
+        ...metrics,
+        ...disk,
+        ...(drift === undefined ? {} : { clock_drift_s: drift }),
+        ...(Object.keys(dropped).length > 0 && { export_dropped: dropped }),
+      },
+      ...(owned.length === 0 ? {} : { gpus: owned }),
+      ...(attempts.length === 0 ? {} : { attempts }),
+    };
+  }
+
+  async #loads(keys: readonly AttemptKey[]): Promise<AttemptLoad[]> {
+    const nowMs = this.#deps.clock.now();
+    const sampled = keys.slice(0, taskLimits.attemptsPerNodeMax);
+    const loads = await Promise.all(sampled.map((key) => this.#deps.driver.load(key)));
+    const before = this.#cpuMs;
+    this.#cpuMs = new Map();
+    return sampled.map(({ taskId, attempt }, index) => {
+      const { cpuMs, memoryBytes }: DriverLoad = loads[index] ?? {};
+      const name = `${taskId}.${attempt}`;
+      const last = before.get(name);
+      if (cpuMs !== undefined) this.#cpuMs.set(name, { cpuMs, atMs: nowMs });
+      const share = cpuMs === undefined || !last ? undefined : cpuPercent(last, cpuMs, nowMs);
+      return {
+        task_id: taskId,
+        attempt,
+        ...(share === undefined ? {} : { cpu_percent: share }),
+        ...(cpuMs === undefined ? {} : { cpu_ms: Math.round(cpuMs) }),
+        ...(memoryBytes === undefined ? {} : { memory_bytes: Math.round(memoryBytes) }),
+      };
+    });
+  }
+
+  async #withOwners(gpu: Gpu): Promise<Gpu> {
+    if (!gpu.processes || gpu.processes.length === 0) return gpu;
+    const processes = await Promise.all(
+      gpu.processes.map(async (process) => {
+        const owner = await this.#deps.driver.ownerOf(process.pid);
+        return owner ? { ...process, task_id: owner.taskId, attempt: owner.attempt } : process;
+      }),
+    );
+    return { ...gpu, processes };
+  }
+}
+
+/**
+ * Returns CPU usage since the previous sample, in percent of one core. Undefined if no time has
+ * passed.
+ */
+function cpuPercent(
+  last: { readonly cpuMs: number; readonly atMs: number },
+  cpuMs: number,
+  nowMs: number,
+): number | undefined {
+  const elapsedMs = nowMs - last.atMs;
+  if (elapsedMs <= 0 || cpuMs < last.cpuMs) return undefined;
+  return Math.round((1000 * (cpuMs - last.cpuMs)) / elapsedMs) / 10;
+}

@@ -1,0 +1,91 @@
+/** Node module that applies the owner's lending rules and reports the lending state. */
+
+import type { LendingState } from '../../../domain/nodes/lending-rules.ts';
+import { isEphemeral } from '../../../platform/config/model/config.ts';
+import type { LinkClient } from '../../../platform/link/node.ts';
+import type { NodeContext } from '../../../platform/node/context.ts';
+import type { NodeModule } from '../../../platform/node/module.ts';
+import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
+import type {
+  ApprovedLendingRules,
+  LendingFile,
+  Presence,
+  Probe,
+  SharedDirectories,
+} from '../inventory/ports.ts';
+import { defaultRules } from './model/default-rules.ts';
+import { Lending } from './node.ts';
+
+export interface LendingAdapters {
+  readonly approvedLendingRules: ApprovedLendingRules;
+  readonly lendingFile: LendingFile;
+  readonly presence: Presence;
+  readonly sharedDirectories: SharedDirectories;
+  readonly probe: Probe;
+  /** The resources that the machine can lend. */
+  capacity(): { readonly cpus: number; readonly memoryBytes: number };
+}
+
+interface LendingModuleDeps {
+  readonly link: LinkClient;
+  readonly measuring: MetricsSampler;
+  /** Called after the lending state has changed. */
+  onChanged(): void;
+}
+
+export function lendingModule(
+  { config, clock, log, membership }: NodeContext,
+  adapters: LendingAdapters,
+  { link, measuring, onChanged }: LendingModuleDeps,
+) {
+  const { cpus, memoryBytes } = adapters.capacity();
+  const { platform } = adapters.probe.deviceInfo();
+  const platformObstacle = platform === 'linux' ? undefined : `its platform is ${platform}`;
+  /** The state that was last sent to the controller. */
+  let sent: LendingState | null = null;
+  const lending = new Lending({
+    clock,
+    log,
+    file: adapters.lendingFile,
+    approvedRules: adapters.approvedLendingRules,
+    presence: adapters.presence,
+    sharedDirectories: adapters.sharedDirectories,
+    zone: (wallMs) => -new Date(wallMs).getTimezoneOffset(),
+    machine: { milliCpus: Math.floor(cpus * 1000), memoryBytes },
+    defaults: defaultRules(config, membership().node.roles.includes('controller')),
+    isPhone: platform === 'android',
+    sleepObstacle: isEphemeral(config) ? 'it is an ephemeral worker' : platformObstacle,
+    async measure() {
+      await measuring.measure();
+      return measuring.latest.system_metrics;
+    },
+    changed() {
+      // Notify the controller first, so that it does not place evicted tasks here again.
+      sendState();
+      onChanged();
+    },
+  });
+
+  function sendState(): void {
+    const { state } = lending;
+    if (state !== sent && link.send({ message_type: 'lending', data: state })) sent = state;
+  }
+
+  /** Returns the state for a `register` message, and records it as sent. */
+  function stateForRegistration(): LendingState {
+    sent = lending.state;
+    return sent;
+  }
+
+  const module: NodeModule = {
+    start: () => lending.start(),
+    stop: () => lending.stop(),
+    linkHandlers: {
+      lending_request: ({ change, actor, source }) =>
+        lending.change(change, { isOwner: false, actor: `${actor} at ${source}` }),
+    },
+    // If the last change could not be sent, retry on each heartbeat.
+    onHeartbeat: sendState,
+  };
+  return { ...module, lending, stateForRegistration };
+}

@@ -1,0 +1,86 @@
+/** Combines a node's stored record with the scheduler's live state. */
+
+import { effectiveRoles } from '../../cluster/membership/identity/model/trust.ts';
+import type { Liveness } from '../../domain/nodes/liveness.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
+import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
+import type { NodeStatus } from '../scheduler/node-status.ts';
+import type { SchedulerNode } from '../scheduler/scheduler-node.ts';
+
+/** The capacity of a node that has not registered. */
+const noResources = { milliCpus: 0, memoryBytes: 0 };
+
+/** Combines a node's stored record with its live state. */
+export function nodeStatus(
+  record: NodeRecord,
+  live: Readonly<SchedulerNode> | undefined,
+  address: string | null,
+  nowMs: number,
+): NodeStatus {
+  const { state, cause } = stateOf(record, live, nowMs);
+  const registration = live?.registration ?? null;
+  return {
+    id: record.id,
+    name: record.name,
+    state,
+    cause,
+    draining: record.draining,
+    lending: live?.lending ?? null,
+    isUntrusted: record.isUntrusted ?? false,
+    isEphemeral: record.isEphemeral === true,
+    isOutbound: record.outbound !== undefined,
+    roles: effectiveRoles(record),
+    address,
+    ...(live?.online && registration?.virtual_ip && { virtualIp: registration.virtual_ip }),
+    gatewayPort: record.isUntrusted ? null : (registration?.gateway_port ?? null),
+    version: registration?.device_info.version ?? null,
+    profile: registration && {
+      platform: registration.device_info.platform,
+      os: live?.os ?? '',
+      architecture: registration.device_info.architecture,
+      hostname: registration.device_info.hostname,
+      tags: registration.capabilities,
+      drivers: registration.drivers,
+      isolationLevels: registration.isolation_levels.map(levelOfNumber),
+      microvm: registration.policy?.microvm,
+      transferBytesPerSecond: registration.policy?.transfer_bytes_per_second,
+    },
+    ...usageOf(live),
+    machine: registration?.machine ?? null,
+    ...(live?.fault && { fault: live.fault }),
+    lastSeenAt: live?.contact.lastContactWallMs ?? null,
+    joinedAt: record.joinedAt,
+    labels: record.labels ?? {},
+    price: record.price ?? null,
+  };
+}
+
+function usageOf(live: Readonly<SchedulerNode> | undefined) {
+  return {
+    capacity: live?.capacity ?? noResources,
+    reserved: live?.reserved ?? noResources,
+    metrics: live?.metrics ?? {},
+    gpus: live?.reportedGpus ?? [],
+    gpuCount: live?.gpus.count ?? 0,
+    gpusHeld: live?.gpus.heldCount ?? 0,
+    loads: live?.loads ?? [],
+    holdersOf: (uuid: string) => live?.gpus.reservations.holdersOf(uuid) ?? [],
+    attemptCount: live?.attemptCount ?? 0,
+  };
+}
+
+function stateOf(
+  record: NodeRecord,
+  live: Readonly<SchedulerNode> | undefined,
+  nowMs: number,
+): Liveness {
+  if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };
+  if (live === undefined) return { state: 'offline', cause: 'state not known yet' };
+  const { state, cause } = live.contact.liveness(nowMs);
+  // Keep the cause that was recorded when the state changed. A cause can mention an elapsed time,
+  // so a fresh one would differ on every call.
+  return {
+    state,
+    cause: (state === live.contact.publishedState && live.contact.publishedCause) || cause,
+  };
+}

@@ -1,0 +1,201 @@
+/** The scheduler's in-memory state for one unfinished task. */
+
+import type { HostPathTerms } from '../../domain/tasks/assignment.ts';
+import { timedSpec } from '../../domain/tasks/assignment.ts';
+import type { Rendezvous } from '../../domain/tasks/multi-node.ts';
+import type { AttemptOutcome, Readiness } from '../../domain/tasks/outcome.ts';
+import { reportsReadiness } from '../../domain/tasks/port-spec.ts';
+import { rankOf, type TaskRecord } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import {
+  type Demand,
+  demandKey,
+  demandOf,
+  placementRole,
+  type TaskOwner,
+} from './placement/demand.ts';
+import type { RunHistory } from './placement/run-history.ts';
+import type { ClusterPolicy } from './placement/task-policy.ts';
+import type { ReadyTask } from './ready-queue.ts';
+import type { SuspectedCrash } from './scheduler-node.ts';
+import type { Vote } from './votes.ts';
+
+/** The queue's capacity is measured in slots. This many characters of spec JSON occupy one slot. */
+export const slotLength = 4096;
+
+/**
+ * Each character of a node selector counts this many times towards the size of a spec, because the
+ * compiled selector uses far more memory than its text.
+ */
+const selectorWeight = 100;
+
+/**
+ * Returns a task's size in queue slots. Unfinished tasks are held in memory, so a large spec takes
+ * several.
+ */
+export function slotsOf(spec: TaskSpec): number {
+  const where = spec.requirements?.node ?? '';
+  return Math.ceil((JSON.stringify(spec).length + where.length * selectorWeight) / slotLength);
+}
+
+/**
+ * Returns the account and role for the `owner` field of a task record. For example, a task that is
+ * owned by an API key belongs to the account of the key's user.
+ */
+export type OwnerOf = (owner: string) => TaskOwner & {
+  /** Called for each assignment of a task with `mounts`. */
+  hostPathsOf?(task: TaskRecord, nodeId: string): HostPathTerms;
+};
+
+/** The default `OwnerOf`: each owner gets a separate account and the `submitter` role. */
+export const separateOwner: OwnerOf = (account) => ({ account, role: 'submitter' });
+
+const noVotes: readonly Vote[] = [];
+
+/** An unfinished task: its record, and transient state that only the dispatcher needs. */
+export class ActiveTask implements ReadyTask {
+  readonly record: TaskRecord;
+  readonly order: number;
+  readonly account: string;
+  demand: Demand;
+  demandKey: string;
+  /** Number of queue slots that the task occupies. */
+  readonly slotCount: number;
+  /** Whether the task has been inserted into the store. */
+  isStored: boolean;
+  /** When the last progress report was accepted. */
+  lastProgressMs = Number.NEGATIVE_INFINITY;
+  /** Readiness of the current attempt as reported by its node, or null if none was reported. */
+  readiness: Readiness | null = null;
+  /** How often the node restarted the current attempt while it had no controller. */
+  restarts = 0;
+  /** Whether the node of the current attempt is not responding. The attempt may still be running. */
+  isUnreachable = false;
+  /** Why the current attempt is being preempted, or null if it is not. */
+  preemptionReason: string | null = null;
+  /** Whether the current attempt is being killed because its node lost trust, even if only briefly. */
+  isEvicted = false;
+  /** Whether the task waits because this controller has seen its last attempt end by preemption. */
+  wasPreempted = false;
+  /** When the task last entered the queue, in wall-clock ms. Null if that was at its creation. */
+  queuedAt: number | null = null;
+  /** Description of how the previous attempt ended, or null if this controller has not seen one. */
+  previousAttemptEnd: string | null = null;
+  /** The cause that the node reported for the previous attempt, if this controller has seen one. */
+  previousCause: Pick<AttemptOutcome, 'reason' | 'volume_paths'> | null = null;
+  /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
+  pendingDependencies?: Set<string>;
+  /**
+   * The nodes that became unresponsive right after this task started on them, in consecutive
+   * attempts.
+   */
+  suspectedCrashes: readonly SuspectedCrash[] = [];
+  /** For a rank of a multi-node job, the peers of the attempt that this controller has assigned. */
+  rendezvous?: Rendezvous | undefined;
+  /** The results that a task with `verify` has collected so far. */
+  votes: readonly Vote[] = noVotes;
+  /** Whether the task waits for the lookup of an earlier result instead of for a node. */
+  awaitsLookup = false;
+  /** Up to when, on the monotonic clock, the current attempt's reservation has been metered. */
+  meteredMs = 0;
+  /** How much of the current attempt's CPU time has been metered, or null if that is unknown. */
+  meteredCpuMs: number | null = 0;
+
+  /** @param order The submission sequence number. A lower number means an older task. */
+  constructor(
+    record: TaskRecord,
+    isStored: boolean,
+    order = 0,
+    owner = separateOwner(record.owner),
+    { policy, history }: { policy?: ClusterPolicy | null; history?: RunHistory } = {},
+  ) {
+    this.record = record;
+    this.order = order;
+    this.account = owner.account;
+    const { group } = record;
+    // By default, a service's replicas are spread across nodes, and a job array's elements are not.
+    // The spec's `placement` overrides that.
+    const { placement } = record.spec;
+    const isApart = placement === undefined ? group?.index === undefined : placement === 'spread';
+    const apart = isApart ? group?.id : null;
+    this.demand = demandOf(
+      record.spec,
+      apart,
+      owner,
+      policy?.forTask(record.spec, record.owner, placementRole(record.spec, owner.role)),
+      history?.profileOf(owner.account, record.spec),
+    );
+    this.demandKey = demandKey(this.demand, record.priority);
+    this.slotCount = slotsOf(record.spec);
+    this.isStored = isStored;
+  }
+
+  extendTimeout(timeoutMs: number, policy: ClusterPolicy | null): void {
+    this.record.extendedTimeoutMs = timeoutMs;
+    this.demand = { ...this.demand, timeoutMs };
+    this.setPolicy(policy);
+  }
+
+  /** Evaluates a new policy for the task. The caller must rebuild the ready queue. */
+  setPolicy(policy: ClusterPolicy | null): void {
+    const { owner, priority } = this.record;
+    this.demand = {
+      ...this.demand,
+      policy: policy?.forTask(timedSpec(this.record), owner, this.demand.role) ?? null,
+    };
+    this.demandKey = demandKey(this.demand, priority);
+  }
+
+  /** Replaces the votes, and excludes their nodes from placement. The task must not be queued. */
+  setVotes(votes: readonly Vote[]): void {
+    this.votes = votes;
+    this.demand = { ...this.demand, voters: votes.map(({ nodeId }) => nodeId) };
+    this.demandKey = demandKey(this.demand, this.record.priority);
+  }
+
+  get id(): string {
+    return this.record.id;
+  }
+
+  /** Identifies the current attempt in link messages. */
+  get ref(): AttemptRef {
+    return { task_id: this.record.id, attempt: this.record.attempt };
+  }
+
+  get priority(): number {
+    return this.record.priority;
+  }
+
+  get isReady(): boolean {
+    return this.record.state === 'queued' && !this.awaitsLookup && !this.isFollower;
+  }
+
+  /** Whether the task is a rank of a multi-node job that is placed together with rank 0. */
+  get isFollower(): boolean {
+    return this.record.spec.nodes !== undefined && rankOf(this.record) > 0;
+  }
+
+  /** Whether the task is running and ready. See `reportsReadiness`. */
+  get isServing(): boolean {
+    const { state, spec } = this.record;
+    return state === 'running' && (!reportsReadiness(spec) || this.readiness?.is_ready === true);
+  }
+
+  /** The status text of a running attempt that its node has restarted, or null. */
+  get restartNote(): string | null {
+    if (this.restarts === 0) return null;
+    const times = this.restarts === 1 ? 'once' : `${this.restarts} times`;
+    return `restarted ${times} by its node while the controller was unreachable`;
+  }
+
+  /** Whether a node holds the current attempt. */
+  get isPlaced(): boolean {
+    return this.record.state === 'assigned' || this.record.state === 'running';
+  }
+}
+
+/** Identifies an attempt in link messages. */
+export interface AttemptRef {
+  readonly task_id: string;
+  readonly attempt: number;
+}

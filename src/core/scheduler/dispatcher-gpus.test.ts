@@ -1,0 +1,91 @@
+/** Tests of GPU scheduling in the dispatcher and the executor. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Gpu } from '../../domain/nodes/inventory.ts';
+import { TestWorker } from '../worker/testing.ts';
+import { TestCluster, testGpu } from './testing/cluster.ts';
+
+const gib = 2 ** 30;
+const oneGpu = { resources: { gpus: 1 } };
+
+const heldBy = (cluster: TestCluster, taskId: string) =>
+  cluster.dispatcher.view.node('a')?.gpus.reservations.of(taskId);
+
+function heartbeat(cluster: TestCluster, gpus: Gpu[]): void {
+  const data = { system_metrics: {}, gpus, status: 'online', active_tasks: 0, last_activity: null };
+  cluster.receiveFrom('a', { message_type: 'heartbeat', data: { ...data, status: 'online' } });
+}
+
+test('each task is assigned its own GPU, which is freed when the task ends', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 2 });
+  const [first, second, third] = [1, 2, 3].map(() => cluster.submit(oneGpu));
+  const { sends } = cluster.commit();
+  const assigned = sends.map(({ draft }) =>
+    draft.message_type === 'task_assign' ? draft.data.task.gpus : undefined,
+  );
+  assert.deepEqual(assigned, [['GPU-0'], ['GPU-1']]);
+  assert.equal(cluster.state(third ?? ''), 'queued');
+  cluster.end(first ?? '');
+  assert.deepEqual(heldBy(cluster, third ?? ''), ['GPU-0']);
+  assert.deepEqual(heldBy(cluster, second ?? ''), ['GPU-1']);
+});
+
+test('a task that waits for GPU memory starts when another program frees it', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 1 });
+  heartbeat(cluster, [testGpu(0, { memory_free_bytes: gib })]);
+  const waiting = cluster.add({ resources: { gpu_memory_bytes: 4 * gib } });
+  assert.equal(cluster.state(waiting), 'queued');
+  heartbeat(cluster, [testGpu(0)]);
+  assert.equal(cluster.state(waiting), 'assigned');
+});
+
+test('a GPU that is lost gets no new work', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 1 });
+  heartbeat(cluster, [testGpu(0, { state: 'lost' })]);
+  assert.equal(cluster.state(cluster.add(oneGpu)), 'queued');
+});
+
+test('attempts keep their GPUs across a controller restart', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 2 });
+  const running = cluster.add(oneGpu);
+  cluster.start(running);
+  cluster.restart();
+  const attempt = { task_id: running, attempt: 1, state: 'running' as const, gpus: ['GPU-0'] };
+  cluster.register('a', { gpus: 2, attempts: [attempt] });
+  const next = cluster.add(oneGpu);
+  assert.deepEqual([heldBy(cluster, running), heldBy(cluster, next)], [['GPU-0'], ['GPU-1']]);
+});
+
+test('the explanation reports unavailable GPUs per node', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 1 });
+  cluster.add(oneGpu);
+  const [verdict] = cluster.dispatcher.view.explain(cluster.at.wallMs, {
+    command: ['x'],
+    ...oneGpu,
+  }).nodes;
+  const rule = verdict?.rules.find(({ pass }) => !pass);
+  assert.equal(rule?.rule, 'gpus');
+  assert.equal(rule?.detail, 'needs 1 GPU for exclusive use: GPU 0 is held by a task');
+});
+
+test('a worker rejects conflicting GPU assignments and reports the GPUs in use', () => {
+  const worker = new TestWorker();
+  worker.assign('t', 1, oneGpu, ['GPU-0']);
+  worker.assign('u', 1, oneGpu, ['GPU-0']);
+  worker.assign('v', 1, oneGpu);
+  assert.deepEqual(worker.done(), [
+    'launch t/1',
+    'rejected u/1: the assigned GPUs are in use',
+    'rejected v/1: too few GPUs were assigned',
+  ]);
+  assert.deepEqual(worker.executor.attempts()[0]?.gpus, ['GPU-0']);
+  worker.start('t');
+  worker.end('t');
+  worker.assign('w', 1, oneGpu, ['GPU-0']);
+  assert.ok(worker.done().includes('launch w/1'));
+});

@@ -1,0 +1,74 @@
+/** The tasks that are assigned to one node. */
+
+import type { AttemptLoad } from '../../domain/nodes/inventory.ts';
+import type { Resources } from '../../domain/nodes/resources.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { addResources, noResources, subtractResources } from './placement/candidate.ts';
+import type { Demand } from './placement/demand.ts';
+
+/** Counts the CPUs, memory, groups and caches of a node's tasks. */
+export class NodeAllocation {
+  /**
+   * The tasks on this node, by id. The value is the time at which the assignment was sent, or null
+   * once the node has accepted it.
+   */
+  readonly tasks = new Map<string, number | null>();
+  reserved: Resources = noResources;
+  /** Whether a task has been assigned to the node since this controller started. */
+  hasHadTask = false;
+  readonly groups = new Map<string, number>();
+  /** Caches used on this node since the controller started, least recently used first. */
+  readonly caches = new Set<string>();
+  /** Reserved memory by task id. */
+  readonly #memoryBytes = new Map<string, number>();
+  /** The part of the reserved memory that was in use at the last measurement. */
+  #memoryUsedBytes = 0;
+
+  /** The memory that tasks have reserved but do not use yet. */
+  get unusedMemoryBytes(): number {
+    return this.reserved.memoryBytes - this.#memoryUsedBytes;
+  }
+
+  hold(taskId: string, demand: Demand, sentMs: number | null): void {
+    this.tasks.set(taskId, sentMs);
+    this.hasHadTask = true;
+    this.#memoryBytes.set(taskId, demand.resources.memoryBytes);
+    this.#countGroup(demand, 1);
+    this.#touchCaches(demand);
+    this.reserved = addResources(this.reserved, demand.resources);
+  }
+
+  /** Returns false if the node did not hold the task. */
+  release(taskId: string, demand: Demand): boolean {
+    if (!this.tasks.delete(taskId)) return false;
+    this.#memoryBytes.delete(taskId);
+    this.#countGroup(demand, -1);
+    this.reserved = subtractResources(this.reserved, demand.resources);
+    return true;
+  }
+
+  recordLoads(attempts: readonly AttemptLoad[]): void {
+    this.#memoryUsedBytes = attempts.reduce((sum, { task_id: taskId, memory_bytes: bytes = 0 }) => {
+      return sum + Math.min(bytes, this.#memoryBytes.get(taskId) ?? 0);
+    }, 0);
+  }
+
+  #touchCaches({ caches }: Demand): void {
+    if (caches.length === 0) return;
+    for (const name of caches) {
+      this.caches.delete(name);
+      this.caches.add(name);
+    }
+    for (const name of this.caches) {
+      if (this.caches.size <= taskLimits.trackedCachesMax) return;
+      this.caches.delete(name);
+    }
+  }
+
+  #countGroup({ group }: Demand, change: number): void {
+    if (group === null) return;
+    const count = (this.groups.get(group) ?? 0) + change;
+    if (count > 0) this.groups.set(group, count);
+    else this.groups.delete(group);
+  }
+}

@@ -1,0 +1,258 @@
+/** Decides which of a node's GPUs are schedulable, and selects GPUs for a task. */
+
+import type { Gpu } from '../../../domain/nodes/inventory.ts';
+import type { GpuDemand, LentGpu } from '../../../domain/nodes/resources.ts';
+import { gpuFailures } from '../../../domain/runtimes/gpu-runtimes.ts';
+import { GpuReservations } from './gpu-reservations.ts';
+
+/** Maximum number of unusable GPUs per node that an explanation lists. */
+const brokenMax = 4;
+/** A GPU with less memory than this is assumed to be integrated graphics that uses system RAM. */
+const lentMemoryBytesMin = 2 ** 30;
+
+/**
+ * Converts an inventory GPU to the scheduler's view. Returns undefined if tasks cannot use it: it
+ * is not responding, has no driver, has no dedicated memory, or is partitioned with MIG.
+ */
+export function lentGpu(gpu: Gpu): LentGpu | undefined {
+  const { uuid, memory_free_bytes: freeBytes, is_memory_unified: isUnified = false } = gpu;
+  // Some GPUs that share the system's RAM report no memory size. Treat the size as 0, so that a
+  // task can reserve the whole GPU but cannot request a specific amount of its memory.
+  const memoryBytes = gpu.memory_total_bytes ?? (isUnified ? 0 : undefined);
+  const isUsable = whyNotUsable(gpu) === undefined && gpu.is_mig_enabled !== true;
+  if (!isUsable || uuid === undefined || memoryBytes === undefined) return undefined;
+  if (memoryBytes < lentMemoryBytesMin && !isUnified) return undefined;
+  const capability = Number.parseFloat(gpu.compute_capability ?? '');
+  const usedByTask = new Map<string, number>();
+  for (const { task_id: taskId, memory_bytes: bytes = 0 } of gpu.processes ?? []) {
+    if (taskId !== undefined) usedByTask.set(taskId, (usedByTask.get(taskId) ?? 0) + bytes);
+  }
+  return {
+    id: gpu.id,
+    uuid,
+    model: gpu.model,
+    memoryBytes,
+    freeBytes: freeBytes ?? memoryBytes,
+    utilisationQuarters: Math.round(4 * utilisation(gpu)),
+    temperatureBucket: Math.floor((gpu.temperature ?? 0) / 10),
+    isSaturatedOrHot: (gpu.utilization ?? 0) >= 90 || (gpu.temperature ?? 0) >= 85,
+    isExclusive: gpu.compute_mode === 'exclusive',
+    hasExternalProcesses:
+      gpu.processes?.some(({ task_id: taskId }) => taskId === undefined) ?? false,
+    pcieLanes: lanesOf(gpu.pcie?.bottleneck),
+    computeCapability: Number.isFinite(capability) ? capability : null,
+    usedByTask,
+    ...(gpu.self_tests && { selfTests: gpu.self_tests }),
+  };
+}
+
+/** Returns a human-readable reason why the GPU is unusable, or undefined if it is usable. */
+function whyNotUsable({ state = 'ok', problem, compute_mode: mode }: Gpu): string | undefined {
+  if (state !== 'ok') return problem ?? 'the device is not responding';
+  return mode === 'prohibited'
+    ? 'its compute mode is prohibited (to allow it, run nvidia-smi -c 0)'
+    : undefined;
+}
+
+function utilisation(gpu: Gpu): number {
+  const { memory_total_bytes: total = 0, memory_free_bytes: free = total } = gpu;
+  return Math.max((gpu.utilization ?? 0) / 100, total > 0 ? 1 - free / total : 0);
+}
+
+/**
+ * Converts a PCIe link such as `3.0 x 4` to the number of PCIe 1.0 lanes with the same bandwidth.
+ * Each generation doubles the bandwidth.
+ */
+function lanesOf(link: string | undefined): number {
+  const [, generation, width] = /^(\d)\.\d x (\d+)$/.exec(link ?? '') ?? [];
+  return generation === undefined ? 0 : 2 ** (Number(generation) - 1) * Number(width);
+}
+
+/** The GPUs of one node, with their latest measurements and reservations. */
+export class NodeGpus {
+  readonly reservations = new GpuReservations();
+  #gpus: readonly LentGpu[] = [];
+  /** Human-readable reasons why other GPUs of the node are unusable. */
+  #broken: readonly string[] = [];
+
+  /** Stores a new measurement. Returns true if a task that did not fit before might fit now. */
+  recordMeasurement(gpus: readonly Gpu[]): boolean {
+    const before = new Map(this.#gpus.map((gpu) => [gpu.uuid, gpu.freeBytes]));
+    this.#gpus = gpus.map(lentGpu).filter((gpu) => gpu !== undefined);
+    this.#broken = gpus
+      .map((gpu) => ({ id: gpu.id, why: whyNotUsable(gpu) }))
+      .filter(({ why }) => why !== undefined)
+      .slice(0, brokenMax)
+      .map(({ id, why }) => `GPU ${id} cannot be used: ${why}`);
+    return this.#gpus.some(({ uuid, freeBytes }) => freeBytes > (before.get(uuid) ?? -1));
+  }
+
+  /** Whether any GPU passes the test. On a node without GPUs, the test is called once with null. */
+  some(test: (gpu: LentGpu | null) => boolean): boolean {
+    return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);
+  }
+
+  /** The GPUs that tasks can use. */
+  get all(): readonly LentGpu[] {
+    return this.#gpus;
+  }
+
+  /** Number of GPUs that tasks can use. */
+  get count(): number {
+    return this.#gpus.length;
+  }
+
+  /** Describes how many of the node's GPUs tasks can use, and why the others are unusable. */
+  get offer(): string {
+    return [`usable GPUs on the node: ${this.count}`, ...this.#broken].join('; ');
+  }
+
+  /** Describes the GPUs whose driver does not work in the runtime that the task would use. */
+  failuresFor(demand: GpuDemand): readonly string[] {
+    return this.#gpus
+      .flatMap((gpu) => failureOf(gpu, demand).map((text) => `GPU ${gpu.id} ${text}`))
+      .slice(0, brokenMax);
+  }
+
+  /** Changes whenever a GPU is added or removed, or the result of a self-test changes. */
+  get signature(): string {
+    return this.#gpus
+      .map(({ selfTests }) => `[${selfTests?.map(({ state }) => state).join()}]`)
+      .join();
+  }
+
+  /** Number of GPUs with an exclusive or shared reservation. */
+  get heldCount(): number {
+    return this.#gpus.filter(({ uuid }) => !this.reservations.isFree(uuid)).length;
+  }
+
+  /** Whether the node has enough suitable GPUs, ignoring current reservations. */
+  couldFit(demand: GpuDemand): boolean {
+    return this.#gpus.filter((gpu) => isSuitable(gpu, demand)).length >= demand.count;
+  }
+
+  /**
+   * Returns the UUIDs of the GPUs that the task would get, or null if too few are available now.
+   */
+  pick(demand: GpuDemand): readonly string[] | null {
+    const fitting = this.#gpus.filter((gpu) => this.#fits(gpu, demand));
+    if (fitting.length < demand.count) return null;
+    // For a task that can share a GPU, prefer a GPU that other tasks already share, so that the
+    // remaining GPUs stay free. Do not prefer a GPU that is saturated or hot.
+    const isShared = (gpu: LentGpu) =>
+      demand.memoryBytes !== null && !this.reservations.isFree(gpu.uuid) && !gpu.isSaturatedOrHot;
+    const order = fitting.toSorted(
+      (a, b) =>
+        Number(isShared(b)) - Number(isShared(a)) ||
+        (isShared(a) ? this.availableBytes(a) - this.availableBytes(b) : compareIdle(a, b)) ||
+        a.id - b.id,
+    );
+    return order.slice(0, demand.count).map(({ uuid }) => uuid);
+  }
+
+  /**
+   * Predicts the state of the GPUs after these tasks have ended. Memory that the last measurement attributes
+   * to tasks that have already ended also counts as free.
+   */
+  without(taskIds: ReadonlySet<string>): NodeGpus {
+    const next = new NodeGpus();
+    for (const [taskId, reservation] of this.reservations.entries())
+      if (!taskIds.has(taskId)) next.reservations.reserve(taskId, reservation);
+    next.#gpus = this.#gpus.map((gpu) => {
+      const ended = [...gpu.usedByTask].filter(
+        ([taskId]) => next.reservations.of(taskId).length === 0,
+      );
+      // A node cannot attribute every process to its task. Assume that such a task uses its reservation.
+      const unattributed = this.reservations
+        .holdersOf(gpu.uuid)
+        .filter(({ taskId }) => taskIds.has(taskId) && !gpu.usedByTask.has(taskId));
+      const freedBytes = [
+        ...ended.map(([, bytes]) => bytes),
+        ...unattributed.map(({ memoryBytes }) => memoryBytes ?? gpu.memoryBytes),
+      ].reduce((sum, bytes) => sum + bytes, 0);
+      return { ...gpu, freeBytes: Math.min(gpu.memoryBytes, gpu.freeBytes + freedBytes) };
+    });
+    return next;
+  }
+
+  /**
+   * Returns the GPU memory available for new tasks: the measured free memory, minus memory that
+   * tasks have reserved but do not use yet. The measurement already reflects what tasks and other
+   * programs use.
+   */
+  availableBytes(gpu: LentGpu): number {
+    let bytes = gpu.freeBytes;
+    for (const { taskId, memoryBytes } of this.reservations.holdersOf(gpu.uuid)) {
+      if (memoryBytes === null) return 0;
+      bytes -= Math.max(0, memoryBytes - (gpu.usedByTask.get(taskId) ?? 0));
+    }
+    return Math.max(0, bytes);
+  }
+
+  /** Describes the availability of each GPU for this demand. */
+  describe(demand: GpuDemand): string {
+    if (this.#gpus.length === 0) return ['the node lends no GPU', ...this.#broken].join('; ');
+    return this.#gpus.map((gpu) => `GPU ${gpu.id} ${this.#state(gpu, demand)}`).join(', ');
+  }
+
+  #state(gpu: LentGpu, demand: GpuDemand): string {
+    if (demand.matchesSelector?.(gpu) === false) return `does not match --on (${gpu.model})`;
+    const [failure] = failureOf(gpu, demand);
+    if (failure !== undefined) return failure;
+    if (!isSuitable(gpu, demand)) return `is too small or too old (${kindText(gpu)})`;
+    if (!this.reservations.isShareable(gpu.uuid)) return 'is held by a task';
+    if (gpu.isExclusive && gpu.hasExternalProcesses)
+      return 'allows one process at a time and is in use';
+    if (demand.memoryBytes !== null) return `has ${mebibytes(this.availableBytes(gpu))} free`;
+    return this.reservations.isFree(gpu.uuid) ? 'is free' : 'is shared by tasks';
+  }
+
+  #fits(gpu: LentGpu, demand: GpuDemand): boolean {
+    if (!isSuitable(gpu, demand)) return false;
+    if (gpu.isExclusive && (gpu.hasExternalProcesses || !this.reservations.isFree(gpu.uuid)))
+      return false;
+    if (demand.memoryBytes === null) return this.reservations.isFree(gpu.uuid);
+    const isShareable = this.reservations.isShareable(gpu.uuid);
+    return isShareable && this.availableBytes(gpu) >= demand.memoryBytes;
+  }
+}
+
+/**
+ * Orders GPUs by lowest utilisation, then lowest temperature, highest bandwidth and most free
+ * memory.
+ */
+function compareIdle(a: LentGpu, b: LentGpu): number {
+  return (
+    a.utilisationQuarters - b.utilisationQuarters ||
+    a.temperatureBucket - b.temperatureBucket ||
+    b.pcieLanes - a.pcieLanes ||
+    b.freeBytes - a.freeBytes
+  );
+}
+
+/**
+ * Whether the GPU matches the demand's size, compute capability and selector, ignoring current use.
+ */
+function isSuitable(gpu: LentGpu, demand: GpuDemand): boolean {
+  const { memoryBytes, computeCapability } = demand;
+  const isLarge = memoryBytes === null || gpu.memoryBytes >= memoryBytes;
+  const isNew = computeCapability === null || (gpu.computeCapability ?? 0) >= computeCapability;
+  return (
+    isLarge &&
+    isNew &&
+    demand.matchesSelector?.(gpu) !== false &&
+    failureOf(gpu, demand).length === 0
+  );
+}
+
+/** Empty unless the GPU has failed its test in the runtime that the task would use. */
+function failureOf({ selfTests = [] }: LentGpu, { runtimes = [] }: GpuDemand): readonly string[] {
+  const tests = runtimes.flatMap((name) => selfTests.filter(({ runtime }) => runtime === name));
+  return gpuFailures(tests.slice(0, 1));
+}
+
+const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
+
+function kindText({ memoryBytes, computeCapability }: LentGpu): string {
+  return `${mebibytes(memoryBytes)}, compute capability ${computeCapability ?? 'unknown'}`;
+}

@@ -1,0 +1,59 @@
+/** Decides whether a node can mount the shares that other nodes serve. */
+import {
+  exportRefusal,
+  remoteMountsFeature,
+  servingOf,
+  userRefusal,
+} from '../../../domain/nodes/served-shares.ts';
+import { hostPathOf, type MountRequest, shareNameOf } from '../../../domain/nodes/shares.ts';
+import type { Candidate, ShareServer } from './candidate.ts';
+import type { Demand } from './demand.ts';
+
+/** Whether the node lacks the named share, and so could have it only from another node. */
+export const isRemote = ({ shares = {} }: Candidate, { source }: MountRequest) =>
+  hostPathOf(shares, source) === undefined;
+
+/** The trusted nodes that serve the share of a mount. A usable name has at most one. */
+export function serversOf(
+  { shareServers = [] }: Candidate,
+  { source }: MountRequest,
+): ShareServer[] {
+  return [...shareServers].filter(({ shares = {} }) => servingOf(shares, source) !== undefined);
+}
+
+/** Returns why a task cannot use this mount on the node, apart from a share that is missing, or null. */
+export function servedShareRefusal(
+  node: Candidate,
+  demand: Demand,
+  mount: MountRequest,
+): string | null {
+  if (mount.project !== undefined) return null;
+  const { shares = {} } = node;
+  const name = shareNameOf(mount.source);
+  const [server, other] = serversOf(node, mount);
+  if (server && other)
+    return `both ${server.name} and ${other.name} serve a share named ${name}: share one of them again with another --as`;
+  const path = hostPathOf(shares, mount.source);
+  if (path !== undefined) return userRefusal(shares, path, demand.account);
+  if (server === undefined) return null;
+  const obstacle =
+    demand.localMounts.find(([source]) => source === mount.source)?.[1] ??
+    exportRefusal(server.shares ?? {}, mount, demand.account) ??
+    nodeObstacle(node);
+  return obstacle && `cannot mount ${name} from ${server.name}: ${obstacle}`;
+}
+
+function nodeObstacle({ isUntrusted, isEphemeral, features }: Candidate): string | null {
+  if (isEphemeral) return 'that needs a permanent node';
+  if (isUntrusted) return 'the node is untrusted: see muster nodes trust';
+  if (features.has(remoteMountsFeature)) return null;
+  return 'that needs a node that runs as root, with a sandbox, sshfs and /dev/fuse: run sudo muster setup and muster restart on it';
+}
+
+/** Returns a node whose share the task would mount, and that is not connected. */
+export function offlineServer(node: Candidate, { mounts }: Demand): ShareServer | undefined {
+  if (mounts.length === 0) return undefined;
+  return mounts
+    .flatMap((it) => (isRemote(node, it) ? serversOf(node, it) : []))
+    .find((it) => !it.online);
+}

@@ -1,0 +1,190 @@
+/**
+ * Prevents starvation of large tasks. Small tasks can take every resource as soon as it is freed,
+ * so a node is reserved for a large task that has waited too long.
+ */
+
+import { timedSpec } from '../../domain/tasks/assignment.ts';
+import type { Moment } from '../../domain/tasks/timing.ts';
+import type { ActiveTask } from './active-task.ts';
+import type { Shares } from './fair-share.ts';
+import { addResources, noResources } from './placement/candidate.ts';
+import { rules } from './placement/rules.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+
+/** Age at which a task that fits nowhere may get a reservation. */
+const reserveAfterMs = 30_000;
+/**
+ * Looking for a node to reserve scans all nodes. At most this many scans run per pass over the
+ * queue.
+ */
+const scansMax = 4;
+/**
+ * Maximum number of entries in `#unhostable`, the cache of requests for which no node can be
+ * reserved.
+ */
+const unhostableMax = 10_000;
+/** The placement rules that a node can pass again once other tasks have ended. */
+export const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
+
+/**
+ * Reserves one node for the longest-waiting task that fits nowhere because smaller tasks take every
+ * freed resource. Other tasks may use the node (backfill) only if they will end before the waiting
+ * task can start.
+ *
+ * A multi-node job reserves all the nodes that it needs, or none. Only one task holds a reservation at a
+ * time, so two such jobs never wait for each other's nodes.
+ */
+export class Reservation {
+  #reserved: { readonly task: ActiveTask; readonly nodes: readonly SchedulerNode[] } | null = null;
+  /**
+   * Whether the reservation has kept any other task off the node. If it has, those tasks must be
+   * tried again when the reservation is released.
+   */
+  #hasBlocked = false;
+  readonly #taskOf: (id: string) => ActiveTask | undefined;
+
+  readonly #shares: Shares;
+  #scans = 0;
+  /**
+   * Caches the resource requests (by `demandKey`) that no node could satisfy even with a
+   * reservation. The value is the monotonic time at which to check again.
+   */
+  readonly #unhostable = new Map<string, number>();
+
+  constructor(taskOf: (id: string) => ActiveTask | undefined, shares: Shares) {
+    this.#taskOf = taskOf;
+    this.#shares = shares;
+  }
+
+  /**
+   * Whether the reservation is no longer needed but has kept other tasks off the node. Another
+   * placement pass must then release it and try those tasks again.
+   */
+  get needsRelease(): boolean {
+    return this.#hasBlocked && this.#isObsolete;
+  }
+
+  /**
+   * Whether the task that holds the reservation no longer needs it: the task has been placed or has
+   * ended, or its account has reached one of its quotas.
+   */
+  get #isObsolete(): boolean {
+    if (this.#reserved === null) return false;
+    const { isReady, account, demand } = this.#reserved.task;
+    return !isReady || this.#shares.reachedLimitOf(account, demand) !== null;
+  }
+
+  /** Whether no node is reserved, so that a task that has waited long enough may reserve one. */
+  get isVacant(): boolean {
+    return this.#reserved === null;
+  }
+
+  /**
+   * Releases the reservation if it is no longer useful. Call it before each pass over the queue.
+   * @returns The released nodes.
+   */
+  releaseIfObsolete(): readonly SchedulerNode[] {
+    this.#scans = 0;
+    if (this.#reserved === null) return [];
+    const { task, nodes } = this.#reserved;
+    if (!this.#isObsolete && nodes.every((node) => this.#couldHost(node, task))) return [];
+    this.#reserved = null;
+    this.#hasBlocked = false;
+    return nodes;
+  }
+
+  /**
+   * Handles a task for which no node was found. If the task has waited long enough and no node is
+   * reserved yet, this reserves a node for it.
+   * @returns The monotonic time at which to try again to reserve a node for the task.
+   */
+  recordUnplaced(
+    { nowMs, wallMs }: Moment,
+    task: ActiveTask,
+    nodes: Iterable<SchedulerNode>,
+  ): number {
+    const leftMs = reserveAfterMs - (wallMs - task.record.createdAt);
+    if (leftMs > 0) return nowMs + leftMs;
+    if (this.#reserved !== null || this.#scans === scansMax) return nowMs;
+    const recheckMs = this.#unhostable.get(task.demandKey) ?? nowMs;
+    if (recheckMs > nowMs) return recheckMs;
+    this.#scans += 1;
+    const { nodeCount } = task.demand;
+    const soonest = [...nodes]
+      .filter((node) => this.#couldHost(node, task))
+      .map((node) => ({ node, freeAt: this.#fitsAt(node, task, wallMs) }))
+      // Two times of Infinity give NaN, which `||` treats as a tie.
+      .sort((a, b) => a.freeAt - b.freeAt || a.node.attemptCount - b.node.attemptCount)
+      .slice(0, nodeCount);
+    if (soonest.length === nodeCount) {
+      this.#reserved = { task, nodes: soonest.map(({ node }) => node) };
+      return nowMs;
+    }
+    if (this.#unhostable.size === unhostableMax) this.#unhostable.clear();
+    this.#unhostable.set(task.demandKey, nowMs + reserveAfterMs);
+    return nowMs + reserveAfterMs;
+  }
+
+  /** Whether the reservation blocks this task from the node. */
+  isBlocked({ wallMs }: Moment, task: ActiveTask, node: SchedulerNode): boolean {
+    const other = this.taskFor(node);
+    if (other === null || other === task || task.priority > other.priority) return false;
+    // The queue tries identical tasks of one account strictly in order. If this task is identical
+    // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
+    if (task.demandKey === other.demandKey && task.account === other.account) return false;
+    const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = timedSpec(task.record);
+    const reserved = this.#reserved?.nodes ?? [];
+    const freeAt = Math.max(...reserved.map((each) => this.#fitsAt(each, other, wallMs)));
+    const isBlocked = freeAt === Number.POSITIVE_INFINITY || wallMs + timeoutMs > freeAt;
+    this.#hasBlocked ||= isBlocked;
+    return isBlocked;
+  }
+
+  /** Returns the task for which the node is reserved, or null. */
+  taskFor(node: SchedulerNode): ActiveTask | null {
+    return this.#reserved?.nodes.includes(node) ? this.#reserved.task : null;
+  }
+
+  /** Whether the task would fit once everything on the node except services has ended. */
+  #couldHost(node: SchedulerNode, { demand }: ActiveTask): boolean {
+    if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
+      return false;
+    let held = noResources;
+    let gpusHeld = 0;
+    for (const id of node.allocation.tasks.keys()) {
+      const task = this.#taskOf(id);
+      if (task?.record.spec.lifetime !== 'service') continue;
+      held = addResources(held, task.demand.resources);
+      gpusHeld += node.gpus.reservations.of(id).length;
+    }
+    const { milliCpus, memoryBytes } = demand.resources;
+    const endingBytes = node.reserved.memoryBytes - held.memoryBytes;
+    return (
+      milliCpus <= node.capacity.milliCpus - held.milliCpus &&
+      memoryBytes <= node.capacity.memoryBytes - held.memoryBytes &&
+      memoryBytes <= node.memoryFreeBytes + endingBytes &&
+      (demand.gpus?.count ?? 0) <= node.gpus.count - gpusHeld
+    );
+  }
+
+  /** Like `#freeAt`, but allows for a node that already has room for one rank of a multi-node job. */
+  #fitsAt(node: SchedulerNode, { demand }: ActiveTask, wallMs: number): number {
+    const fitsNow = demand.nodeCount > 1 && rules.every((rule) => rule.passes(node, demand));
+    return fitsNow ? wallMs : this.#freeAt(node, wallMs);
+  }
+
+  /**
+   * Returns the wall-clock time by which all non-service tasks on the node end, or Infinity if
+   * unknown.
+   */
+  #freeAt(node: SchedulerNode, wallMs: number): number {
+    let last = wallMs;
+    for (const id of node.allocation.tasks.keys()) {
+      const record = this.#taskOf(id)?.record;
+      if (record === undefined || record.spec.lifetime === 'service') continue;
+      const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = timedSpec(record);
+      last = Math.max(last, (record.startedAt ?? wallMs) + timeoutMs);
+    }
+    return last;
+  }
+}

@@ -1,0 +1,357 @@
+/** Read-only queries of the dispatcher's tasks and nodes, and explanations of its placement decisions. */
+
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { isTerminal } from '../../domain/tasks/states.ts';
+import type { ActiveTask, AttemptRef, OwnerOf } from './active-task.ts';
+import type { ActiveTasks } from './active-tasks.ts';
+import type { Shares } from './fair-share.ts';
+import { chooseDistinct } from './gang.ts';
+import type { NodeSet } from './node-set.ts';
+import type { Outbox } from './outbox.ts';
+import type { Candidate } from './placement/candidate.ts';
+import {
+  type Demand,
+  demandKey,
+  demandOf,
+  levelsOf,
+  placementRole,
+  priorityOf,
+} from './placement/demand.ts';
+import type { ElasticCapacity } from './placement/elastic-capacity.ts';
+import type { Explanation } from './placement/explanation.ts';
+import { gapText, gapWithoutConsent } from './placement/isolation-gap.ts';
+import { networkDemandOf } from './placement/node-policy.ts';
+import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
+import { permanentPolicyRefusal, policyRefusal } from './placement/rules.ts';
+import { type Estimate, kindOf } from './placement/run-history.ts';
+import { isTrustedFor } from './placement/trust.ts';
+import { mayPreempt, type Preemption } from './preemption.ts';
+import type { Reservation } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+import { explainPreemption, whyWaiting } from './wait-reason.ts';
+
+/** The dispatcher's live state, which the view never changes. */
+interface DispatcherState {
+  readonly tasks: ActiveTasks;
+  readonly nodeSet: NodeSet;
+  readonly shares: Shares;
+  readonly reservation: Reservation;
+  readonly preemption: Preemption;
+  readonly outbox: Pick<Outbox, 'undrained'>;
+  readonly ownerOf: OwnerOf;
+  elasticCapacity(): ElasticCapacity;
+}
+
+/** A live view of all unfinished tasks and all nodes. It includes changes that are not stored yet. */
+export class DispatcherView {
+  readonly #state: DispatcherState;
+
+  constructor(state: DispatcherState) {
+    this.#state = state;
+  }
+
+  get activeCount(): number {
+    return this.#state.tasks.size;
+  }
+
+  /** Number of queue slots in use. */
+  get usedSlots(): number {
+    return this.#state.tasks.usedSlots;
+  }
+
+  slotsUsedBy(owner: string): number {
+    return this.#state.tasks.slotsUsedBy(owner);
+  }
+
+  /** The live record of an unfinished task. */
+  task(taskId: string): Readonly<TaskRecord> | undefined {
+    return this.#state.tasks.get(taskId)?.record;
+  }
+
+  /** The ids of the nodes that a task with `verify` must not use again. */
+  votersOf(taskId: string): readonly string[] {
+    return this.#state.tasks.get(taskId)?.demand.voters ?? [];
+  }
+
+  activeTasks(): Iterable<Readonly<TaskRecord>> {
+    return this.#state.tasks.values().map((task) => task.record);
+  }
+
+  /** Returns the tasks that depend on a task or job array that has not ended. */
+  dependentsOf(id: string): Iterable<Readonly<TaskRecord>> {
+    return this.#state.tasks
+      .dependentsOf(id)
+      .values()
+      .map((task) => task.record);
+  }
+
+  /** Counts the queued tasks of each kind that wait only for a node, oldest kind first. */
+  waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
+    const kinds = new Map<string, { readonly demand: Demand; count: number }>();
+    for (const {
+      record,
+      account,
+      demand,
+      demandKey: key,
+      awaitsLookup,
+    } of this.#state.tasks.values()) {
+      if (record.state !== 'queued' || awaitsLookup) continue;
+      if (this.#state.shares.reachedLimitOf(account, demand) !== null) continue;
+      const kind = kinds.get(key) ?? { demand, count: 0 };
+      kind.count += 1;
+      kinds.set(key, kind);
+    }
+    return [...kinds.values()];
+  }
+
+  /** Returns the unfinished tasks of a group. */
+  tasksInGroup(groupId: string): readonly Readonly<ActiveTask>[] {
+    return [...this.#state.tasks.tasksInGroup(groupId)];
+  }
+
+  /** Returns the tasks that have ended and that the next `drain` will store. */
+  justEnded(): readonly TaskRecord[] {
+    return [...this.#state.outbox.undrained].flatMap(({ record }) =>
+      isTerminal(record.state) ? record : [],
+    );
+  }
+
+  nodes(): Iterable<Readonly<SchedulerNode>> {
+    return this.#state.nodeSet.values();
+  }
+
+  node(nodeId: string): Readonly<SchedulerNode> | undefined {
+    return this.#state.nodeSet.get(nodeId);
+  }
+
+  accountOf(owner: string): string {
+    return this.#state.ownerOf(owner).account;
+  }
+
+  /** Returns what placement would check for a task with this spec and owner, including the policies. */
+  demandFor(spec: TaskSpec, owner: string): Demand {
+    const known = this.#state.ownerOf(owner);
+    const policy = this.#state.tasks.policy?.forTask(spec, owner, placementRole(spec, known.role));
+    return demandOf(
+      spec,
+      null,
+      known,
+      policy,
+      this.#state.tasks.history.profileOf(known.account, spec),
+    );
+  }
+
+  /** Explains why a placed task would not have got its node with this timeout, or returns null. */
+  extensionRefusal(id: string, timeoutMs: number): string | null {
+    const task = this.#state.tasks.get(id);
+    const node = task?.isPlaced ? this.#state.nodeSet.get(task.record.nodeId ?? '') : undefined;
+    if (task === undefined || node === undefined) return null;
+    const { spec, owner } = task.record;
+    const demand = this.demandFor({ ...spec, timeout_ms: timeoutMs }, owner);
+    // A rule about load may fail with either timeout, because of the task itself.
+    const refusal = policyRefusal(node, demand);
+    if (refusal !== null && refusal !== policyRefusal(node, task.demand)) return refusal;
+    const waiting = this.#state.reservation.taskFor(node);
+    if (
+      waiting &&
+      waiting.account !== task.account &&
+      waiting.order < task.order &&
+      waiting.priority >= task.priority
+    )
+      return `it has overtaken a task for which ${node.name} is reserved`;
+    return permanentPolicyRefusal(node, demand);
+  }
+
+  /** The attempts that the node must kill, because it has lost trust. */
+  evictedAttempts(nodeId: string): readonly AttemptRef[] {
+    const ids = [...(this.node(nodeId)?.allocation.tasks.keys() ?? [])];
+    return ids
+      .flatMap((id) => this.#state.tasks.get(id) ?? [])
+      .filter(({ isEvicted }) => isEvicted)
+      .map(({ ref }) => ref);
+  }
+
+  /** Whether an owner is the person who started the node. */
+  hasStartedNode(owner: string, nodeId: string): boolean {
+    return this.#state.ownerOf(owner).starter?.hasStarted(nodeId) ?? false;
+  }
+
+  /**
+   * Whether Docker or Podman may run the work.
+   * @param nodeId Null for any present or future node.
+   */
+  mayRunInEngine(spec: TaskSpec, owner: string, nodeId: string | null): boolean {
+    const node = this.node(nodeId ?? '');
+    if (node?.online && !node.isolationLevels.has('container')) return false;
+    return this.demandFor(spec, owner).isolationLevels?.includes('container') === true;
+  }
+
+  /** Returns a notice if the task may get less isolation only because its owner started the node. */
+  isolationNotice(spec: TaskSpec, owner: string): string | null {
+    const role = placementRole(spec, this.#state.ownerOf(owner).role);
+    const needs = { isolationLevels: levelsOf(spec, role), network: networkDemandOf(spec) };
+    for (const node of this.nodes()) {
+      const gap = gapWithoutConsent(node, needs);
+      if (gap === null || !this.hasStartedNode(owner, node.id)) continue;
+      if (couldEverFit([node], this.demandFor(spec, owner)))
+        return `your work runs ${gapText[gap]} on ${node.name}, which cannot isolate it; for the cause, run muster doctor there`;
+    }
+    return null;
+  }
+
+  /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */
+  estimate(spec: TaskSpec, owner: string, nodeId: string | null): Estimate | null {
+    return this.#state.tasks.history.estimate(
+      kindOf(this.#state.ownerOf(owner).account, spec),
+      nodeId,
+    );
+  }
+
+  /** Returns why the task alone exceeds a quota of its owner's account, or null. */
+  exceededQuota(spec: TaskSpec, owner: string): string | null {
+    return this.#state.shares.exceededBy(this.#state.ownerOf(owner).account, () => demandOf(spec));
+  }
+
+  /** Whether the task must wait until other tasks of its account have ended. */
+  isHeldByQuota({ account, demand }: Readonly<ActiveTask>): boolean {
+    return this.#state.shares.reachedLimitOf(account, demand) !== null;
+  }
+
+  /** Whether another writer of a single-writer share keeps a queued task off every node that could run it. */
+  isHeldByWriter(taskId: string): boolean {
+    const { demand } = this.#state.tasks.get(taskId) ?? {};
+    if (demand === undefined) return false;
+    const nodes = [...this.#state.nodeSet.values()];
+    const isHeld = (node: Candidate) => node.shareWriters?.conflictOf(node, demand) !== undefined;
+    return nodes.some(isHeld) && nodesFor(nodes, demand).every(isHeld);
+  }
+
+  /**
+   * Returns a source that keeps two tasks with this spec from running together on any of their nodes.
+   * @param areApart Whether the tasks would run on different nodes.
+   */
+  singleWriterSource(spec: TaskSpec, owner: string, areApart: boolean): string | undefined {
+    const demand = this.demandFor(spec, owner);
+    const sources = this.nodesFor(spec, owner).map(
+      (node) => node.shareWriters[areApart ? 'sharedSources' : 'exclusiveSources'](node, demand)[0],
+    );
+    return sources.includes(undefined) ? undefined : sources[0];
+  }
+
+  countRejectedByPolicy(): number {
+    return this.#state.tasks
+      .values()
+      .reduce((sum, { demand }) => sum + (demand.policy?.rejection ? 1 : 0), 0);
+  }
+
+  get hasPolicy(): boolean {
+    return this.#state.tasks.policy !== null;
+  }
+
+  /**
+   * Explains why no node could ever run the spec. Returns null if one could, or if a node that has
+   * not registered yet might.
+   */
+  explainUnsatisfiable(spec: TaskSpec, owner: string): Explanation | null {
+    const demand = this.demandFor(spec, owner);
+    if (couldEverFit(this.#state.nodeSet.values(), demand)) return null;
+    const shapes = this.#state.elasticCapacity().shapes();
+    if (couldEverFit(shapes, demand)) return null;
+    const nodes = [...this.#state.nodeSet.values()];
+    // For a node that has not registered yet, only its names, labels and trust are known. Assume
+    // that it can run the task unless one of those rules it out.
+    const mayYetFit = nodes.some(
+      (node) =>
+        !node.hasRegistered &&
+        isTrustedFor(node, spec) &&
+        !demand.policy?.permanentRefusal(node) &&
+        demand.where?.missing(node, false) === undefined,
+    );
+    return mayYetFit ? null : explain([...nodes, ...shapes], demand);
+  }
+
+  /** Counts the nodes that could run the spec, including those whose capabilities are still unknown. */
+  countCandidates(spec: TaskSpec, owner: string): number {
+    const enrolled = [...this.#state.nodeSet.values()].filter((node) => !node.removed);
+    const known = enrolled.filter((node) => node.hasRegistered);
+    return nodesFor(known, this.demandFor(spec, owner)).length + enrolled.length - known.length;
+  }
+
+  /** Returns the online nodes that could run the spec if they were empty. */
+  nodesFor(spec: TaskSpec, owner: string): readonly Readonly<SchedulerNode>[] {
+    const online = [...this.#state.nodeSet.values()].filter((node) => node.online && !node.removed);
+    return nodesFor(online, this.demandFor(spec, owner));
+  }
+
+  /** Explains why a task waits or would wait. `task` has no id if it has not been submitted. */
+  explain(
+    wallMs: number,
+    spec: TaskSpec,
+    task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
+  ): Explanation {
+    const found = this.#explainNodes(wallMs, spec, task);
+    const isHeldByAccount = found.nodes.some(({ rules }) => rules[0]?.rule === 'account');
+    if (isHeldByAccount || found.nodes.some(({ fits }) => fits)) return found;
+    const notes = this.#state.elasticCapacity().describe(this.demandFor(spec, task.owner ?? ''));
+    return { ...found, summary: [found.summary, ...notes].join('; ') };
+  }
+
+  #explainNodes(
+    wallMs: number,
+    spec: TaskSpec,
+    task: Partial<Pick<TaskRecord, 'id' | 'owner'>>,
+  ): Explanation {
+    const owner = this.#state.ownerOf(task.owner ?? '');
+    const active = this.#state.tasks.get(task.id ?? '');
+    const demand = this.demandFor(spec, task.owner ?? '');
+    const priority = priorityOf(spec);
+    const claimant = active ?? { ...owner, demand, demandKey: demandKey(demand, priority) };
+    const context = {
+      nodes: [...this.#state.nodeSet.values()],
+      reservation: this.#state.reservation,
+      claimOn: (node: SchedulerNode) => this.#state.preemption.blockerOf(claimant, node),
+      reachedLimit: this.#state.shares.reachedLimitOf(owner.account, demandOf(spec)),
+      taskOf: (id: string) => this.#state.tasks.get(id),
+      wallMs,
+    };
+    // An unfinished task is placed with the role that its owner had when it was created.
+    const { policy, voters } = active?.demand ?? demand;
+    const [leader = task] = active ? this.#state.tasks.gangOf(active) : [];
+    const found = whyWaiting(context, { ...demand, policy, voters }, leader.id);
+    const { reason = null } = active?.record ?? {};
+    if (active?.wasPreempted && reason !== null)
+      return { ...found, summary: `${reason}; ${found.summary}` };
+    const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
+    const mayUse = (node: SchedulerNode) =>
+      !mayPreempt(this.#state.reservation.taskFor(node) ?? { priority: 0 });
+    const plan =
+      isWaiting && mayPreempt({ priority }) && this.#state.preemption.plan(claimant, mayUse);
+    if (!plan) return found;
+    if (spec.nodes !== undefined)
+      return { ...found, summary: `${found.summary}; a multi-node job does not preempt tasks` };
+    return {
+      ...found,
+      summary: explainPreemption(plan, this.#state.preemption.stoppingOn(plan.node)),
+    };
+  }
+
+  /**
+   * Dry run: returns the node that the spec would get now (null if it would wait), with an
+   * explanation. For a multi-node job, `ranks` has the node of each rank.
+   */
+  plan(
+    wallMs: number,
+    spec: TaskSpec,
+    owner: string,
+  ): Explanation & { readonly node: string | null; readonly ranks?: readonly string[] } {
+    const found = this.explain(wallMs, spec, { owner });
+    const open = [...this.#state.nodeSet.values()].filter((_, index) => found.nodes[index]?.fits);
+    const demand = this.demandFor(spec, owner);
+    const names = chooseDistinct(demand.nodeCount, (isUnused) =>
+      place(open.filter(isUnused), demand),
+    )?.map(({ name }) => name);
+    const ranks = spec.nodes === undefined ? {} : { ranks: names ?? [] };
+    return { ...found, node: names?.[0] ?? null, ...ranks };
+  }
+}

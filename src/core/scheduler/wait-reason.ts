@@ -1,0 +1,219 @@
+/** Explains why a task is waiting, including which tasks hold the resources that it needs. */
+
+import { timedSpec } from '../../domain/tasks/assignment.ts';
+import { progressOf } from '../../domain/tasks/states.ts';
+import { formatDuration } from '../../lib/duration.ts';
+import { formatSize } from '../../lib/size.ts';
+import type { ActiveTask } from './active-task.ts';
+import type { Demand } from './placement/demand.ts';
+import type { Explanation, RuleVerdict } from './placement/explanation.ts';
+import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from './placement/place.ts';
+import type { PreemptionPlan } from './preemption.ts';
+import type { Reservation } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+
+interface WaitContext {
+  readonly nodes: readonly SchedulerNode[];
+  readonly reservation: Reservation;
+  /** Returns the urgent task for which preemption has freed what this task needs on the node. */
+  claimOn(node: SchedulerNode): ActiveTask | null;
+  /** Describes the account's limit that holds the task back, or is null. */
+  readonly reachedLimit: string | null;
+  taskOf(id: string): ActiveTask | undefined;
+  readonly wallMs: number;
+}
+
+/**
+ * Explains why a task is waiting. Returns the result of every placement rule on every node, and a
+ * summary that names the tasks that hold the needed resources.
+ * @param taskId Absent if the task has not been submitted.
+ */
+export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string): Explanation {
+  const { nodes, reservation, reachedLimit } = context;
+  const found = explain(nodes, demand);
+  const rejection = demand.policy?.rejection;
+  if (rejection) return { ...found, summary: `held by policy: ${rejection}` };
+  if (reachedLimit !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimit);
+  const verdicts = found.nodes.map((verdict, index) => {
+    const node = nodes[index];
+    const urgent = node && verdict.fits ? context.claimOn(node) : null;
+    if (urgent) {
+      const detail = `the free resources are reserved for the urgent task ${nameOf(urgent)}`;
+      const rule: RuleVerdict = { rule: 'preemption', pass: false, detail };
+      return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
+    }
+    const other = node && reservation.taskFor(node);
+    if (!other || other.id === taskId) return verdict;
+    const detail = `the node is reserved for ${nameOf(other)}, which has waited longest`;
+    const rule: RuleVerdict = { rule: 'reserved', pass: false, detail };
+    return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
+  });
+  const fitting = verdicts.filter(({ fits }) => fits).length;
+  if (verdicts.length === 0 || fitting >= demand.nodeCount) {
+    return { summary: found.summary, nodes: verdicts };
+  }
+  // A task with volumes can run only on the node that stores them. The summary from `explain`
+  // already covers that node, so return it unchanged.
+  if (demand.volumes.length > 0) return { summary: found.summary, nodes: verdicts };
+  const able = feasibleVerdicts(verdicts.filter(({ fits }) => !fits));
+  const blocked = Map.groupBy(able, (verdict) => blockerOf(verdict)?.rule ?? '');
+  const nodeOf = new Map(verdicts.map((verdict, index) => [verdict, nodes[index]]));
+  const clauses = [...blocked].map(([rule, group]) => {
+    const at = group.flatMap((verdict) => nodeOf.get(verdict) ?? []);
+    return describeBlocker(rule, at, context, demand) ?? blockersText(group);
+  });
+  if (demand.nodeCount > 1)
+    clauses.unshift(
+      `the job needs ${demand.nodeCount} nodes at once, and ${fitting} can run it now`,
+    );
+  return { summary: clauses.join('; '), nodes: verdicts };
+}
+
+/** Summarises how an urgent task gets its node. `stopping` are the tasks there that are being stopped. */
+export function explainPreemption(
+  { node, victims }: PreemptionPlan,
+  stopping: readonly ActiveTask[],
+): string {
+  if (victims.length > 0) return `the task preempts ${listed(victims.map(nameOf))} on ${node.name}`;
+  if (stopping.length === 0)
+    return `the task starts on ${node.name} when the freed memory is reported`;
+  const verb = stopping.some(({ preemptionReason }) => preemptionReason !== null)
+    ? 'preemption'
+    : 'cancellation';
+  return `the task starts on ${node.name} after the ${verb} of ${listed(stopping.map(nameOf))}`;
+}
+
+/** Explains a wait that is caused by the account's limit, regardless of free capacity. */
+function explainAccountLimit({ nodes }: Explanation, detail: string): Explanation {
+  const rule: RuleVerdict = { rule: 'account', pass: false, detail };
+  return {
+    summary: `${detail}: this task starts when other work of the account ends (muster users limit)`,
+    nodes: nodes.map((one) => ({
+      node: one.node,
+      ...(one.policy && { policy: one.policy }),
+      fits: false,
+      rules: [rule, ...one.rules],
+    })),
+  };
+}
+
+function describeBlocker(
+  rule: string,
+  nodes: readonly SchedulerNode[],
+  context: WaitContext,
+  demand: Demand,
+): string | undefined {
+  const { resources } = demand;
+  const names = listed(nodes.map(({ name }) => name));
+  const most = (of: (node: SchedulerNode) => number) => Math.max(0, ...nodes.map(of));
+  switch (rule) {
+    case 'cpus': {
+      const all = nodes.reduce((sum, { capacity }) => sum + capacity.milliCpus, 0) / 1000;
+      const free = most((node) => node.capacity.milliCpus - node.reserved.milliCpus) / 1000;
+      const what =
+        free === 0
+          ? `all ${all} CPUs of ${names} are reserved`
+          : `the task needs ${resources.milliCpus / 1000} CPUs, and ${names} ${have(nodes)} at most ${free} free`;
+      return `${what}: ${holders(nodes, context, demand)}`;
+    }
+    case 'memory': {
+      const free = most((node) =>
+        Math.min(node.capacity.memoryBytes - node.reserved.memoryBytes, node.memoryFreeBytes),
+      );
+      const needed = formatSize(resources.memoryBytes);
+      return `the task needs ${needed} of memory, and ${names} ${have(nodes)} at most ${formatSize(free)} free: ${holders(nodes, context, demand)}`;
+    }
+    case 'gpus':
+      return `no GPU of ${names} is available: ${holders(nodes, context, demand, true)}`;
+    case 'online':
+      return [...Map.groupBy(nodes, ({ isAsleep }) => (isAsleep ? 'asleep' : 'offline'))]
+        .map(([state, group]) => `${listed(group.map(({ name }) => name))} ${be(group)} ${state}`)
+        .join('; ');
+    case 'drain':
+      return `${names} ${be(nodes)} being drained`;
+    case 'lending':
+      return nodes.length === 1
+        ? `${names} is not accepting tasks: ${nodes[0]?.closedReason}`
+        : undefined;
+    case 'reserved': {
+      const task = nodes[0] && context.reservation.taskFor(nodes[0]);
+      return task
+        ? `${names} is reserved for ${nameOf(task)}, which has waited longest`
+        : undefined;
+    }
+    default:
+      return undefined;
+  }
+}
+
+/**
+ * Names the tasks that hold the resources, largest first, with an estimate of the wait if possible.
+ */
+function holders(
+  nodes: readonly SchedulerNode[],
+  context: WaitContext,
+  needed: Demand,
+  ofGpus = false,
+): string {
+  const { taskOf, wallMs } = context;
+  const tasks = nodes
+    .flatMap((node) => [...node.allocation.tasks.keys()])
+    .flatMap((id) => taskOf(id) ?? [])
+    .filter(({ demand }) => !ofGpus || demand.gpus !== null)
+    .toSorted((a, b) => b.demand.resources.milliCpus - a.demand.resources.milliCpus);
+  if (tasks.length === 0) return 'used by processes outside Muster';
+  const text = `held by ${listed(tasks.map(nameOf))}`;
+  const leftMs = Math.min(...nodes.map((node) => capacityAt(node, needed, context))) - wallMs;
+  if (leftMs === Number.POSITIVE_INFINITY) return text;
+  return `${text}, for up to about ${formatDuration(Math.ceil(leftMs / 1000) * 1000)}`;
+}
+
+/**
+ * Estimates the wall-clock time at which the node will have enough capacity, or Infinity if
+ * unknown.
+ */
+function capacityAt(
+  node: SchedulerNode,
+  { resources, gpus }: Demand,
+  { taskOf, wallMs }: WaitContext,
+): number {
+  let milliCpus = node.capacity.milliCpus - node.reserved.milliCpus;
+  let memoryBytes = Math.min(
+    node.capacity.memoryBytes - node.reserved.memoryBytes,
+    node.memoryFreeBytes,
+  );
+  let gpuCount = node.gpus.count - node.gpus.heldCount;
+  const ends = [...node.allocation.tasks.keys()]
+    .flatMap((id) => taskOf(id) ?? [])
+    .map((task) => ({ task, at: endOf(task, wallMs) }))
+    .toSorted((a, b) => a.at - b.at);
+  for (const { task, at } of ends) {
+    milliCpus += task.demand.resources.milliCpus;
+    memoryBytes += task.demand.resources.memoryBytes;
+    gpuCount += node.gpus.reservations.of(task.id).length;
+    const hasGpus = gpuCount >= (gpus?.count ?? 0);
+    if (milliCpus >= resources.milliCpus && memoryBytes >= resources.memoryBytes && hasGpus) {
+      return at;
+    }
+  }
+  return Number.POSITIVE_INFINITY;
+}
+
+/** Estimates a task's wall-clock end time from its timeout and progress, or Infinity if unknown. */
+function endOf({ record }: ActiveTask, wallMs: number): number {
+  const { spec, startedAt, reason } = record;
+  if (spec.lifetime === 'service') return Number.POSITIVE_INFINITY;
+  const beganAt = startedAt ?? wallMs;
+  const endsAt = beganAt + (timedSpec(record).timeout_ms ?? Number.POSITIVE_INFINITY);
+  const percent = Number.parseFloat(progressOf(reason));
+  const byProgress = percent > 0 ? beganAt + ((wallMs - beganAt) * 100) / percent : endsAt;
+  return Math.max(wallMs, Math.min(endsAt, byProgress));
+}
+
+function nameOf({ id, record }: ActiveTask): string {
+  const { name, command } = record.spec;
+  return `${name ?? command[0]?.slice(0, 40) ?? id} (${record.owner})`;
+}
+
+const be = (nodes: readonly SchedulerNode[]) => (nodes.length === 1 ? 'is' : 'are');
+const have = (nodes: readonly SchedulerNode[]) => (nodes.length === 1 ? 'has' : 'have');

@@ -1,0 +1,386 @@
+/** A content-addressed file store for task inputs and outputs. */
+
+import { createHash, randomUUID } from 'node:crypto';
+import { existsSync, mkdirSync, renameSync, statfsSync, statSync, writeFileSync } from 'node:fs';
+import { link, mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import type { Readable } from 'node:stream';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { nextTurn } from '../../lib/system/clock.ts';
+import { syncPath } from '../../lib/system/private-files.ts';
+import { writeWithHoles } from '../../lib/system/sparse-files.ts';
+import { BackgroundFlushes, flushTogether } from './flushes.ts';
+import { copyInThread, fileBehind } from './local-file.ts';
+import type {
+  BlobAdded,
+  BlobContent,
+  BlobInfo,
+  BlobStored,
+  BlobUsage,
+  LocalBlobs,
+  SmallBlob,
+} from './ports/blobs.ts';
+
+const hashPattern = /^[0-9a-f]{64}$/;
+const privateFile = 0o600;
+const privateDirectory = 0o700;
+/** Bytes received between checks of free disk space. */
+const uncheckedBytesMax = 1 << 20;
+/** The size of a read. A copy to another controller takes one round trip per read. */
+const readBytes = 256 << 10;
+/** The minimum disk usage of a file. */
+const smallFileBytes = 4096;
+
+/**
+ * Stores blobs as plain files at `<root>/ab/abcd…`. Each is written to `<root>/incoming` and
+ * renamed after verification, so a file's content always matches its name.
+ */
+export class FileBlobs implements LocalBlobs {
+  readonly #root: string;
+  readonly #clock: Clock;
+  readonly #incoming: string;
+  readonly #keepFreeBytes: number;
+  #files = 0;
+  #bytes = 0;
+
+  /** @param keepFreeBytes Disk space that blobs must leave free. */
+  constructor(root: string, clock: Clock, keepFreeBytes = 0) {
+    this.#root = root;
+    this.#clock = clock;
+    this.#keepFreeBytes = keepFreeBytes;
+    this.#incoming = join(root, 'incoming');
+  }
+
+  async start(): Promise<void> {
+    for (const name of await readdir(this.#incoming).catch(() => []))
+      await rm(join(this.#incoming, name), { recursive: true, force: true });
+    await mkdir(this.#incoming, { recursive: true, mode: privateDirectory });
+  }
+
+  async stat(sha256: string): Promise<number | undefined> {
+    const path = this.pathOf(sha256);
+    const now = new Date(this.#clock.wallNow());
+    try {
+      await utimes(path, now, now);
+      return (await stat(path)).size;
+    } catch (error) {
+      return undefinedIfMissing(error);
+    }
+  }
+
+  async put(
+    sha256: string,
+    content: Readable,
+    bytesMax: number,
+    onWrite?: (bytes: number) => void,
+  ): Promise<BlobStored> {
+    const known = await this.stat(sha256);
+    if (known !== undefined) {
+      // An upload proves that the sender has the content, so a duplicate is verified too.
+      const actual = await drain(content, bytesMax);
+      if (actual !== sha256) throw wrongHash(sha256, actual);
+      return { sizeBytes: known, created: false };
+    }
+    const { sizeBytes, created } = await this.add(content, bytesMax, onWrite, async (actual) => {
+      if (actual !== sha256) throw wrongHash(sha256, actual);
+    });
+    return { sizeBytes, created };
+  }
+
+  /** @param onHashed Awaited before the blob appears in the store. It may reject to discard the blob. */
+  async add(
+    content: Readable,
+    bytesMax: number,
+    onWrite?: (bytes: number) => void,
+    onHashed?: (sha256: string) => Promise<void>,
+  ): Promise<BlobAdded> {
+    const temporary = join(this.#incoming, randomUUID());
+    try {
+      const received = await this.#receive(content, temporary, bytesMax, onWrite);
+      const { sha256 } = received;
+      await onHashed?.(sha256);
+      const path = this.pathOf(sha256);
+      const isNewDirectory = await mkdir(dirname(path), {
+        recursive: true,
+        mode: privateDirectory,
+      });
+      if (isNewDirectory) await syncPath(this.#root);
+      const created = (await this.stat(sha256)) === undefined;
+      await (created ? rename(temporary, path) : rm(temporary));
+      // Flush even for a known blob, because a concurrent upload may have only just renamed it.
+      await syncPath(dirname(path));
+      if (created) this.#count(1, diskBytesOf(await stat(path)));
+      return { ...received, created };
+    } catch (error) {
+      await rm(temporary, { force: true });
+      throw toMusterError(error);
+    }
+  }
+
+  /** Writes the stream to a new file and flushes it. */
+  async #receive(
+    content: Readable,
+    path: string,
+    bytesMax: number,
+    onWrite?: (bytes: number) => void,
+  ): Promise<{ sha256: string; sizeBytes: number }> {
+    // Open the file first. Otherwise it could be created after the cleanup of an early failure.
+    await using handle = await open(path, 'wx', privateFile);
+    await using flushes = new BackgroundFlushes(handle);
+    const file = fileBehind(content);
+    if (file) {
+      if (file.sizeBytes > bytesMax) throw tooLarge(bytesMax);
+      this.#assertFreeSpace();
+      const sha256 = await copyInThread(content, file, handle.fd, (writtenBytes) => {
+        onWrite?.(writtenBytes);
+        this.#assertFreeSpace();
+        return flushes.add(writtenBytes);
+      });
+      await handle.truncate(file.sizeBytes);
+      await flushes.finish();
+      return { sha256, sizeBytes: file.sizeBytes };
+    }
+    const hash = createHash('sha256');
+    let sizeBytes = 0;
+    async function* checked(chunks: AsyncIterable<Buffer>) {
+      for await (const chunk of chunks) {
+        sizeBytes += chunk.length;
+        if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
+        hash.update(chunk);
+        yield chunk;
+        await flushes.add(chunk.length);
+      }
+    }
+    await writeWithHoles(handle, checked(this.#checkingFreeSpace(content)), onWrite);
+    await flushes.finish();
+    return { sha256: hash.digest('hex'), sizeBytes };
+  }
+
+  /** Flushes twice for the whole batch: the contents, and then their names. */
+  async preload(blobs: readonly SmallBlob[]): Promise<readonly SmallBlob[]> {
+    const drafts = new Map<string, SmallBlob & { readonly path: string }>();
+    try {
+      await forEachInTurns(blobs, (blob) => {
+        const { sha256, content } = blob;
+        const actual = createHash('sha256').update(content).digest('hex');
+        if (actual !== sha256) throw wrongHash(sha256, actual);
+        if (drafts.has(sha256) || existsSync(this.pathOf(sha256))) return;
+        this.#assertFreeSpace();
+        const path = join(this.#incoming, randomUUID());
+        drafts.set(sha256, { ...blob, path });
+        writeFileSync(path, content, { flag: 'wx', mode: privateFile });
+      });
+      await flushTogether([...drafts.values()].map(({ path }) => path));
+      const directories = new Set([this.#root]);
+      const created: SmallBlob[] = [];
+      await forEachInTurns([...drafts.values()], (draft) => {
+        const path = this.pathOf(draft.sha256);
+        directories.add(dirname(path));
+        if (existsSync(path)) return;
+        mkdirSync(dirname(path), { recursive: true, mode: privateDirectory });
+        renameSync(draft.path, path);
+        drafts.delete(draft.sha256);
+        this.#count(1, diskBytesOf(statSync(path)));
+        created.push(draft);
+      });
+      await flushTogether([...directories]);
+      return created;
+    } catch (error) {
+      throw toMusterError(error);
+    } finally {
+      for (const { path } of drafts.values()) await rm(path, { force: true });
+    }
+  }
+
+  async get(sha256: string): Promise<(BlobContent & { readonly usedAt: number }) | undefined> {
+    try {
+      const file = await open(this.pathOf(sha256), 'r');
+      const { size, mtimeMs } = await file.stat();
+      const stream = file.createReadStream({ highWaterMark: readBytes });
+      return { sizeBytes: size, usedAt: mtimeMs, stream, fd: file.fd };
+    } catch (error) {
+      return undefinedIfMissing(error);
+    }
+  }
+
+  /** Adds a hard link to a blob of another store. Resolves with false if that is not possible. */
+  async linkFrom(other: FileBlobs, sha256: string): Promise<boolean> {
+    const path = this.pathOf(sha256);
+    try {
+      await mkdir(join(this.#root, sha256.slice(0, 2)), {
+        recursive: true,
+        mode: privateDirectory,
+      });
+      await link(other.pathOf(sha256), path);
+    } catch {
+      return false;
+    }
+    this.#count(1, diskBytesOf(await stat(path)));
+    // `stat` marks the file as used. The hard link has the other store's time of last use, which a
+    // sweep could consider too old.
+    return (await this.stat(sha256)) !== undefined;
+  }
+
+  async markUsed(sha256: string, usedAt: number): Promise<void> {
+    await utimes(this.pathOf(sha256), new Date(usedAt), new Date(usedAt)).catch(undefinedIfMissing);
+  }
+
+  get isDiskLow(): boolean {
+    return spareBytes(this.#root, this.#keepFreeBytes, 2) < 0;
+  }
+
+  get usage(): BlobUsage {
+    const { blocks, frsize } = statfsSync(this.#root);
+    const freeBytes = Math.max(0, spareBytes(this.#root, this.#keepFreeBytes));
+    return { files: this.#files, bytes: this.#bytes, diskBytes: blocks * frsize, freeBytes };
+  }
+
+  #count(files: number, bytes: number): void {
+    this.#files = Math.max(0, this.#files + files);
+    this.#bytes = Math.max(0, this.#bytes + bytes);
+  }
+
+  #assertFreeSpace(): void {
+    if (spareBytes(this.#root, this.#keepFreeBytes) < 0) throw diskFull();
+  }
+
+  async *#checkingFreeSpace(content: Readable): AsyncIterable<Buffer> {
+    let uncheckedBytes = Number.POSITIVE_INFINITY;
+    for await (const chunk of chunksOf(content)) {
+      uncheckedBytes += chunk.length;
+      if (uncheckedBytes > uncheckedBytesMax) {
+        uncheckedBytes = 0;
+        this.#assertFreeSpace();
+      }
+      yield chunk;
+    }
+  }
+
+  async list(): Promise<readonly BlobInfo[]> {
+    const found: BlobInfo[] = [];
+    for await (const sha256 of this.#hashes()) {
+      // The file may have been deleted since the directory was listed.
+      const stats = await stat(this.pathOf(sha256)).catch(undefinedIfMissing);
+      if (stats) found.push({ sha256, diskBytes: diskBytesOf(stats), usedAt: stats.mtimeMs });
+    }
+    this.#files = found.length;
+    this.#bytes = found.reduce((sum, { diskBytes }) => sum + diskBytes, 0);
+    return found.toSorted((a, b) => a.usedAt - b.usedAt);
+  }
+
+  async *#hashes(): AsyncIterable<string> {
+    for (const prefix of await readdir(this.#root)) {
+      if (!/^[0-9a-f]{2}$/.test(prefix)) continue;
+      for (const name of await readdir(join(this.#root, prefix))) {
+        if (hashPattern.test(name)) yield name;
+      }
+    }
+  }
+
+  async remove(sha256: string): Promise<void> {
+    const stats = await stat(this.pathOf(sha256)).catch(undefinedIfMissing);
+    await rm(this.pathOf(sha256), { force: true });
+    if (stats) this.#count(-1, -diskBytesOf(stats));
+  }
+
+  async sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobInfo[]> {
+    const deleted: BlobInfo[] = [];
+    for await (const sha256 of this.#hashes()) {
+      if (keep(sha256)) continue;
+      const path = this.pathOf(sha256);
+      const stats = await stat(path).catch(undefinedIfMissing);
+      if (!stats || stats.mtimeMs >= olderThan) continue;
+      await rm(path, { force: true });
+      deleted.push({ sha256, diskBytes: diskBytesOf(stats), usedAt: stats.mtimeMs });
+    }
+    this.#count(-deleted.length, -deleted.reduce((sum, { diskBytes }) => sum + diskBytes, 0));
+    return deleted;
+  }
+
+  /**
+   * The blob's path, whether or not it exists. Throws INVALID_ARGUMENT if the hash is malformed.
+   */
+  pathOf(sha256: string): string {
+    if (!hashPattern.test(sha256)) {
+      throw new MusterError('INVALID_ARGUMENT', 'invalid SHA-256 hash', {
+        details: 'a hash is 64 characters of 0-9 and a-f',
+      });
+    }
+    return join(this.#root, sha256.slice(0, 2), sha256);
+  }
+}
+
+/** Lets other requests proceed between synchronous calls, which cost far less than the thread pool. */
+async function forEachInTurns<Item>(
+  items: readonly Item[],
+  use: (item: Item) => void,
+): Promise<void> {
+  for (const item of items) {
+    use(item);
+    await nextTurn();
+  }
+}
+
+/** Iterates without destroying the stream on early exit, so that a response can still be sent. */
+function chunksOf(content: Readable): AsyncIterable<Buffer> {
+  return content.iterator({ destroyOnReturn: false });
+}
+
+/** Reads the content without storing it, and returns its hash. */
+async function drain(content: Readable, bytesMax: number): Promise<string> {
+  const hash = createHash('sha256');
+  let sizeBytes = 0;
+  try {
+    for await (const chunk of chunksOf(content)) {
+      sizeBytes += chunk.length;
+      if (sizeBytes > bytesMax) throw tooLarge(bytesMax);
+      hash.update(chunk);
+    }
+    return hash.digest('hex');
+  } catch (error) {
+    throw toMusterError(error);
+  }
+}
+
+function undefinedIfMissing(error: unknown): undefined {
+  if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+  throw toMusterError(error);
+}
+
+function diskBytesOf({ blocks }: { readonly blocks: number }): number {
+  return blocks * 512;
+}
+
+/**
+ * Returns the free disk space minus a reserve, in bytes. The reserve is `times * keepFreeBytes` or
+ * 5% of the disk, whichever is smaller. The result is negative if space or inodes are low.
+ */
+function spareBytes(directory: string, keepFreeBytes: number, times = 1): number {
+  const { blocks, bavail, frsize, files, ffree } = statfsSync(directory);
+  const spare = bavail * frsize - Math.min(times * keepFreeBytes, (blocks * frsize) / 20);
+  // Most file systems have a fixed number of inodes, which small files exhaust first.
+  const isLowOnInodes = ffree < times * Math.min(keepFreeBytes / smallFileBytes, files / 40);
+  return isLowOnInodes ? Math.min(spare, -1) : spare;
+}
+
+function diskFull(): MusterError {
+  return new MusterError('STORAGE_FULL', 'the disk is full', {
+    reason: { code: 'disk_full' },
+    details: "the remaining space is reserved for the controller's own data",
+    suggestion: "free some space on the controller's disk",
+  });
+}
+
+function tooLarge(bytesMax: number): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'the file is too large', {
+    details: `the limit is ${bytesMax} bytes`,
+  });
+}
+
+function wrongHash(expected: string, actual: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the content does not match its SHA-256 hash', {
+    details: `expected ${expected}, received ${actual}`,
+    suggestion: 'the file may have changed while it was being read; upload it again',
+  });
+}

@@ -1,0 +1,207 @@
+/**
+ * Saves and finds the environments that setup commands have built, inside the file process.
+ *
+ * An environment depends on the content of the synced files that its setup command opened. It also depends
+ * on the list of all synced files, because a test for a file that does not exist cannot be observed.
+ */
+import { createHash } from 'node:crypto';
+import * as fs from 'node:fs';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { progressFile } from '../../../domain/tasks/mount-points.ts';
+import { isDependencyFile, isDownloadCache } from '../../../domain/tasks/setup.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { descriptor } from '../../../lib/linux/mount-api.ts';
+import { chunksOf } from './file-content.ts';
+import { OpenedFiles } from './opened-files.ts';
+import { linux } from './system-calls.ts';
+import { bytePath, type Entry, setTime, type TreeCache, tooManyEntries, walk } from './trees.ts';
+
+/** The content of `dependencies.json`, next to an environment's files. */
+interface Dependencies {
+  readonly paths: readonly string[];
+  readonly digest: string;
+}
+
+/** The entries of a sync tree. Without one, `root` is undefined and there are none. */
+interface SyncedFiles {
+  readonly root: string | undefined;
+  readonly entries: readonly Entry[];
+}
+
+async function listSynced(root: string | undefined): Promise<SyncedFiles> {
+  const entries: Entry[] = [];
+  if (root !== undefined) await walk(root, (entry) => entries.push(entry) > 0);
+  return { root, entries };
+}
+
+async function digestOf({ root = '', entries }: SyncedFiles, paths: readonly string[]) {
+  const opened = new Set(paths);
+  const hash = createHash('sha256');
+  for (const { path, stats } of entries) {
+    const local = bytePath(root, path);
+    const link = stats.isSymbolicLink() ? fs.readlinkSync(local, 'latin1') : '';
+    const isOpened = stats.isFile() && opened.has(path);
+    const size = isOpened ? stats.size : stats.isFile() && stats.size > 0;
+    hash.update(JSON.stringify([path, stats.mode, link, size]));
+    if (!isOpened) continue;
+    using file = descriptor(fs.openSync(local, 'r'));
+    for await (const chunk of chunksOf(file.fd)) hash.update(chunk);
+  }
+  return hash.digest('hex');
+}
+
+/** Returns the name of an environment that starts with `identity` and is valid for the sync tree. */
+export async function findEnvironment(
+  cache: TreeCache,
+  identity: string,
+  syncTree: string | undefined,
+  nowMs: number,
+): Promise<string | undefined> {
+  const candidates = fs.readdirSync(cache.root).filter((name) => name.startsWith(`${identity}-`));
+  /** An empty file that records a successful check, so that a warm start reads no tree. */
+  const markOf = (name: string) => `${cache.root}${syncTree ?? name}/valid-${name}`;
+  const known = candidates.find((name) => fs.existsSync(markOf(name)) && cache.use(name, nowMs));
+  if (known !== undefined || candidates.length === 0) return known;
+  const synced = await listSynced(syncTree && cache.filesOf(syncTree));
+  for (const name of candidates) {
+    const path = `${cache.root}${name}/dependencies.json`;
+    const text = await fs.promises.readFile(path, 'utf8').catch(() => undefined);
+    // The environment has just been evicted.
+    if (text === undefined) continue;
+    // `SetupWatch.save` wrote and flushed this file.
+    const { paths, digest } = JSON.parse(text) as Dependencies;
+    if ((await digestOf(synced, paths)) !== digest || !cache.use(name, nowMs)) continue;
+    fs.writeFileSync(markOf(name), '');
+    return name;
+  }
+  return undefined;
+}
+
+export function environmentRoots(cache: TreeCache): readonly string[] {
+  const names = fs.readdirSync(cache.root).filter((name) => name.startsWith('env-'));
+  return names.map((name) => `${cache.root}${name}/files`);
+}
+
+type FileState = Pick<fs.Stats, 'ino' | 'nlink' | 'mtimeMs' | 'mode' | 'size'>;
+
+function stateOf({ ino, nlink, mtimeMs, mode, size }: fs.Stats): FileState {
+  return { ino, nlink, mtimeMs, mode, size };
+}
+
+function isRewritten(before: FileState, now: FileState): boolean {
+  return before.ino !== now.ino || before.mtimeMs !== now.mtimeMs || before.size !== now.size;
+}
+
+/** Observes a setup command in a working directory that has a copy of the synced files. */
+export class SetupWatch {
+  readonly #synced: SyncedFiles;
+  /** The state of every entry before the setup command. */
+  readonly #baseline: ReadonlyMap<string, FileState>;
+  readonly #opened: OpenedFiles;
+
+  static async start(work: string, syncRoot: string | undefined): Promise<SetupWatch> {
+    const baseline = new Map<string, FileState>();
+    await walk(work, ({ path, stats }) => baseline.set(path, stateOf(stats)).has(path));
+    return new SetupWatch(work, await listSynced(syncRoot), baseline);
+  }
+
+  private constructor(work: string, synced: SyncedFiles, baseline: ReadonlyMap<string, FileState>) {
+    this.#synced = synced;
+    this.#baseline = baseline;
+    this.#opened = new OpenedFiles(work, this.#syncedFiles);
+  }
+
+  get #syncedFiles(): readonly string[] {
+    return this.#synced.entries.filter(({ stats }) => stats.isFile()).map(({ path }) => path);
+  }
+
+  stop(): void {
+    this.#opened.stop();
+  }
+
+  /** Moves the new and changed files from the working directory to a draft, and flushes it. */
+  async save(work: string, cache: TreeCache, draft: string): Promise<void> {
+    const opened = this.#opened.stop();
+    const unchanged = await this.#keepNewFiles(work);
+    const paths = this.#syncedFiles.filter((path) => opened.has(path) || !unchanged.has(path));
+    const dependencies: Dependencies = { paths, digest: await digestOf(this.#synced, paths) };
+    const files = cache.filesOf(draft);
+    for (const name of fs.readdirSync(work, { encoding: 'latin1' }))
+      fs.renameSync(bytePath(work, name), bytePath(files, name));
+    using record = descriptor(fs.openSync(`${cache.root}${draft}/dependencies.json`, 'wx'));
+    fs.writeFileSync(record.fd, JSON.stringify(dependencies));
+    // One flush of the file system is faster than one for each file.
+    if (linux?.syncfs(record.fd) !== 0)
+      throw new MusterError('STORAGE_FULL', 'the environment could not be written to the disk');
+  }
+
+  /** Deletes everything else. Returns the paths of the baseline that were still as before. */
+  async #keepNewFiles(work: string): Promise<ReadonlySet<string>> {
+    const { uid } = fs.lstatSync(work);
+    const unchanged = new Set<string>();
+    const unwanted: Entry[] = [];
+    /** The download caches and the directories in them. Micromamba needs a cache's own directory. */
+    const cached = new Set<string>();
+    const deleted = new Set(
+      this.#synced.entries
+        .filter(({ path, stats }) => !stats.isDirectory() && this.#baseline.has(path))
+        .map(({ path }) => path),
+    );
+    const directories: Entry[] = [];
+    let [entries, files] = [0, 0];
+    await walk(work, ({ path, stats }) => {
+      const before = this.#baseline.get(path);
+      const isSynced = deleted.delete(path);
+      const isWritten = before !== undefined && !stats.isDirectory() && isRewritten(before, stats);
+      // Installers rewrite their lock files, usually with the same content.
+      if (isWritten && !isSynced && !isDependencyFile(path) && path !== progressFile)
+        throw lostChange(`changed the input ${path}`, 'change a copy of it');
+      const isChanged = isSynced && (isWritten || before?.mode !== stats.mode);
+      const isOld = before !== undefined && !isChanged;
+      // A file with a new hard link could have been read through that link.
+      if (isOld && before.nlink === stats.nlink) unchanged.add(path);
+      const isInCache = cached.has(path.slice(0, Math.max(0, path.lastIndexOf('/'))));
+      const isStorable = stats.isDirectory() || stats.isFile() || stats.isSymbolicLink();
+      const isForeign = stats.uid !== uid;
+      const isKept = isStorable && !isForeign && !isInCache && path !== progressFile;
+      if (!isKept || (isOld && !stats.isDirectory())) unwanted.push({ path, stats });
+      else if (!isOld) [entries, files] = [entries + 1, files + Number(!stats.isDirectory())];
+      if (isKept && stats.isDirectory()) directories.push({ path, stats });
+      if (isForeign || stats.isSymbolicLink()) return false;
+      if (stats.isDirectory() && (!isKept || isDownloadCache(path))) cached.add(path);
+      // Some programs make directories read-only (Go's module cache), and a copy must read every file.
+      const mode = stats.isDirectory() ? 0o755 : (stats.mode & 0o777) | 0o400;
+      if ((stats.mode & 0o7777) !== mode) fs.chmodSync(bytePath(work, path), mode);
+      return true;
+    });
+    const [missing] = deleted;
+    if (missing !== undefined)
+      throw lostChange(
+        `deleted the synced file ${missing}`,
+        'keep the file, or list it in .musterignore',
+      );
+    if (files === 0) throw nothingBuilt();
+    if (entries > taskLimits.syncEntriesMax) throw tooManyEntries();
+    for (const { path, stats } of unwanted.toReversed())
+      await (stats.isDirectory() ? fs.promises.rmdir : fs.promises.unlink)(bytePath(work, path));
+    for (const { path, stats } of directories.toReversed()) {
+      const local = bytePath(work, path);
+      if (this.#baseline.has(path) && fs.readdirSync(local).length === 0) fs.rmdirSync(local);
+      else setTime(local, stats.mtimeMs);
+    }
+    return unchanged;
+  }
+}
+
+function lostChange(change: string, advice: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `the setup command ${change}`, {
+    details: `the task would not see this change; ${advice}`,
+  });
+}
+
+function nothingBuilt(): MusterError {
+  // Put the advice in `details`, because the task's status does not show a suggestion.
+  return new MusterError('INVALID_ARGUMENT', 'the setup command created no files in /work', {
+    details: 'only files in that directory are kept; install into a directory such as /work/.venv',
+  });
+}

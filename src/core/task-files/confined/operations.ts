@@ -1,0 +1,138 @@
+/** The operations of an account's file process. */
+import { lstatSync } from 'node:fs';
+import { MusterError } from '../../../lib/errors.ts';
+import { type Descriptors } from '../../../lib/rpc/descriptor-channel.ts';
+import { type Dispatch, dispatchTo } from '../../../lib/rpc/operations.ts';
+import { tooManyFiles } from '../../../lib/system/descriptor-passing.ts';
+import { explainStartFailure, headBytes } from '../failed-start.ts';
+import { isTreeOfKind, syncTimeOf } from '../model/trees.ts';
+import { notLentMessage, workProtocol } from '../work-protocol.ts';
+import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
+import { environmentRoots, findEnvironment, SetupWatch } from './environments.ts';
+import { extractArchive } from './extract-archive.ts';
+import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
+import { placeEntries, placeLayout } from './place-layout.ts';
+import { copyTree, isAsInTree, isTaken, isUnchangedSyncedFile, TreeCache } from './trees.ts';
+
+/** @param root The account's directory, with a final slash. */
+export function workOperations(root: string, descriptors: Descriptors): Dispatch {
+  const cache = new TreeCache(`${root}trees/`);
+  const watches = new Map<string, SetupWatch>();
+  /** Returns the path of a lent working directory, with a final slash. */
+  const lent = (work: string) => {
+    const path = `${root}work/${work}`;
+    const found = lstatSync(path, { throwIfNoEntry: false });
+    // The mount point of a view belongs to root, and is all that remains of the view after a reboot.
+    if (found?.isDirectory() && found.uid === (process.getuid?.() ?? found.uid)) return `${path}/`;
+    throw new MusterError('NOT_FOUND', notLentMessage);
+  };
+  return dispatchTo(workProtocol, {
+    ping: () => descriptors.receive(),
+
+    useTree: ({ name, nowMs }) => (cache.use(name, nowMs) ? [name] : []),
+    createDraft: ({ draft }) => cache.createDraft(draft),
+    async extract({ draft, descriptor, entriesMax, nowMs, times, placement }) {
+      using archive = descriptors.take(descriptor);
+      const options = { entriesMax, times, placement, modifiedAt: syncTimeOf(nowMs) };
+      return await extractArchive(
+        cache.filesOf(draft),
+        (start, end) => chunksOf(archive.fd, start, end),
+        options,
+      );
+    },
+    async placeInDraft({ draft, file: { path, mode, descriptor, modifiedAt } }) {
+      using blob = descriptors.take(descriptor);
+      await placeCopy(cache.filesOf(draft), path, blob.fd, mode, modifiedAt);
+    },
+    commitDraft: ({ draft, name }) => cache.commit(draft, name),
+    takenPaths: ({ trees, paths }) =>
+      paths.filter((path) => trees.some((name) => isTaken(cache.filesOf(name), path))),
+
+    async findEnvironment({ identity, syncTree, nowMs }) {
+      const name = await findEnvironment(cache, identity, syncTree, nowMs);
+      return name === undefined ? [] : [name];
+    },
+    async watchSetup({ work, syncTree }) {
+      const watch = await SetupWatch.start(lent(work), syncTree && cache.filesOf(syncTree));
+      watches.get(work)?.stop();
+      watches.set(work, watch);
+    },
+    unwatchSetup({ work }) {
+      watches.get(work)?.stop();
+      watches.delete(work);
+    },
+    async saveEnvironment({ work, draft }) {
+      const watch = watches.get(work);
+      if (!watch) throw new MusterError('UNAVAILABLE', 'the setup command was not being watched');
+      await watch.save(lent(work), cache, draft);
+    },
+
+    async place({ work, files }) {
+      using held = new DisposableStack();
+      const taken = files.map((file) => ({
+        ...file,
+        ...held.use(descriptors.take(file.descriptor)),
+      }));
+      const directory = lent(work);
+      for (const { path, fd, mode, modifiedAt } of taken)
+        await placeCopy(directory, path, fd, mode, modifiedAt);
+    },
+    placeEntries: ({ work, entries }) => placeEntries(lent(work), entries),
+    placeStream: ({ work, path, mode, body }) => placeFile(lent(work), path, body, mode),
+    async copyTrees({ work, trees, above, nowMs, keepsTimes }) {
+      const directory = lent(work);
+      for (const name of trees) {
+        const times = !keepsTimes &&
+          isTreeOfKind(name, 'sync') && { modifiedAt: syncTimeOf(nowMs) };
+        await copyTree(cache.filesOf(name), directory, {
+          above: above.map((tree) => cache.filesOf(tree)),
+          ...times,
+        });
+      }
+    },
+    placeLayout: ({ work, ...layout }) => placeLayout(lent(work), layout),
+
+    async collect({
+      work,
+      aliases,
+      globs,
+      createdAt = 0,
+      extractedTrees = [],
+      isTree,
+      skipsEnvironment,
+    }) {
+      const directory = lent(work);
+      const files = await (isTree ? collectTree : collectFiles)(
+        { root: directory, aliases },
+        globs,
+      );
+      const environments = skipsEnvironment ? environmentRoots(cache) : [];
+      const isSynced = (source: string) =>
+        extractedTrees.some((tree) =>
+          isUnchangedSyncedFile(directory, source, `${cache.root}${tree}/files`, createdAt),
+        );
+      return files.filter(
+        ({ source }) =>
+          !environments.some((tree) => isAsInTree(directory, source, tree)) && !isSynced(source),
+      );
+    },
+    missing: ({ work, aliases, globs, paths }) =>
+      missingOutputs({ root: lent(work), aliases }, globs, paths),
+    async explain({ work, ...failed }) {
+      const directory = lent(work);
+      const read = async (path: string) => readHead(directory, path, headBytes);
+      const explanation = await explainStartFailure(failed, read);
+      return explanation === undefined ? [] : [explanation];
+    },
+    open({ work, files }) {
+      const directory = lent(work);
+      using opened = new DisposableStack();
+      // Open all files before sending any, so that a failure leaves none with the daemon.
+      const outputs = files.map((file) => opened.use(openOutput(directory, file)));
+      opened.move();
+      const numbers = outputs.map((file) => descriptors.send(file) ?? file[Symbol.dispose]());
+      if (numbers.includes(undefined)) throw tooManyFiles();
+      return numbers;
+    },
+  });
+}

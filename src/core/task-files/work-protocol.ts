@@ -1,0 +1,175 @@
+/**
+ * The operations of an account's file process and of a snapshot's process. Only the daemon calls them.
+ *
+ * `work` is the name of a lent working directory, and a `path` or `source` is relative to it. A `descriptor`
+ * is the number of an open file on the same connection; see descriptor-channel.ts.
+ */
+import { operation, operationWithBody } from '../../lib/rpc/operations.ts';
+import { optional, Type } from '../../lib/schema.ts';
+
+const Text = Type.String();
+const Texts = Type.Array(Text);
+const Links = Type.Array(Type.Object({ path: Text, target: Text }));
+const Count = Type.Integer({ minimum: 0 });
+const Name = Type.String({ pattern: '^[\\w-][\\w.-]{0,127}$' });
+const modifiedAt = Type.Number({ minimum: -8.64e15, maximum: 8.64e15 });
+const NewFile = Type.Object({
+  path: Text,
+  mode: Count,
+  descriptor: Count,
+  ...optional({ modifiedAt }),
+});
+const nowMs = Type.Number();
+
+/** The most descriptors that one call or result carries. */
+export const descriptorsPerCallMax = 32;
+
+/** The message of the error with which the file process rejects a working directory that it does not have. */
+export const notLentMessage = 'the working directory is not available to the file process';
+
+/** The daemon checks results against these schemas, because a task may have compromised the process. */
+export const workOutputs = {
+  files: Type.Array(
+    Type.Object({
+      path: Text,
+      source: Text,
+      sizeBytes: Count,
+      mode: Count,
+      ...optional({
+        problem: Text,
+        omission: Text,
+        modifiedAt,
+        directory: Type.Boolean(),
+        link: Text,
+      }),
+    }),
+  ),
+  texts: Texts,
+  count: Count,
+  trees: Type.Array(Name, { maxItems: 1 }),
+  descriptors: Type.Array(Count, { maxItems: descriptorsPerCallMax }),
+  snapshot: Type.Object({
+    files: Type.Array(
+      Type.Object({
+        path: Text,
+        sizeBytes: Count,
+        mode: Count,
+        version: Text,
+        isOpen: Type.Boolean(),
+        createdAt: Type.Number(),
+        modifiedAt: Type.Number(),
+      }),
+    ),
+    links: Links,
+    directories: Type.Array(Type.Object({ path: Text, modifiedAt: Type.Number() })),
+    special: Texts,
+    ...optional({ activity: Text }),
+  }),
+};
+
+/** `aliases` are the absolute paths at which the task saw the directory. Its symbolic links may use them. */
+const search = { work: Name, aliases: Texts, globs: Texts };
+
+export const workProtocol = {
+  ping: operation(Type.Object({})).returns<void>(),
+
+  /** Marks a tree as used. Returns `workOutputs.trees`, which is empty if it does not exist. */
+  useTree: operation(Type.Object({ name: Name, nowMs })).returns<unknown>(),
+  createDraft: operation(Type.Object({ draft: Name })).returns<void>(),
+  /** Adds an archive to a draft. Returns the number of its entries. */
+  extract: operation(
+    Type.Object({
+      draft: Name,
+      descriptor: Count,
+      entriesMax: Count,
+      nowMs,
+      times: Type.Array(modifiedAt),
+      ...optional({ placement: Type.Object({ source: Text, path: Text }) }),
+    }),
+  ).returns<unknown>(),
+  placeInDraft: operation(Type.Object({ draft: Name, file: NewFile })).returns<void>(),
+  commitDraft: operation(Type.Object({ draft: Name, name: Name })).returns<void>(),
+  /** Returns `workOutputs.texts`. */
+  takenPaths: operation(Type.Object({ trees: Type.Array(Name), paths: Texts })).returns<unknown>(),
+
+  /** Returns `workOutputs.trees`. */
+  findEnvironment: operation(
+    Type.Object({ identity: Name, nowMs, ...optional({ syncTree: Name }) }),
+  ).returns<unknown>(),
+  /** Starts to record which synced files are opened, until `unwatchSetup`. */
+  watchSetup: operation(
+    Type.Object({ work: Name, ...optional({ syncTree: Name }) }),
+  ).returns<void>(),
+  unwatchSetup: operation(Type.Object({ work: Name })).returns<void>(),
+  /** Moves the files that were added since `watchSetup` to a durable draft. */
+  saveEnvironment: operation(Type.Object({ work: Name, draft: Name })).returns<void>(),
+
+  place: operation(Type.Object({ work: Name, files: Type.Array(NewFile) })).returns<void>(),
+  placeEntries: operation(
+    Type.Object({
+      work: Name,
+      entries: Type.Array(Type.Object({ path: Text, ...optional({ link: Text, modifiedAt }) })),
+    }),
+  ).returns<void>(),
+  placeStream: operationWithBody(
+    Type.Object({ work: Name, path: Text, mode: Count }),
+  ).returns<void>(),
+  copyTrees: operation(
+    Type.Object({
+      work: Name,
+      trees: Type.Array(Name),
+      above: Type.Array(Name),
+      nowMs,
+      keepsTimes: Type.Boolean(),
+    }),
+  ).returns<void>(),
+  placeLayout: operation(
+    Type.Object({
+      work: Name,
+      path: Text,
+      isReplaced: Type.Boolean(),
+      directories: Texts,
+      links: Links,
+      mode: Count,
+    }),
+  ).returns<void>(),
+
+  /**
+   * Returns `workOutputs.files`. With `createdAt`, the time of the attempt's creation in seconds, it omits
+   * the synced files that are unchanged.
+   */
+  collect: operation(
+    Type.Object({
+      ...search,
+      ...optional({
+        createdAt: Count,
+        extractedTrees: Type.Array(Name),
+        isTree: Type.Boolean(),
+        skipsEnvironment: Type.Boolean(),
+      }),
+    }),
+  ).returns<unknown>(),
+  /** Returns `workOutputs.texts`. */
+  missing: operation(Type.Object({ ...search, paths: Texts })).returns<unknown>(),
+  /** Returns `workOutputs.texts`, with at most one explanation. */
+  explain: operation(
+    Type.Object({
+      work: Name,
+      command: Texts,
+      files: Texts,
+      exitCode: Count,
+      neverRan: Type.Boolean(),
+    }),
+  ).returns<unknown>(),
+  /** Returns `workOutputs.descriptors`. */
+  open: operation(Type.Object({ work: Name, files: workOutputs.files })).returns<unknown>(),
+};
+
+export type WorkProtocol = typeof workProtocol;
+
+export const snapshotProtocol = {
+  /** Returns `workOutputs.snapshot`. */
+  list: operation(Type.Object({})).returns<unknown>(),
+  /** Returns `workOutputs.descriptors`, for the files at these positions of the list. */
+  open: operation(Type.Object({ indexes: Type.Array(Count) })).returns<unknown>(),
+};

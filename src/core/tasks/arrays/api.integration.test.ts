@@ -1,0 +1,198 @@
+/** Tests of job array results, archives and limits through the HTTP API. */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { rm, truncate } from 'node:fs/promises';
+import { after, test } from 'node:test';
+import { until } from '../../../../tests/support/until.ts';
+import { startCluster } from '../../../daemon/testing/setup.ts';
+import { outputTail, TestWorker } from '../../../daemon/testing/worker.ts';
+import { unzipped } from '../../../lib/testing/unzip.ts';
+import type { JobArrayResultView, JobArrayView } from './api.ts';
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('submitter');
+const worker = new TestWorker(cluster, await cluster.join('nas'));
+after(() => worker.http.close());
+const blobPath = (sha256: string) => `${cluster.home}/blobs/${sha256.slice(0, 2)}/${sha256}`;
+
+test('the results of a finished job array include the last task, even while it is being stored', async () => {
+  const json = { spec: { command: ['echo', 'hi'] }, array: { first: 1, last: 1 } };
+  const { json: created } = await client.call('POST', '/api/v1/arrays', { key, json });
+  const { id }: JobArrayView = created.data;
+  const attempt = await worker.run();
+  const { store } = cluster;
+  const commit = store.commit.bind(store);
+  const stored = Promise.withResolvers<void>();
+  let commitQueue: Promise<void> = stored.promise;
+  // Simulate a slow disk.
+  store.commit = (writes) => {
+    commitQueue = commitQueue.then(() => commit(writes));
+    return commitQueue;
+  };
+  worker.end(attempt, { stdout: outputTail('hi\n') });
+  const path = `/api/v1/arrays/${id}`;
+  await until('the job array has ended', async () => {
+    const { json: now } = await client.call('GET', path, { key });
+    return (now.data as JobArrayView).ended_at !== null;
+  });
+  const pending = client.call('GET', `${path}/results`, { key });
+  await client.call('GET', path, { key });
+  stored.resolve();
+  const { json: response } = await pending;
+  const { array, results }: { array: JobArrayView; results: JobArrayResultView[] } = response.data;
+  assert.deepEqual([array.state, results.length], ['completed', 1]);
+});
+
+test('results include small output files on request, but no blob that a node has misreported', async () => {
+  const outputs = [];
+  for (const [path, body] of [
+    ['small', 'one'],
+    ['large', 'x'.repeat(40_000)],
+  ] as const) {
+    const sha256 = createHash('sha256').update(body).digest('hex');
+    await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body });
+    outputs.push(
+      { path, sha256, size_bytes: body.length },
+      { path: `${path}-wrong`, sha256, size_bytes: 1 },
+    );
+  }
+  const json = { spec: { command: ['x'], outputs: ['*'] }, array: { first: 1, last: 1 } };
+  const { id }: JobArrayView = (await client.call('POST', '/api/v1/arrays', { key, json })).json
+    .data;
+  worker.end(await worker.run(), { outputs });
+  const resultOf = async (query: string) => {
+    const path = `/api/v1/arrays/${id}/results?timeout_ms=10000${query}`;
+    const page: { results: JobArrayResultView[] } = (await client.call('GET', path, { key })).json
+      .data;
+    assert.ok(page.results[0]);
+    return page.results[0];
+  };
+  assert.equal((await resultOf('')).files, undefined);
+  const { files, declared_outputs: declared } = await resultOf('&files=true');
+  assert.deepEqual(files, [{ path: 'small', content_base64: btoa('one') }]);
+  assert.deepEqual(declared, ['*']);
+});
+
+test('the archive contains all results and lists the missing ones in MISSING.txt', async () => {
+  const files = { 'out/A.txt': 'one', 'out/a.txt': 'two', gone: 'three', '../../x': 'four' };
+  const outputs = Object.entries(files).map(([path, text]) => ({
+    path,
+    sha256: createHash('sha256').update(text).digest('hex'),
+    size_bytes: text.length,
+  }));
+  for (const [at, { sha256 }] of outputs.entries()) {
+    const body = Object.values(files)[at] ?? '';
+    await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body });
+  }
+  await rm(blobPath(outputs[2]?.sha256 ?? ''));
+  const json = { spec: { command: ['x'] }, array: { first: 5, last: 25, step: 5 }, max_running: 2 };
+  const { json: created } = await client.call('POST', '/api/v1/arrays', { key, json });
+  const { id }: JobArrayView = created.data;
+  const path = `/api/v1/arrays/${id}/archive`;
+  worker.end(await worker.run(), { stdout: outputTail('hi\n'), outputs });
+  const end = { exit_code: 3, stderr: outputTail('end', 10_000) };
+  worker.end(await worker.run(), end, 'failed');
+  const rest = [await worker.run(), await worker.run()];
+  await until('two have ended', async () => {
+    const { json: now } = await client.call('GET', `/api/v1/arrays/${id}`, { key });
+    const { done, failed }: JobArrayView = now.data;
+    return done + failed === 2;
+  });
+  const { headers, body } = await client.open('GET', path, { key });
+  assert.equal(headers['content-disposition'], `attachment; filename="${id}.zip"`);
+  const found = unzipped(Buffer.from(await body.arrayBuffer()));
+  const { [`${id}/MISSING.txt`]: missing = '', ...others } = found;
+  assert.deepEqual(others, {
+    [`${id}/5/stdout.txt`]: 'hi\n',
+    [`${id}/5/out/A.txt`]: 'one',
+    [`${id}/5/out/a (2).txt`]: 'two',
+    [`${id}/5/_/_/x`]: 'four',
+    [`${id}/10/stderr-end.txt`]: 'end',
+  });
+  assert.match(
+    missing,
+    /^5\/gone: no longer stored\n10: failed: exit code 3\n10\/stderr\.txt: too large \(10000 bytes\).* --stderr\n15: still running\n20: still running\n25: not started\n$/,
+  );
+  for (const attempt of rest) worker.end(attempt);
+  worker.end(await worker.run());
+  assert.equal((await client.call('HEAD', path, { key })).status, 200);
+  assert.equal((await client.call('GET', '/api/v1/arrays/g999/archive', { key })).status, 404);
+});
+
+test('an archive that fails midway is aborted, so that it does not look complete', async () => {
+  const json = { spec: { command: ['x'] }, array: { first: 1, last: 1 } };
+  const { json: created } = await client.call('POST', '/api/v1/arrays', { key, json });
+  const { id }: JobArrayView = created.data;
+  const bytes = Buffer.alloc(32 << 20, 'a');
+  const sha256 = createHash('sha256').update(bytes).digest('hex');
+  await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body: bytes });
+  worker.end(await worker.run(), { outputs: [{ path: 'a', sha256, size_bytes: bytes.length }] });
+  await client.call('GET', `/api/v1/arrays/${id}/wait`, { key });
+  const { statusCode, body } = await client.open('GET', `/api/v1/arrays/${id}/archive`, { key });
+  assert.equal(statusCode, 200);
+  // Socket buffers hold far less than the whole file, so the server is still reading it.
+  await truncate(blobPath(sha256), 1000);
+  await assert.rejects(body.arrayBuffer());
+});
+
+test('malformed items, and values that expand beyond the size limit, are rejected', async () => {
+  const spec = { command: ['sh', '-c', 'echo {}'] };
+  const values = Array.from({ length: 1000 }, String);
+  for (const [json, message] of [
+    [{ spec, items: [{}] }, /either text or values/],
+    [{ spec, items: [{ text: 'a', values: ['a'] }] }, /either text or values/],
+    [{ spec, shell: true, items: [{ text: 'a' }] }, /shell requires/],
+    [{ spec, shell: true, array: { first: 1, last: 1 } }, /shell requires/],
+    [{ spec: { command: ['echo'] }, shell: true, items: [{ values }] }, /shell requires/],
+    [{ spec: { command: ['echo', '{}'.repeat(1000)] }, items: [{ values }] }, /too large/],
+    [{ spec: { ...spec, outputs: [`{}${'/a'.repeat(400)}`] }, items: [{ values }] }, /too large/],
+  ] as const) {
+    const { status, json: error } = await client.call('POST', '/api/v1/arrays', { key, json });
+    assert.equal(status, 400);
+    assert.match(String(error.message), message);
+  }
+});
+
+test('placeholder expansion is bounded, and large arrays do not block other requests', async () => {
+  const submit = (json: object) => client.call('POST', '/api/v1/arrays', { key, json });
+  const template = '{}'.repeat(60_000);
+  const large = await submit({
+    spec: { command: ['true', template] },
+    items: [{ text: 'a'.repeat(100_000) }],
+  });
+  assert.deepEqual([large.status, large.json.error_code], [400, 'INVALID_ARGUMENT']);
+  const items = Array.from({ length: 100_000 }, () => ({ text: 'a' }));
+  const command = ['true', 'x'.repeat(100_000)];
+  const many = submit({ spec: { command, outputs: ['{}'] }, items });
+  const order: string[] = [];
+  const others = Array.from({ length: 20 }, async () => {
+    await client.call('GET', '/api/v1/arrays', { key });
+    order.push('other');
+  });
+  await Promise.all([many.then(() => order.push('many')), ...others]);
+  assert.equal((await many).status, 201);
+  assert.equal(order.at(-1), 'many', 'other requests are served in the meantime');
+  const outputs = Array.from({ length: 11 }, (_, at) => `{}${at}`);
+  assert.equal((await submit({ spec: { command: ['true'], outputs }, items })).status, 400);
+});
+
+test('a name refers to the caller’s own job array and to its elements', async () => {
+  const spec = { name: 'sweep', command: ['true'] };
+  const json = { spec, array: { first: 3, last: 3 } };
+  const { id }: JobArrayView = (await client.call('POST', '/api/v1/arrays', { key, json })).json
+    .data;
+  const readElement = () => client.call('GET', `/api/v1/tasks/${id}.3`, { key });
+  await until('the element has a task', async () => (await readElement()).status === 200);
+  const element: { id: string } = (await readElement()).json.data;
+  const idsFor = (caller: string) =>
+    Promise.all(
+      ['arrays/sweep', 'tasks/sweep.3', 'tasks/sweep.4'].map(async (path) => {
+        const response = await client.call('GET', `/api/v1/${path}`, { key: caller });
+        return response.status === 200
+          ? (response.json.data as { id: string }).id
+          : response.status;
+      }),
+    );
+  assert.deepEqual(await idsFor(key), [id, element.id, 404]);
+  assert.deepEqual(await idsFor(await cluster.key('viewer')), [404, 404, 404]);
+});

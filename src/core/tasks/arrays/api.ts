@@ -1,0 +1,213 @@
+/** API schemas and endpoints for job arrays. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { InputDirectory, TreeEntry } from '../../../domain/tasks/spec.ts';
+import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
+import {
+  closed,
+  defineEndpoints,
+  endpoint,
+  Id,
+  listEndpoint,
+  namedObject,
+  refTo,
+} from '../../../platform/http/api/endpoint.ts';
+import { IsSummary, PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
+import { retryFields } from '../model/retry-changes.ts';
+import { resultsMax } from './limits.ts';
+
+export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
+
+export const JobArray = namedObject('JobArray', {
+  id: Type.String({ description: 'id of the job array, e.g. g12' }),
+  name: nullable(Type.String()),
+  state: Type.Enum([...arrayStates]),
+  reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
+  owner: Type.String(),
+  command: Texts,
+  count: Type.Integer({ minimum: 1, description: 'number of elements' }),
+  is_multi_node: Type.Boolean({
+    description: 'whether the elements are the ranks of a multi-node job, with indexes from 0',
+  }),
+  done: Type.Integer({ minimum: 0, description: 'number of completed elements' }),
+  failed: Count,
+  cancelled: Count,
+  running: Count,
+  max_running: nullable(Count),
+  remaining_ms: nullable(
+    Type.Integer({ description: 'estimated time to completion at the current rate' }),
+  ),
+  outputs_keyed_by: Type.Enum(['name', 'index', 'node', 'rank'], {
+    description: 'how the output files of different elements are distinguished',
+  }),
+  created_at: Time,
+  policy_warnings: PolicyWarnings,
+  is_summary: IsSummary,
+  ended_at: nullable(Time),
+  is_owner: Type.Optional(
+    Type.Boolean({ description: 'whether the caller owns the job array; omitted in lists' }),
+  ),
+});
+export type JobArrayView = Wire<typeof JobArray>;
+
+const Output = Type.Object({
+  size_bytes: Count,
+  tail_base64: Type.String({ description: 'end of the output; the task log has all of it' }),
+});
+
+/** The result of one element of a job array. */
+export const JobArrayResult = namedObject('JobArrayResult', {
+  rank: Type.Integer({ minimum: 1, description: 'position in order of completion' }),
+  task: refTo(Task),
+  stdout: Output,
+  stderr: Output,
+  ...optional({
+    declared_outputs: Type.Array(Type.String(), {
+      description: 'with `files`: the `outputs` of the task’s spec',
+    }),
+    files: Type.Array(Type.Object({ path: Type.String(), content_base64: Type.String() }), {
+      description:
+        'with `files`: the content of small output files; download the others separately',
+    }),
+  }),
+});
+export type JobArrayResultView = Wire<typeof JobArrayResult>;
+
+const timeout = Type.Optional(
+  Type.Integer({
+    minimum: 0,
+    maximum: waitMsMax,
+    description: 'how long to wait for a result',
+  }),
+);
+const index = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+const indexRange = Type.Object(
+  {
+    first: index,
+    last: index,
+    step: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000_000 })),
+  },
+  closed,
+);
+const itemText = Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' });
+
+/** The audit actions are named `group.*`, because existing audit logs contain those names. */
+export const arrays = defineEndpoints('tasks', {
+  list: listEndpoint({
+    route: 'GET /arrays',
+    summary: 'List job arrays, newest first',
+    role: 'viewer',
+    output: refTo(JobArray),
+  }),
+  show: endpoint({
+    route: 'GET /arrays/:id',
+    summary: 'Show a job array',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(JobArray),
+  }),
+  submit: endpoint({
+    route: 'POST /arrays',
+    summary: 'Submit a job array',
+    description:
+      'Creates one task per index (`array`, exposed as `MUSTER_INDEX`), per matching node (`each_node`) or per item ' +
+      '(`items`). An item replaces `{}`, `{.}`, `{/}`, `{//}`, `{/.}` and `{#}` in the command and outputs. ' +
+      'An item has either one `text` or a list of `values`, which `{1}`, `{2.}` and `{-1}` select from. ' +
+      'Each task gets the job array id in `MUSTER_GROUP` and its own id in `MUSTER_TASK`. ' +
+      'With `spec.nodes` instead, it creates a multi-node job, whose tasks start, fail and are retried together.',
+    role: 'submitter',
+    input: {
+      spec: refTo(Spec),
+      ...optional({
+        array: Type.Union(
+          [
+            indexRange,
+            Type.Array(indexRange, { minItems: 1, maxItems: taskLimits.arrayElementsMax }),
+          ],
+          { description: 'a range of indexes, or a list of ranges' },
+        ),
+        items: Type.Array(
+          Type.Object(
+            {
+              text: Type.Optional(itemText),
+              values: Type.Optional(Type.Array(itemText, { maxItems: taskLimits.itemValuesMax })),
+              inputs: Type.Optional(
+                Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax }),
+              ),
+              input_directories: Type.Optional(
+                Type.Array(InputDirectory, { maxItems: taskLimits.filesPerTaskMax }),
+              ),
+            },
+            closed,
+          ),
+          { minItems: 1, maxItems: taskLimits.arrayElementsMax },
+        ),
+        shell: Type.Boolean({
+          description:
+            'the command is `[SHELL, "-c", SCRIPT]`; quote the `values` of the items in the script, unless it starts with a placeholder',
+        }),
+        each_node: Type.Boolean(),
+        max_running: Type.Integer({ minimum: 1, maximum: taskLimits.arrayElementsMax }),
+        fail_fast: Type.Boolean({
+          description: 'cancel the remaining tasks after the first failure',
+        }),
+        idempotency_key: Type.String({
+          minLength: 1,
+          maxLength: taskLimits.idempotencyKeyLengthMax,
+        }),
+      }),
+    },
+    output: refTo(JobArray),
+    creates: true,
+    audit: ({ spec }) => ({ action: 'array.submit', subject: spec.name ?? '' }),
+  }),
+  wait: endpoint({
+    route: 'GET /arrays/:id/wait',
+    summary: 'Wait for a job array to finish',
+    description: 'Returns the current state if the timeout expires first.',
+    role: 'viewer',
+    input: { id: Id, timeout_ms: timeout },
+    output: refTo(JobArray),
+  }),
+  results: endpoint({
+    route: 'GET /arrays/:id/results',
+    summary: 'List the results and output of the finished elements of a job array',
+    description: `Returns at most ${resultsMax} results. Repeat with \`after\` until the job array has finished and no results remain.`,
+    role: 'viewer',
+    input: {
+      id: Id,
+      ...optional({
+        order: Type.Enum(['ended', 'index'], {
+          description:
+            '`ended` (default): order of completion; `index`: each element once all earlier ones have finished',
+        }),
+        after: Type.Integer({
+          minimum: -1,
+          description: 'rank or index of the last result received',
+        }),
+        files: Type.Boolean({ description: 'include the content of small output files' }),
+      }),
+      timeout_ms: timeout,
+    },
+    output: Type.Object({
+      array: refTo(JobArray),
+      results: Type.Array(refTo(JobArrayResult)),
+    }),
+  }),
+  cancel: endpoint({
+    route: 'POST /arrays/:id/cancel',
+    summary: 'Cancel a job array, including elements that have not started',
+    role: 'owner',
+    input: { id: Id },
+    output: refTo(JobArray),
+    audit: ({ id }) => ({ action: 'array.cancel', subject: id }),
+  }),
+  retry: endpoint({
+    route: 'POST /arrays/:id/retry',
+    summary: 'Retry the failed and cancelled elements of a job array',
+    role: 'owner',
+    input: { id: Id, ...retryFields },
+    output: refTo(JobArray),
+    audit: ({ id }) => ({ action: 'array.retry', subject: id }),
+  }),
+});

@@ -1,0 +1,35 @@
+/** Controller module for job arrays. */
+
+import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
+import type { Blobs } from '../../task-files/ports/blobs.ts';
+import type { Queue } from '../controller/queue.ts';
+import { arrays as arrayEndpoints } from './api.ts';
+import type { EndNotifier } from './controller/arrays.ts';
+import { JobArrays } from './controller/arrays.ts';
+import { ArrayOperations, type ArrayOperationsDeps } from './controller/operations.ts';
+
+interface ArraysDeps {
+  readonly notifications: EndNotifier;
+  later(): { readonly queue: Queue } & Pick<
+    ArrayOperationsDeps,
+    'tasks' | 'access' | 'admission' | 'blobAccess'
+  >;
+}
+
+export function arraysModule(
+  { store, clock, blobs }: ControllerContext & { readonly blobs: Blobs },
+  { notifications, later }: ArraysDeps,
+) {
+  const arrays = new JobArrays(store, () => later().queue.wake(), notifications);
+  let created: ArrayOperations | undefined;
+  /** Returns the endpoint handlers. Call this only after all modules have been constructed. */
+  const operations = () => {
+    created ??= new ArrayOperations({ ...later(), arrays, store, clock, blobs });
+    return created;
+  };
+  const module: ControllerModule = {
+    start: () => arrays.start(),
+    addEndpoints: (endpoints) => endpoints.add(arrayEndpoints, operations().endpoints),
+  };
+  return { ...module, arrays, operations };
+}

@@ -1,0 +1,353 @@
+/** The job array reconciler: stores arrays, creates their tasks and counts the results. */
+
+import { derivedSpec } from '../../../../domain/tasks/admitted-spec.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { isTerminal } from '../../../../domain/tasks/states.ts';
+import { blobsOf } from '../../../../domain/tasks/storage-spec.ts';
+import type { Moment } from '../../../../domain/tasks/timing.ts';
+import { MusterError } from '../../../../lib/errors.ts';
+import { isArrayId } from '../../../../lib/ids.ts';
+import {
+  type AuditedCommit,
+  Collection,
+  type Step,
+} from '../../../../platform/store/controller/collection.ts';
+import type { Store } from '../../../../platform/store/ports.ts';
+import type { QueueSlotBudget } from '../../../scheduler/active-tasks.ts';
+import type { Batch } from '../../../scheduler/outbox.ts';
+import type { DispatcherView } from '../../../scheduler/view.ts';
+import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
+import {
+  type ArrayProgress,
+  type ArrayRecord,
+  ArrayTurn,
+  type ElementMarks,
+  indexOf,
+  isEnding,
+  isSkipped,
+  newProgress,
+  positionOfIndex,
+} from '../model/array.ts';
+
+/** Key of the only document in `group-numbers`, which holds the last array number issued. */
+const lastNumberKey = 'last';
+
+/** Returns the steps that store a notification about a finished job array, if its spec requests one. */
+export interface EndNotifier {
+  ended(
+    spec: TaskSpec,
+    notice: { readonly id: string; readonly path: string; readonly text: string },
+  ): readonly Step[];
+}
+
+/**
+ * Manages job arrays. It creates as many element tasks as the queue has capacity for, and counts
+ * how they end. An array's `ArrayProgress` changes only in a tick of the queue. User requests
+ * (cancel, retry) change the separate `ArrayRecord` instead.
+ */
+export class JobArrays implements Reconciler {
+  readonly #store: Store;
+  readonly #wake: () => void;
+  readonly #notifications: EndNotifier | undefined;
+  readonly #arrays = new Collection<ArrayRecord>('arrays');
+  readonly #byKey = this.#arrays.index(({ owner, key }) => `${owner} ${key}`);
+  readonly #progress = new Collection<ArrayProgress>('array-progress');
+  /**
+   * Bitmaps of the failed, cancelled and retried elements, keyed by array id and block number, such
+   * as `g12/0`.
+   */
+  readonly #marks = new Collection<ElementMarks>('array-marks');
+  readonly #numbers = new Collection<number>('array-numbers');
+  readonly #due = new Set<string>();
+  /**
+   * Ids of ended arrays to report in the next tick, so that tasks that depend on them can proceed.
+   */
+  readonly #ended = new Set<string>();
+
+  /**
+   * @param wake Schedules a tick of the queue.
+   * @param notifications If absent, no notification is sent when an array ends.
+   */
+  constructor(store: Store, wake: () => void, notifications?: EndNotifier) {
+    this.#store = store;
+    this.#wake = wake;
+    this.#notifications = notifications;
+  }
+
+  async start(): Promise<void> {
+    for (const all of [this.#arrays, this.#progress, this.#marks, this.#numbers]) {
+      await all.load(this.#store);
+    }
+    for (const array of this.all) {
+      if (this.progressOf(array).endedAt === null) this.#due.add(array.id);
+      else this.#ended.add(array.id);
+    }
+  }
+
+  get all(): readonly ArrayRecord[] {
+    return this.#arrays.all().map(([, array]) => array);
+  }
+
+  find(id: string): ArrayRecord | undefined {
+    return this.#arrays.get(id);
+  }
+
+  /** Finds an array by the idempotency key of its submission. */
+  withKey(owner: string, key: string): ArrayRecord | undefined {
+    return this.#byKey(`${owner} ${key}`);
+  }
+
+  progressOf({ id, createdAt }: ArrayRecord): ArrayProgress {
+    return this.#progress.get(id) ?? newProgress(createdAt);
+  }
+
+  /** Returns the hashes of the input files that unfinished arrays still need. */
+  neededFiles(): readonly string[] {
+    const live = this.all.filter((array) => this.progressOf(array).endedAt === null);
+    return live.flatMap(({ spec, items }) => {
+      const own = items?.flatMap((item) => blobsOf(item)) ?? [];
+      return [...blobsOf(spec), ...own].map(({ sha256 }) => sha256);
+    });
+  }
+
+  /** Assigns an id and stores the array. At the limit, evicts old ended arrays. */
+  async add(array: Omit<ArrayRecord, 'id'>, commit: AuditedCommit): Promise<ArrayRecord> {
+    const number = (this.#numbers.get(lastNumberKey) ?? 0) + 1;
+    const added = { ...array, id: `g${number}` };
+    const steps = [
+      ...this.#evict(array),
+      this.#numbers.put(lastNumberKey, number),
+      this.#arrays.put(added.id, added),
+    ];
+    await commit.withAuditFields({ subject: added.id }).commit(this.#store, [], steps);
+    this.#markDue(added);
+    return added;
+  }
+
+  async save(array: ArrayRecord, commit: AuditedCommit): Promise<void> {
+    await commit.commit(this.#store, [], [this.#arrays.put(array.id, array)]);
+    this.#markDue(array);
+  }
+
+  /** Cancels single elements, whether or not they have a task. Unknown indexes are ignored. */
+  async skip(array: ArrayRecord, indexes: readonly number[], commit: AuditedCommit): Promise<void> {
+    const added = [...new Set(indexes)].filter((index) => {
+      const position = positionOfIndex(array, index);
+      return (
+        position < array.count && indexOf(array, position) === index && !isSkipped(array, index)
+      );
+    });
+    const skipped = [...(array.skipped ?? []), ...added];
+    await this.save(
+      { ...array, skipped, listBytes: array.listBytes + added.join().length },
+      commit,
+    );
+  }
+
+  #markDue({ id }: ArrayRecord): void {
+    this.#due.add(id);
+    this.#wake();
+  }
+
+  #evict({ listBytes, owner }: Omit<ArrayRecord, 'id'>): readonly Step[] {
+    const arraysMax = taskLimits.arraysMax;
+    const bytesMax = taskLimits.arrayListsBytesMax;
+    const unfinished = new Set(this.unfinished());
+    const own = [...unfinished].filter((array) => array.owner === owner).length;
+    let count = this.#arrays.size;
+    let bytes = this.all.reduce((sum, array) => sum + array.listBytes, listBytes);
+    const ended = Map.groupBy(
+      this.all.filter((array) => !unfinished.has(array)),
+      (array) => array.owner,
+    );
+    const evicted: ArrayRecord[] = [];
+    while (count >= arraysMax || bytes > bytesMax) {
+      const [oldest] = largestShare(ended.values());
+      if (oldest === undefined) {
+        throw tooManyArrays(
+          `${count} job arrays are unfinished, and their item lists total ${bytes} bytes`,
+        );
+      }
+      ended.set(oldest.owner, ended.get(oldest.owner)?.slice(1) ?? []);
+      count -= 1;
+      bytes -= oldest.listBytes;
+      evicted.push(oldest);
+    }
+    if (own >= arraysMax / 2) throw tooManyArrays(`${own} of your job arrays are unfinished`);
+    const ids = new Set(evicted.map(({ id }) => id));
+    const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0] ?? ''));
+    return [
+      ...[...ids].flatMap((id) => [this.#arrays.delete(id), this.#progress.delete(id)]),
+      ...marks.map(([id]) => this.#marks.delete(id)),
+    ];
+  }
+
+  /**
+   * Returns 0 if work is pending, otherwise infinity: arrays react to changes and have no timers.
+   */
+  wakeAt(): number {
+    return this.#due.size + this.#ended.size > 0 ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
+    const { haveNodesChanged, changedGroups, slotBudget } = changed;
+    const ended = [...this.#ended].flatMap((id) => {
+      const array = this.find(id);
+      if (array === undefined) return [];
+      const progress = this.progressOf(array);
+      const { name = id } = array.spec;
+      return progress.endedAt === null ? [] : [{ id, state: endStateOf(array, progress), name }];
+    });
+    this.#ended.clear();
+    const result: ReconcileResult = { start: [], stop: [], steps: [], ended };
+    const dueIds = new Set([...this.#due, ...changedGroups.array]);
+    this.#due.clear();
+    const live = haveNodesChanged || dueIds.size > 0 ? this.unfinished() : [];
+    for (const array of live) {
+      if (haveNodesChanged || dueIds.has(array.id)) {
+        this.#reconcileOne(at, tasks, array, { count: live.length, slotBudget }, result);
+      }
+    }
+    return result;
+  }
+
+  /** Returns the arrays that may still start tasks. */
+  unfinished(): readonly ArrayRecord[] {
+    return this.all.filter((array) => {
+      const { endedAt, repeats } = this.progressOf(array);
+      return endedAt === null || repeats !== array.repeats;
+    });
+  }
+
+  #reconcileOne(
+    at: Moment,
+    tasks: DispatcherView,
+    array: ArrayRecord,
+    { count, slotBudget }: { readonly count: number; readonly slotBudget: QueueSlotBudget },
+    out: ReconcileResult,
+  ): void {
+    const { id, owner, repeats: generation } = array;
+    const turn = this.#turnOf(array);
+    const active = tasks.tasksInGroup(id);
+    turn.repeat(at.wallMs);
+    if (active.some(({ record }) => record.state !== 'pending')) turn.open();
+    if (isEnding(array, turn.progress)) {
+      const { blockedBecause } = turn.progress;
+      const reason = array.cancelReason ?? blockedBecause ?? 'another task in the job array failed';
+      // Cancelling one rank cancels a whole multi-node job.
+      for (const { record } of array.spec.nodes === undefined ? active : active.slice(0, 1)) {
+        if (record.cancelReason === null) out.stop.push({ taskId: record.id, reason });
+      }
+    } else if (array.skipped) {
+      for (const { record } of active) {
+        if (record.cancelReason === null && isSkipped(array, record.group?.index ?? -1))
+          out.stop.push({ taskId: record.id, reason: 'the element was cancelled' });
+      }
+    }
+    const placed = active.filter(({ isPlaced }) => isPlaced).length;
+    // An array without tasks always gets one, even if the queue is full. Otherwise no task change
+    // would ever trigger its next reconciliation.
+    const grant = (requested: number) =>
+      Math.max(
+        active.length === 0 ? Math.min(1, requested) : 0,
+        slotBudget.take(owner, array.spec, requested),
+      );
+    const started = turn.start({ placed, waiting: active.length - placed }, count, grant);
+    for (const position of started) {
+      const index = indexOf(array, position);
+      const spec = derivedSpec(array.spec, turn.specOf(position));
+      out.start.push({
+        owner,
+        spec,
+        group: { kind: 'array', id, generation, index },
+        request: array.request,
+      });
+    }
+    turn.settle(at.wallMs);
+    out.steps.push(...this.#stepsOf(array, turn));
+  }
+
+  #turnOf(array: ArrayRecord): ArrayTurn {
+    const marksOf = (block: number) => this.#marks.get(`${array.id}/${block}`);
+    return new ArrayTurn(array, this.progressOf(array), marksOf);
+  }
+
+  #stepsOf(array: ArrayRecord, { progress, marks }: ArrayTurn): readonly Step[] {
+    const { id } = array;
+    if (progress.endedAt !== null) this.#ended.add(id);
+    return [
+      ...this.#notificationSteps(array, progress),
+      ...(progress === this.#progress.get(id) ? [] : [this.#progress.put(id, progress)]),
+      ...[...marks].map(([block, marked]) => this.#marks.put(`${id}/${block}`, marked)),
+    ];
+  }
+
+  #notificationSteps(array: ArrayRecord, progress: ArrayProgress): readonly Step[] {
+    const { id, count, spec } = array;
+    if (progress.endedAt === null || this.progressOf(array).endedAt !== null) return [];
+    const state = endStateOf(array, progress);
+    const verb = state === 'cancelled' ? 'was cancelled' : state;
+    const text = `${spec.name ?? id} ${verb}: ${progress.done} of ${count} tasks completed`;
+    return this.#notifications?.ended(spec, { id, path: `/tasks?q=array:${id}`, text }) ?? [];
+  }
+
+  /**
+   * Counts ended tasks in the same commit that stores them, so that each is counted exactly once.
+   */
+  stepsForBatch(at: Moment, { inserts, updates }: Batch): readonly Step[] {
+    const turns = new Map<string, ArrayTurn>();
+    for (const record of [...inserts, ...updates]) {
+      const { group, state, spec } = record;
+      if (state === 'pending') {
+        // The task may depend on an array that ended before the task was submitted. Report the end
+        // of such an array again, so that the task does not wait forever.
+        for (const id of Object.keys(spec.after ?? {})) if (isArrayId(id)) this.#ended.add(id);
+      }
+      if (group?.index === undefined || !isTerminal(state)) continue;
+      const array = this.find(group.id);
+      if (array === undefined) continue;
+      const turn = turns.get(array.id) ?? this.#turnOf(array);
+      turns.set(array.id, turn);
+      record.rank = turn.end(group.index, record);
+    }
+    return [...turns].flatMap(([id, turn]) => {
+      const array = this.find(id);
+      if (array === undefined) return [];
+      turn.settle(at.wallMs);
+      // Reconcile again to cancel the remaining tasks.
+      if (array.failFast && turn.progress.failed > 0) this.#due.add(id);
+      return this.#stepsOf(array, turn);
+    });
+  }
+}
+
+/**
+ * Returns the arrays of the owner who uses the largest share of the limits, or [] if there are
+ * none. Evicting from that owner stops one user from displacing the arrays of others.
+ */
+function largestShare(all: Iterable<readonly ArrayRecord[]>): readonly ArrayRecord[] {
+  const arraysMax = taskLimits.arraysMax;
+  const arrayListsBytesMax = taskLimits.arrayListsBytesMax;
+  const shareOf = (arrays: readonly ArrayRecord[]) =>
+    arrays.reduce((sum, each) => sum + 1 / arraysMax + each.listBytes / arrayListsBytesMax, 0);
+  let most: readonly ArrayRecord[] = [];
+  for (const arrays of all) if (shareOf(arrays) > shareOf(most)) most = arrays;
+  return most;
+}
+
+/** Returns the final state of an array that has ended. */
+export function endStateOf(
+  { cancelReason, count }: ArrayRecord,
+  { done, failed }: ArrayProgress,
+): 'completed' | 'failed' | 'cancelled' {
+  if (done === count) return 'completed';
+  return failed > 0 && cancelReason === null ? 'failed' : 'cancelled';
+}
+
+function tooManyArrays(details: string): MusterError {
+  return new MusterError('RESOURCE_EXHAUSTED', 'too many job arrays', {
+    details,
+    suggestion: 'wait for one to finish, or cancel one; to list them, run: muster arrays list',
+  });
+}

@@ -1,0 +1,554 @@
+/**
+ * Handlers of the job array endpoints: submit, list, show, wait, results, cancel, retry and
+ * archive.
+ */
+
+import type { Authoriser } from '../../../../cluster/access/controller.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../../lib/errors.ts';
+import { isArrayId } from '../../../../lib/ids.ts';
+import { pick } from '../../../../lib/pick.ts';
+import type { Clock } from '../../../../lib/ports/clock.ts';
+import { ownedBy } from '../../../../lib/principals.ts';
+import { isoTime, isoTimeOrNull } from '../../../../lib/wall-time.ts';
+import { PortableNames } from '../../../../lib/zip.ts';
+import type { Call } from '../../../../platform/controller.ts';
+import type { AuthenticatedCaller } from '../../../../platform/http/api/caller.ts';
+import { type Input, type Operations, pageOf } from '../../../../platform/http/api/endpoint.ts';
+import { CallerQuota } from '../../../../platform/http/controller/caller-quota.ts';
+import { noSuch } from '../../../../platform/store/controller/collection.ts';
+import type { Store } from '../../../../platform/store/ports.ts';
+import type { DispatcherView } from '../../../scheduler/view.ts';
+import type { Blobs } from '../../../task-files/ports/blobs.ts';
+import { type Admission, placementStages } from '../../admission/admission.ts';
+import { checkFields } from '../../admission/steps.ts';
+import { waitMsMax } from '../../api/tasks.ts';
+import type { BlobAccess } from '../../controller/blob-access.ts';
+import type { Queue } from '../../controller/queue.ts';
+import type { TaskOperations } from '../../controller/tasks.ts';
+import { withRetryChanges } from '../../model/retry-changes.ts';
+import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
+import { resultsMax } from '../limits.ts';
+import {
+  type ArrayProgress,
+  type ArrayRecord,
+  type ArrayTemplate,
+  elementSpec,
+  filesBy,
+  indexOf,
+  isEnding,
+  newestNamed,
+  positionOfIndex,
+} from '../model/array.ts';
+import { indexesOf } from '../model/index-ranges.ts';
+import { hasPlaceholder } from '../model/placeholders.ts';
+import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.ts';
+import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
+import { endStateOf, type JobArrays } from './arrays.ts';
+import { smallFileReader } from './small-files.ts';
+
+/** Number of elements to validate before yielding to the event loop. */
+const validationBatchSize = 500;
+
+/** The fields of a job array that every viewer may see. */
+const summaryFields = [
+  'id',
+  'name',
+  'state',
+  'owner',
+  'count',
+  'is_multi_node',
+  'done',
+  'failed',
+  'cancelled',
+  'running',
+  'max_running',
+  'remaining_ms',
+  'outputs_keyed_by',
+  'created_at',
+  'ended_at',
+] as const;
+
+export interface ArrayOperationsDeps {
+  readonly access: Authoriser;
+  readonly admission: Admission;
+  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
+  readonly arrays: JobArrays;
+  readonly tasks: TaskOperations;
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly blobs: Pick<Blobs, 'get'>;
+  readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'watch'> & {
+    readonly dispatcher: DispatcherView;
+  };
+}
+
+/** An archive that is generated while it is read. */
+interface ArrayArchive {
+  readonly name: string;
+  /**
+   * Rejects with RESOURCE_EXHAUSTED at the limit of concurrent downloads, or with the reader's
+   * error.
+   */
+  read(reader: ArchiveReader): Promise<void>;
+}
+
+type Submission = Input<(typeof endpoints)['submit']>;
+
+/** Implements the job array API. */
+export class ArrayOperations {
+  readonly #deps: ArrayOperationsDeps;
+  readonly #archiveQuota = new CallerQuota(taskLimits.archiveReadersMax);
+
+  constructor(deps: ArrayOperationsDeps) {
+    this.#deps = deps;
+  }
+
+  readonly endpoints: Operations<typeof endpoints, Call> = {
+    list: (page, { caller }) => {
+      const { items, total } = pageOf(this.#deps.arrays.all.toReversed(), page);
+      return { items: items.map((array) => this.#viewFor(caller, array)), total };
+    },
+    show: ({ id }, { caller }) => {
+      const named = isArrayId(id)
+        ? undefined
+        : newestNamed(this.#deps.arrays.all, id, caller.principal.actor);
+      const array = named ?? this.#find(id);
+      return { ...this.#viewFor(caller, array), is_owner: this.#deps.access.owns(caller, array) };
+    },
+    submit: async (submission, { caller, commit }) => {
+      const { arrays, access } = this.#deps;
+      const { idempotency_key: key = null } = submission;
+      const existing = arrays.all.find((one) => one.key === key && access.owns(caller, one));
+      if (key !== null && existing !== undefined) return this.#view(existing);
+      const { request } = caller;
+      const array = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
+      const warnings = this.#deps.tasks.policyWarnings(caller, [array.spec]);
+      return { ...this.#view(await arrays.add(array, commit)), ...warnings };
+    },
+    wait: async ({ id, timeout_ms: timeoutMs }, { caller, abortSignal }) => {
+      const array = this.#find(id);
+      const hasFinished = () => this.#deps.arrays.progressOf(array).endedAt !== null;
+      await this.#until(id, async () => hasFinished(), timeoutMs, abortSignal());
+      return this.#viewFor(caller, this.#find(id));
+    },
+    results: async (
+      { id, order = 'ended', after, files = false, timeout_ms: timeoutMs = 0 },
+      { caller, abortSignal },
+    ) => {
+      const array = this.#findReadable(caller, id);
+      const by = order === 'ended' ? 'rank' : 'index';
+      // A retry of a multi-node job replaces all earlier results.
+      const { since } = this.#deps.arrays.progressOf(array);
+      const replaced = array.spec.nodes === undefined ? 0 : since.ended;
+      const last = after ?? (by === 'rank' ? replaced : -1);
+      let results: readonly JobArrayResultView[] = [];
+      // Read the array's state before its results, so that a client that sees an ended array has
+      // not missed any result.
+      let view = this.#view(array);
+      const poll = async () => {
+        view = this.#view(this.#find(id));
+        if (view.ended_at !== null) {
+          // The array counts as ended in memory before its last results are stored. An empty commit
+          // waits for that write.
+          await this.#deps.store.commit([]);
+          view = this.#view(this.#find(id));
+        }
+        results = await this.#results(array, by, last, view.ended_at !== null, files);
+        return results.length > 0 || view.ended_at !== null;
+      };
+      await this.#until(id, poll, timeoutMs, abortSignal());
+      return { array: view, results };
+    },
+    cancel: async ({ id }, { caller, commit }) => {
+      const array = this.#findForUpdate(caller, id);
+      if (this.#deps.arrays.progressOf(array).endedAt !== null) throw hasEnded(array);
+      const cancelReason = `cancelled by ${caller.principal.actor}`;
+      await this.#deps.arrays.save({ ...array, cancelReason }, commit);
+      return this.#view(this.#find(id));
+    },
+    retry: async ({ id, ...changes }, { caller, commit }) => {
+      const array = this.#findForUpdate(caller, id);
+      const { failed, cancelled, next, endedAt } = this.#deps.arrays.progressOf(array);
+      const isLeft = endedAt !== null && next < array.count;
+      if (failed + cancelled === 0 && !isLeft) throw nothingFailed(array);
+      const request = { caller, work: array };
+      const skipped = [
+        'defaults',
+        'validation',
+        ...(changes.resources ? [] : (['quota'] as const)),
+      ] as const;
+      const spec = this.#deps.admission.admit(
+        withRetryChanges(array.spec, changes),
+        request,
+        skipped,
+      );
+      if (changes.resources) checkFields(spec, request);
+      this.#deps.admission.check(['restart'], spec, request);
+      this.#deps.queue.checkPolicies(spec, array.owner);
+      const retried = {
+        ...array,
+        spec,
+        cancelReason: null,
+        skipped: [],
+        repeats: array.repeats + 1,
+      };
+      await this.#deps.arrays.save(retried, commit);
+      return this.#view(this.#find(id));
+    },
+  };
+
+  /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
+  openArchive(caller: AuthenticatedCaller, id: string): ArrayArchive {
+    const { arrays, tasks } = this.#deps;
+    const array = this.#findReadable(caller, id);
+    const nodes = new PortableNames();
+    const isByNode = filesBy(array) === 'node';
+    const directoryOf = (task: TaskRecord) => {
+      const { node, index } = tasks.view(task);
+      return isByNode && node !== null ? nodes.assign(node) : String(index);
+    };
+    const write = async (reader: ArchiveReader) =>
+      writeArrayArchive({ ...this.#deps, directoryOf }, array, arrays.progressOf(array), reader);
+    const read = async (reader: ArchiveReader) =>
+      this.#archiveQuota.withSlot(caller, () => write(reader));
+    return { name: `${array.id}.zip`, read };
+  }
+
+  async #newRecord(
+    caller: AuthenticatedCaller,
+    submission: Submission,
+  ): Promise<Omit<ArrayRecord, 'id'>> {
+    const { admission, tasks, queue, clock } = this.#deps;
+    // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
+    const requested = structuredClone(submission.spec as TaskSpec);
+    const own = admission.withDefaults(requested, { caller });
+    const [spec = own] = await tasks.resolveDependencies(caller, [own]);
+    rejectUnsupportedSpec(spec);
+    checkItems(submission);
+    const elements = this.#elementsOf(submission, spec, caller);
+    const array = {
+      ...ownedBy(caller.principal),
+      createdAt: clock.wallNow(),
+      spec,
+      ...elements,
+      ...(submission.shell && { isShell: true }),
+      maxRunning: submission.max_running ?? null,
+      failFast: submission.fail_fast ?? false,
+      cancelReason: null,
+      repeats: 0,
+      key: submission.idempotency_key ?? null,
+    };
+    await this.#check(caller, array);
+    // The elements were validated instead of the template. With `each_node`, they already have their nodes.
+    const skipped = submission.each_node
+      ? (['validation', 'quota'] as const)
+      : (['validation'] as const);
+    const admitted = admission.admit(spec, { caller }, skipped);
+    if (submission.each_node) queue.checkPolicies(admitted, array.owner);
+    if (spec.nodes !== undefined) queue.checkCapacity(array.owner, admitted, spec.nodes);
+    return { ...array, spec: admitted };
+  }
+
+  #elementsOf(
+    { array, items, each_node: isEach, max_running: maxRunning, fail_fast: failFast }: Submission,
+    spec: TaskSpec,
+    caller: AuthenticatedCaller,
+  ): Pick<ArrayRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
+    if (spec.nodes !== undefined) {
+      if (array ?? items ?? (isEach || maxRunning || failFast)) {
+        throw invalid(
+          'a multi-node job cannot have the options of a job array',
+          'remove array, items, each_node, max_running and fail_fast, or remove nodes',
+        );
+      }
+      return { count: spec.nodes, first: 0, step: 1, items: null, listBytes: 0 };
+    }
+    if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
+      throw invalid(
+        'specify exactly one of array, items, each_node and spec.nodes',
+        'each of these fields defines the elements of the job array',
+      );
+    }
+    if (array !== undefined) return { ...indexesOf([array].flat()), items: null };
+    if (items !== undefined) {
+      // Safe for the same reason as the cast in `#newRecord`.
+      const own = structuredClone(items) as NonNullable<ArrayRecord['items']>;
+      const listBytes = JSON.stringify(own).length;
+      return { count: own.length, first: 1, step: 1, items: own, listBytes };
+    }
+    const nodes = this.#deps.queue.dispatcher
+      .nodesFor(spec, caller.principal.actor)
+      .map(({ id }) => ({ node: id }));
+    if (nodes.length === 0) {
+      this.#deps.admission.check(placementStages, spec, { caller });
+      throw new MusterError('UNSATISFIABLE', 'no online node matches the requirements', {
+        suggestion: 'see: muster nodes list',
+      });
+    }
+    return { count: nodes.length, first: 1, step: 1, items: nodes, listBytes: 0 };
+  }
+
+  /**
+   * Validates the element specs, which can be invalid after substitution even if the template is
+   * valid.
+   */
+  async #check(caller: AuthenticatedCaller, array: ArrayTemplate): Promise<void> {
+    const { spec, items } = array;
+    const hasPerElementFiles =
+      pathTemplatesOf(spec).some(hasPlaceholder) ||
+      items?.some((item) => item.inputs ?? item.input_directories);
+    const lengths = items?.map(itemLength) ?? [0];
+    const widths = items?.map(({ values }) => Math.max(1, values?.length ?? 1)) ?? [1];
+    const longest = lengths.indexOf(maxOf(lengths));
+    const width = maxOf(widths);
+    // Check the size before substituting: many placeholders times a long item could exhaust memory.
+    const filled = filledLengthMax(spec, lengths[longest] ?? 0, width);
+    if (filled > taskLimits.specBytesMax) {
+      throw invalid(
+        'the tasks are too large',
+        `after substitution, the command and outputs exceed ${taskLimits.specBytesMax} bytes`,
+      );
+    }
+    const sizes = new Map<string, number>();
+    await this.#checkElement(caller, array, longest, sizes);
+    if (!hasPerElementFiles) return;
+    const { inputs = [], outputs = [], task_inputs = [] } = spec;
+    const filesPerElement = inputs.length + (outputs.length + task_inputs.length) * width;
+    if (lengths.length * filesPerElement > taskLimits.arrayFilesMax) {
+      throw invalid(
+        'the job array has too many files in total',
+        `${lengths.length} elements with up to ${filesPerElement} files each; the limit is ${taskLimits.arrayFilesMax}`,
+      );
+    }
+    // Only the files still need checking per element. Yield regularly to keep the event loop
+    // responsive.
+    const files = {
+      ...array,
+      isShell: false,
+      spec: { command: ['true'], inputs, outputs, task_inputs },
+    };
+    for (const position of lengths.keys()) {
+      if (position % validationBatchSize === 0) await new Promise(setImmediate);
+      await this.#checkElement(caller, files, position, sizes);
+    }
+  }
+
+  async #checkElement(
+    caller: AuthenticatedCaller,
+    array: ArrayTemplate,
+    position: number,
+    sizes: Map<string, number>,
+  ): Promise<void> {
+    const own = elementSpec(array, position);
+    const where = array.items === null ? '' : `items/${position}/`;
+    const escapingPath = own.outputs?.find((path) => /^\/|(^|\/)\.\.(\/|$)/.test(path));
+    if (escapingPath !== undefined) {
+      throw invalid(
+        'an output file must be inside the working directory',
+        `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside the working directory`,
+      );
+    }
+    const fileSizes = await this.#deps.blobAccess.sizesOf(caller, [own], { sizes });
+    this.#deps.admission.check(['validation'], own, {
+      caller,
+      fileSizes,
+      where,
+      isElement: true,
+      hasResolvedDependencies: true,
+    });
+  }
+
+  async #results(
+    array: ArrayRecord,
+    by: 'rank' | 'index',
+    after: number,
+    hasFinished: boolean,
+    hasFiles: boolean,
+  ): Promise<readonly JobArrayResultView[]> {
+    const { store, tasks, blobs } = this.#deps;
+    const readFiles = hasFiles ? smallFileReader(blobs) : async () => ({});
+    const found = await store.elements(array.id, { by, after, limit: resultsMax });
+    const results: Promise<JobArrayResultView>[] = [];
+    const indexAfter = (index: number) => indexOf(array, positionOfIndex(array, index + 1));
+    let expected = indexAfter(after);
+    for (const task of found) {
+      const { rank, outcome, group } = task;
+      const index = group?.index ?? 0;
+      // In index order, stop at the first element that has not ended or has no task yet.
+      if (by === 'index' && !hasFinished && (rank === null || index !== expected)) break;
+      if (rank === null) continue;
+      expected = indexAfter(index);
+      const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
+      const result = { rank, task: tasks.view(task), stdout, stderr };
+      results.push(readFiles(task).then((files) => ({ ...result, ...files })));
+    }
+    return await Promise.all(results);
+  }
+
+  /**
+   * Waits until the condition holds, the timeout expires or the caller disconnects. Re-evaluates
+   * the condition whenever a task of the array changes.
+   */
+  async #until(
+    id: string,
+    condition: () => Promise<boolean>,
+    timeoutMs = waitMsMax,
+    abortSignal: AbortSignal,
+  ): Promise<void> {
+    const { queue, clock } = this.#deps;
+    const over = new AbortController();
+    let next = Promise.withResolvers<void>();
+    const stopWatching = queue.watch(id, () => next.resolve());
+    const stopWaiting = () => {
+      over.abort();
+      next.resolve();
+    };
+    const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), stopWaiting);
+    abortSignal.addEventListener('abort', stopWaiting, { once: true });
+    try {
+      while (!(await condition()) && !over.signal.aborted && !abortSignal.aborted) {
+        await next.promise;
+        next = Promise.withResolvers();
+      }
+    } finally {
+      stopWatching();
+      stopTimer();
+    }
+  }
+
+  #find(id: string): ArrayRecord {
+    const array = this.#deps.arrays.find(id.toLowerCase());
+    if (array !== undefined) return array;
+    throw noSuch('array', id, []);
+  }
+
+  #findReadable(caller: AuthenticatedCaller, id: string): ArrayRecord {
+    const array = this.#find(id);
+    this.#deps.access.requireRead(caller, array);
+    return array;
+  }
+
+  #viewFor(caller: AuthenticatedCaller, array: ArrayRecord): JobArrayView {
+    const view = this.#view(array);
+    if (this.#deps.access.mayRead(caller, array)) return view;
+    return { ...pick(view, summaryFields), reason: null, command: [], is_summary: true };
+  }
+
+  #findForUpdate(caller: AuthenticatedCaller, id: string): ArrayRecord {
+    const array = this.#find(id);
+    this.#deps.access.require(caller, 'array.manage', array);
+    return array;
+  }
+
+  #view(array: ArrayRecord): JobArrayView {
+    const { dispatcher } = this.#deps.queue;
+    const progress = this.#deps.arrays.progressOf(array);
+    const { done, failed, cancelled } = progress;
+    const active = dispatcher.tasksInGroup(array.id);
+    const running = active.filter(({ isPlaced }) => isPlaced).length;
+    return {
+      id: array.id,
+      name: array.spec.name ?? null,
+      ...this.#stateOf(array, progress, running),
+      owner: array.owner,
+      command: array.spec.command,
+      count: array.count,
+      is_multi_node: array.spec.nodes !== undefined,
+      done,
+      failed,
+      cancelled,
+      running,
+      max_running: array.maxRunning,
+      remaining_ms: this.#remainingMs(array, progress),
+      outputs_keyed_by: filesBy(array),
+      created_at: isoTime(array.createdAt),
+      ended_at: isoTimeOrNull(progress.endedAt),
+    };
+  }
+
+  #stateOf(
+    array: ArrayRecord,
+    progress: ArrayProgress,
+    running: number,
+  ): Pick<JobArrayView, 'state' | 'reason'> {
+    const { failed, endedAt, next, cancelled } = progress;
+    const isStopped = isEnding(array, progress) && next < array.count;
+    const why =
+      array.cancelReason ??
+      progress.blockedBecause ??
+      (isStopped ? 'stopped at the first failure' : null);
+    if (endedAt === null) {
+      if (running > 0) return { state: 'running', reason: why };
+      const { queue, clock } = this.#deps;
+      const [rank] = array.spec.nodes === undefined ? [] : queue.dispatcher.tasksInGroup(array.id);
+      if (rank?.record.state === 'pending')
+        return { state: 'queued', reason: why ?? rank.record.reason ?? 'waiting to retry' };
+      const { summary } = queue.dispatcher.explain(
+        clock.wallNow(),
+        elementSpec(array, Math.min(next, array.count - 1)),
+        rank?.record ?? { owner: array.owner },
+      );
+      return { state: 'queued', reason: why ?? summary };
+    }
+    const state = endStateOf(array, progress);
+    if (state === 'completed') return { state, reason: null };
+    const counted = state === 'failed' ? `${failed} of ${array.count} failed` : null;
+    return { state, reason: why ?? counted ?? `${cancelled} of ${array.count} were cancelled` };
+  }
+
+  #remainingMs({ count }: ArrayRecord, progress: ArrayProgress): number | null {
+    const { done, failed, cancelled, ended, since, endedAt } = progress;
+    const passed = ended - since.ended;
+    if (endedAt !== null || passed === 0) return null;
+    const tookMs = this.#deps.clock.wallNow() - since.at;
+    return Math.max(0, Math.round((tookMs / passed) * (count - done - failed - cancelled)));
+  }
+}
+
+function maxOf(numbers: readonly number[]): number {
+  return numbers.reduce((most, each) => Math.max(most, each), 0);
+}
+
+function checkItems({ items, shell, spec: { command } }: Submission): void {
+  const wrong = (items ?? []).findIndex(
+    ({ text, values }) => (text === undefined) === (values === undefined),
+  );
+  if (wrong >= 0) {
+    throw invalid('an item must have either text or values', `items/${wrong} has both or neither`);
+  }
+  if (!shell) return;
+  if (command.length !== 3 || command[1] !== '-c' || !items?.every(({ values }) => values)) {
+    throw invalid(
+      'shell requires a shell command and items with values',
+      'use a command such as ["sh", "-c", "echo {1}"] and items such as {"values": ["a"]}',
+    );
+  }
+}
+
+function rejectUnsupportedSpec({ stdin, lifetime }: TaskSpec): void {
+  if (stdin === 'stream') {
+    throw invalid('a job array cannot stream standard input', 'pass the data as a file in inputs');
+  }
+  if (lifetime === 'service') {
+    throw invalid('a job array cannot contain services', 'create a service with replicas instead');
+  }
+}
+
+function invalid(message: string, details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', message, { details });
+}
+
+function hasEnded({ id }: ArrayRecord): MusterError {
+  return new MusterError('CONFLICT', `job array ${id} has already ended`, {
+    suggestion: `to retry its failed tasks, run: muster tasks retry ${id}`,
+  });
+}
+
+function nothingFailed({ id }: ArrayRecord): MusterError {
+  return new MusterError('CONFLICT', 'there is nothing to retry', {
+    details: `${id} has no failed or cancelled tasks`,
+  });
+}

@@ -1,0 +1,382 @@
+/**
+ * The state of a job array, and the rules for starting, counting and retrying its elements.
+ *
+ * An element is unstarted (its position is at least `next`), live (it has an unfinished task),
+ * completed, failed, cancelled, or queued for a retry (its bit in `again` is set).
+ *
+ * Invariants: an element has at most one live task and completes at most once, and `next - again =
+ * done + failed + cancelled + live`.
+ */
+
+import type { AdmittedSpec } from '../../../../domain/tasks/admitted-spec.ts';
+import type { TaskRecord } from '../../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
+import type { Owned } from '../../../../lib/principals.ts';
+import type { RequestContext } from '../../../../lib/request-context.ts';
+import { hasPlaceholder } from './placeholders.ts';
+import { type ArrayItem, specOf } from './template.ts';
+
+/**
+ * The stored definition of a job array. Elements have positions from 0, and their tasks are created
+ * on demand. Times are wall-clock milliseconds since 1970.
+ */
+export interface ArrayRecord extends Owned {
+  readonly id: string;
+  /** Template for the spec of every element, before its item is substituted. */
+  readonly spec: AdmittedSpec;
+  readonly count: number;
+  /** `MUSTER_INDEX` of the first element. Each later element adds `step`. */
+  readonly first: number;
+  readonly step: number;
+  /** All indexes in ascending order, if they come from several ranges. `step` does not apply then. */
+  readonly indexes?: readonly number[];
+  /** Per-element data, or null if the elements differ only by index. */
+  readonly items: readonly ArrayItem[] | null;
+  /** The command is `[SHELL, '-c', SCRIPT]`, and the values of the items are passed to the script as data. */
+  readonly isShell?: boolean;
+  /** Size of `items` or `indexes` as JSON. It includes `skipped`. */
+  readonly listBytes: number;
+  /** Maximum number of concurrent tasks, or null for no limit. */
+  readonly maxRunning: number | null;
+  /** Whether the first failure cancels the remaining elements. */
+  readonly failFast: boolean;
+  /** Human-readable reason for the cancellation, or null if the array was not cancelled. */
+  readonly cancelReason: string | null;
+  /** Indexes of elements that were cancelled individually, possibly before they had a task. */
+  readonly skipped?: readonly number[];
+  /** Number of times that a retry of the failed and cancelled elements was requested. */
+  readonly repeats: number;
+  /** Idempotency key of the submission, or null if it had none. */
+  readonly key: string | null;
+  /** The request that submitted the array. */
+  readonly request?: RequestContext;
+}
+
+/** The progress of a job array. It is updated in the same commit as the array's tasks. */
+export interface ArrayProgress {
+  /** Position of the first element that has never had a task. */
+  readonly next: number;
+  /** Number of elements that are queued for a retry and have no new task yet. */
+  readonly again: number;
+  readonly done: number;
+  readonly failed: number;
+  readonly cancelled: number;
+  /** Number of tasks that have ended. A retried element counts once per task. */
+  readonly ended: number;
+  /** Number of retry requests (`ArrayRecord.repeats`) that have been applied. */
+  readonly repeats: number;
+  /** Whether the array's dependencies (`after`) are satisfied. */
+  readonly isOpen: boolean;
+  /** Why a dependency can never be satisfied, or null if the array is not blocked. */
+  readonly blockedBecause: string | null;
+  /** Time of the submission or latest retry, and the value of `ended` at that time. */
+  readonly since: { readonly at: number; readonly ended: number };
+  readonly endedAt: number | null;
+}
+
+/** Returns the owner's newest job array with this name. Other users can give theirs any name. */
+export function newestNamed(
+  arrays: readonly ArrayRecord[],
+  name: string,
+  owner: string,
+): ArrayRecord | undefined {
+  const named = arrays.filter((array) => array.spec.name === name && array.owner === owner);
+  return named.toSorted((a, b) => a.createdAt - b.createdAt).at(-1);
+}
+
+export function newProgress(at: number): ArrayProgress {
+  const none = { next: 0, again: 0, done: 0, failed: 0, cancelled: 0, ended: 0, repeats: 0 };
+  return { ...none, isOpen: false, blockedBecause: null, since: { at, ended: 0 }, endedAt: null };
+}
+
+/**
+ * Bitmaps for one block of elements, as hexadecimal strings with four elements per digit.
+ * `unfinished` marks failed and cancelled elements, and `again` marks those queued for a retry.
+ */
+export interface ElementMarks {
+  readonly unfinished: string;
+  readonly again: string;
+}
+
+/** Number of elements per block of bitmaps. */
+export const elementsPerBlock = 4096;
+const noMarks: ElementMarks = { unfinished: '', again: '' };
+
+/** Limit on waiting tasks across all arrays. More would only use memory. */
+const waitingMax = 20_000;
+/**
+ * Limit on waiting tasks per array: enough to keep the largest cluster busy until the scheduler's
+ * next tick.
+ */
+const arrayWaitingMax = 1000;
+const arrayWaitingMin = 20;
+
+/** Counts of an array's unfinished tasks. */
+export interface ActiveElements {
+  readonly placed: number;
+  readonly waiting: number;
+}
+
+/** Whether the array must start no more tasks: it is cancelled, blocked or has failed fast. */
+export function isEnding(array: ArrayRecord, progress: ArrayProgress): boolean {
+  const isCancelled = array.cancelReason !== null || progress.blockedBecause !== null;
+  return isCancelled || (array.failFast && progress.failed > 0);
+}
+
+/**
+ * Whether the array is still waiting for its dependencies. Until they are satisfied, only the first
+ * element has a task, which waits for them. Once that task may run, `isOpen` is set and the other
+ * tasks are created.
+ */
+function awaitsDependencies({ spec }: ArrayRecord, { isOpen }: ArrayProgress): boolean {
+  return spec.after !== undefined && !isOpen;
+}
+
+/** Returns the index (`MUSTER_INDEX`) of the element at a position. */
+export function indexOf({ first, step, indexes }: ArrayTemplate, position: number): number {
+  return indexes?.[position] ?? first + position * step;
+}
+
+/** Returns the position of the first element whose index is at least `index`. */
+export function positionOfIndex({ first, step, indexes }: ArrayRecord, index: number): number {
+  if (indexes === undefined) return Math.max(0, Math.ceil((index - first) / step));
+  let [low, high] = [0, indexes.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((indexes[middle] ?? index) < index) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** The fields of a job array that determine the specs of its elements. */
+export interface ArrayTemplate extends Omit<ArrayRecord, 'id' | 'spec'> {
+  readonly spec: TaskSpec;
+}
+
+/** Returns the task spec of the element at a position. */
+export function elementSpec(array: ArrayTemplate, position: number): TaskSpec {
+  return specOf(array.spec, array.items?.[position], indexOf(array, position), array.isShell);
+}
+
+const skippedSets = new WeakMap<readonly number[], ReadonlySet<number>>();
+
+export function isSkipped({ skipped }: ArrayRecord, index: number): boolean {
+  if (skipped === undefined) return false;
+  const set = skippedSets.get(skipped) ?? new Set(skipped);
+  skippedSets.set(skipped, set);
+  return set.has(index);
+}
+
+type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
+
+/**
+ * Accumulates the changes to one array during one scheduler tick. The caller stores `progress` and
+ * `marks` afterwards.
+ */
+export class ArrayTurn {
+  readonly #array: ArrayRecord;
+  readonly #marksOf: (block: number) => ElementMarks | undefined;
+  /** The bitmaps that changed in this tick, by block number. */
+  readonly marks = new Map<number, ElementMarks>();
+  progress: ArrayProgress;
+
+  constructor(
+    array: ArrayRecord,
+    progress: ArrayProgress,
+    marksOf: (block: number) => ElementMarks | undefined,
+  ) {
+    this.#array = array;
+    this.progress = progress;
+    this.#marksOf = marksOf;
+  }
+
+  /** Applies a pending retry request by queueing all failed and cancelled elements again. */
+  repeat(at: number): void {
+    const { repeats, count } = this.#array;
+    const { ended, failed, cancelled, again } = this.progress;
+    if (repeats === this.progress.repeats) return;
+    if (this.#array.spec.nodes !== undefined) {
+      // Restart all ranks of a multi-node job, including those that have completed.
+      this.progress = { ...newProgress(at), repeats, ended, since: { at, ended } };
+      return;
+    }
+    for (let block = 0; block * elementsPerBlock < count; block++) {
+      const { unfinished, again: earlier } = this.#marks(block);
+      if (!/[1-9a-f]/.test(unfinished)) continue;
+      this.marks.set(block, { unfinished: '', again: union(unfinished, earlier) });
+    }
+    this.progress = {
+      ...this.progress,
+      repeats,
+      failed: 0,
+      cancelled: 0,
+      again: again + failed + cancelled,
+      since: { at, ended },
+      endedAt: null,
+      isOpen: false,
+      blockedBecause: null,
+    };
+  }
+
+  /**
+   * Returns the positions of the elements that get a task now, retries first.
+   * @param grant Given a requested number of tasks, returns how many may be created.
+   */
+  start(
+    { placed, waiting }: ActiveElements,
+    arraysCount: number,
+    grant = (requested: number) => requested,
+  ): readonly number[] {
+    if (isEnding(this.#array, this.progress)) return [];
+    if (this.#array.spec.nodes !== undefined) return this.#startRanks(grant);
+    const share = Math.floor(waitingMax / Math.max(1, arraysCount));
+    const capacity = Math.max(arrayWaitingMin, Math.min(arrayWaitingMax, share)) - waiting;
+    const { count } = this.#array;
+    const max = awaitsDependencies(this.#array, this.progress) ? 1 : this.#array.maxRunning;
+    const allowed = (max ?? Number.POSITIVE_INFINITY) - placed - waiting;
+    const { again, next } = this.progress;
+    const requested = grant(Math.max(0, Math.min(capacity, allowed, again + count - next)));
+    const started: number[] = [];
+    while (started.length < requested) {
+      const positions = this.#take(requested - started.length);
+      if (positions.length === 0) break;
+      for (const position of positions) {
+        if (isSkipped(this.#array, indexOf(this.#array, position))) {
+          this.#markUnfinished(position);
+          this.progress = { ...this.progress, cancelled: this.progress.cancelled + 1 };
+        } else started.push(position);
+      }
+    }
+    return started;
+  }
+
+  #take(countMax: number): readonly number[] {
+    const { again, next } = this.progress;
+    const repeated = this.#takeRetries(Math.min(countMax, again));
+    const fresh = Math.min(countMax - repeated.length, this.#array.count - next);
+    this.progress = { ...this.progress, again: again - repeated.length, next: next + fresh };
+    return [...repeated, ...Array.from({ length: fresh }, (_, index) => next + index)];
+  }
+
+  /** Creates all ranks of a multi-node job at once, even if the queue has become full. */
+  #startRanks(grant: (requested: number) => number): readonly number[] {
+    const { count } = this.#array;
+    if (this.progress.next > 0) return [];
+    grant(count);
+    this.progress = { ...this.progress, next: count };
+    return Array.from({ length: count }, (_, rank) => rank);
+  }
+
+  /** Records that the array's dependencies are satisfied. */
+  open(): void {
+    if (!this.progress.isOpen) this.progress = { ...this.progress, isOpen: true };
+  }
+
+  /**
+   * Returns an element's task spec. It includes `after` only while the array waits for
+   * dependencies.
+   */
+  specOf(position: number): TaskSpec {
+    const spec = elementSpec(this.#array, position);
+    if (spec.after === undefined || awaitsDependencies(this.#array, this.progress)) return spec;
+    const { after: _after, ...others } = spec;
+    return others;
+  }
+
+  #takeRetries(count: number): number[] {
+    const taken: number[] = [];
+    for (let block = 0; taken.length < count; block++) {
+      // This limit is only a safeguard: `count` never exceeds the number of bits that are set.
+      if (block * elementsPerBlock >= this.#array.count) break;
+      const marks = this.#marks(block);
+      const found = setBits(marks.again, count - taken.length);
+      if (found.length === 0) continue;
+      const again = found.reduce((left, offset) => withBit(left, offset, false), marks.again);
+      this.marks.set(block, { ...marks, again });
+      taken.push(...found.map((offset) => block * elementsPerBlock + offset));
+    }
+    return taken;
+  }
+
+  /**
+   * Records that an element's task has ended. Returns its rank in order of ending, starting at 1.
+   */
+  end(index: number, { state, attempt, reason }: EndedElement): number {
+    const position = positionOfIndex(this.#array, index);
+    const { done, failed, cancelled, ended } = this.progress;
+    const isFirst =
+      awaitsDependencies(this.#array, this.progress) && !isSkipped(this.#array, index);
+    const counted = {
+      ...this.progress,
+      ended: ended + 1,
+      ...(isFirst && (attempt > 0 ? { isOpen: true } : { blockedBecause: reason })),
+    };
+    if (state === 'completed') this.progress = { ...counted, done: done + 1 };
+    else {
+      this.#markUnfinished(position);
+      const isCancelled = state === 'cancelled';
+      this.progress = isCancelled
+        ? { ...counted, cancelled: cancelled + 1 }
+        : { ...counted, failed: failed + 1 };
+    }
+    return ended + 1;
+  }
+
+  /**
+   * Sets `endedAt` if no task is live and none will start. A task stays live until `end` has
+   * counted it, in the commit that stores its result.
+   */
+  settle(at: number): void {
+    const { next, again, done, failed, cancelled, endedAt } = this.progress;
+    const live = next - again - done - failed - cancelled;
+    if (endedAt !== null || live > 0) return;
+    const isAllStarted = next === this.#array.count && again === 0;
+    if (!isAllStarted && !isEnding(this.#array, this.progress)) return;
+    this.progress = { ...this.progress, endedAt: at };
+  }
+
+  #markUnfinished(position: number): void {
+    const block = Math.floor(position / elementsPerBlock);
+    const marks = this.#marks(block);
+    const unfinished = withBit(marks.unfinished, position % elementsPerBlock, true);
+    this.marks.set(block, { ...marks, unfinished });
+  }
+
+  #marks(block: number): ElementMarks {
+    return this.marks.get(block) ?? this.#marksOf(block) ?? noMarks;
+  }
+}
+
+/** Returns the offsets of the first `countMax` bits that are set. */
+function setBits(marks: string, countMax: number): number[] {
+  const found: number[] = [];
+  for (let digit = 0; digit < marks.length && found.length < countMax; digit++) {
+    const bits = Number.parseInt(marks.charAt(digit), 16);
+    for (let bit = 0; bit < 4; bit++) if (bits & (1 << bit)) found.push(digit * 4 + bit);
+  }
+  return found.slice(0, countMax);
+}
+
+function withBit(marks: string, offset: number, isMarked: boolean): string {
+  const digit = offset >> 2;
+  const padded = marks.padEnd(digit + 1, '0');
+  const bit = 1 << (offset & 3);
+  const bits = Number.parseInt(padded.charAt(digit), 16);
+  const next = isMarked ? bits | bit : bits & ~bit;
+  return padded.slice(0, digit) + next.toString(16) + padded.slice(digit + 1);
+}
+
+function union(left: string, right: string): string {
+  const length = Math.max(left.length, right.length);
+  const bits = (marks: string, digit: number) => Number.parseInt(marks.charAt(digit) || '0', 16);
+  const digits = Array.from({ length }, (_, at) => (bits(left, at) | bits(right, at)).toString(16));
+  return digits.join('');
+}
+
+export function filesBy({ items, spec }: ArrayRecord): 'rank' | 'node' | 'name' | 'index' {
+  const { outputs = [], nodes } = spec;
+  if (nodes !== undefined) return 'rank';
+  if (items?.[0]?.node !== undefined) return 'node';
+  return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
+}

@@ -1,0 +1,265 @@
+/**
+ * Controller modules for tasks. There are three, because other features are constructed between
+ * them: job arrays need notifications, the queue needs job arrays, and the task API needs admission,
+ * which needs the queue.
+ */
+
+import type { Authoriser } from '../../cluster/access/controller.ts';
+import type { Identities } from '../../cluster/accounts/controller/identities.ts';
+import type { Users } from '../../cluster/accounts/controller/users.ts';
+import type { Events } from '../../cluster/events/controller.ts';
+import type { ClusterEvent } from '../../cluster/events/model/event-log.ts';
+import type { Enrolment } from '../../cluster/membership/enrolment/controller/enrolment.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { uncaughtErrorLogEntry } from '../../lib/errors.ts';
+import type { ProcessMonitor } from '../../lib/ports/process.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
+import type { OwnerOf } from '../scheduler/active-task.ts';
+import type { Blobs, FileHandover } from '../task-files/ports/blobs.ts';
+import type { Admission } from './admission/admission.ts';
+import { files as fileEndpoints } from './api/files.ts';
+import { orphans as orphanEndpoints } from './api/orphans.ts';
+import { tasks as taskEndpoints } from './api/tasks.ts';
+import type { JobArrays } from './arrays/controller/arrays.ts';
+import { Checkpoints } from './checkpoints/controller.ts';
+import { BlobAccess } from './controller/blob-access.ts';
+import { BlobSources } from './controller/blob-sources.ts';
+import { FileOperations } from './controller/files.ts';
+import { Images } from './controller/images.ts';
+import { LiveTaskOperations } from './controller/live-tasks.ts';
+import { LogOperations, Logs } from './controller/logs/logs.ts';
+import { orphanOperations } from './controller/orphans.ts';
+import { Queue, type TaskObserver, type VolumeTracker } from './controller/queue.ts';
+import type { Reconciler } from './controller/reconciler.ts';
+import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
+import { StdinSpool } from './controller/stdin-spool.ts';
+import { TaskOperations, type TaskOperationsDeps } from './controller/tasks.ts';
+import { UntrustedUploads } from './controller/untrusted-uploads.ts';
+import { Uploads } from './controller/uploads.ts';
+import { Pipelines } from './pipelines/controller.ts';
+import type { Reuse } from './receipts/controller/reuse.ts';
+import type { Schedules } from './schedules/controller.ts';
+
+export interface TasksAdapters {
+  readonly blobs: Blobs;
+  readonly handover?: FileHandover | undefined;
+  readonly fileRetention: FileRetentionPolicy;
+  /** Absolute path of the directory that buffers the standard input of tasks. */
+  readonly stdinDirectory: string;
+  readonly ownProcess: ProcessMonitor;
+  /** Whether the cluster had no leader for longer than a failover before this controller opened. */
+  readonly followsOutage?: boolean;
+}
+
+type Context = ControllerContext & TasksAdapters;
+
+interface QueueDeps {
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly observer: TaskObserver;
+  /** Run in this order in every turn of the commit loop. */
+  readonly reconcilers: readonly Reconciler[];
+  readonly volumes: VolumeTracker;
+  readonly users: Users;
+  readonly ownerOf: OwnerOf;
+  readonly principalIdOf: (owner: string) => string;
+  readonly onEvents: (events: readonly ClusterEvent[]) => void;
+  later(): { readonly reuse: Reuse; readonly untrustedUploads: UntrustedUploads };
+}
+
+/** Runs the scheduler and the commit loop. */
+export function queueModule(context: Context, deps: QueueDeps) {
+  const { store, clock, random, log, ownProcess } = context;
+  const { users, later, ...given } = deps;
+  const queue = new Queue({
+    store,
+    clock,
+    random,
+    ...given,
+    results: {
+      lookUp: (tasks) => later().reuse.lookUp(tasks),
+      entriesFor: (tasks) => later().reuse.entriesFor(tasks),
+    },
+    checkResult: (result, nodeId) => later().untrustedUploads.checked(result, nodeId),
+    ownNodeId: context.node().id,
+    memoryBytes: ownProcess.memoryBytesMax,
+    failed: (error) => log.error(...uncaughtErrorLogEntry(error)),
+  });
+  const module: ControllerModule = {
+    async start() {
+      queue.setAccountLimits(users.limits());
+      await queue.start(context.followsOutage);
+    },
+    stop: () => queue.stop(),
+  };
+  return { ...module, queue };
+}
+
+interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted'> {
+  readonly access: Authoriser;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Queue;
+  readonly events: Events;
+  readonly enrolment: Enrolment;
+  readonly identities: Identities;
+  readonly admission: Admission;
+  readonly taskCreators: {
+    readonly services: { neededFiles(): readonly string[] };
+    readonly arrays: JobArrays;
+    readonly schedules: Schedules;
+  };
+}
+
+/** Serves tasks with their files, logs, images and standard input, and prunes their history. */
+export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDeps) {
+  const { store, clock, log, node, blobs, fileRetention, stdinDirectory } = context;
+  const { nodeDirectory, links, queue, events, enrolment, identities } = deps;
+
+  function neededFiles(): ReadonlySet<string> {
+    const { services, arrays, schedules } = taskCreators;
+    const forFutureTasks = [services, arrays, schedules, checkpoints, pipelines].flatMap((one) =>
+      one.neededFiles(),
+    );
+    return queue.neededFiles().union(new Set([...forFutureTasks, ...stdin.neededFiles()]));
+  }
+
+  const { accountBytesMax } = fileRetention;
+  const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles });
+  const blobAccess = new BlobAccess({
+    access: deps.access,
+    store,
+    stat: (sha256) => uploads.stat(sha256),
+  });
+  const untrustedUploads: UntrustedUploads = new UntrustedUploads(store, queue.dispatcher);
+  const stdin: StdinSpool = new StdinSpool({
+    hasSeveralControllers: () => context.controllerIds().length > 1,
+    directory: stdinDirectory,
+    queue,
+    clock,
+    disk: uploads,
+    store,
+    blobs,
+    releaseFile: (sha256) => retention.release([sha256]),
+  });
+  const checkpoints: Checkpoints = new Checkpoints({
+    store,
+    clock,
+    uploads,
+    dispatcher: queue.dispatcher,
+    releaseFiles: (hashes) => retention.release(hashes),
+  });
+  const pipelines: Pipelines = new Pipelines({
+    store,
+    uploads,
+    dispatcher: queue.dispatcher,
+    arrays: taskCreators.arrays,
+  });
+  const retention = new Retention({
+    refreshNeededFiles: () => pipelines.refresh(),
+    checkpoints,
+    store,
+    blobs,
+    clock,
+    log,
+    fileRetention,
+    nodeId: node().id,
+    controllerIds: context.controllerIds,
+    onDeleted: (hashes) => blobAccess.forget(hashes),
+    uploads,
+    neededFiles,
+  });
+  const logs = new Logs(queue, links, clock);
+  /** Shared by the followers of task logs and node logs. */
+  const logQuota = new CallerQuota(taskLimits.logFollowersMax);
+  const tasks = new TaskOperations({
+    ...deps,
+    ...taskCreators,
+    pipelines,
+    checkpoints,
+    store,
+    clock,
+    blobAccess,
+    uploads,
+    retention,
+  });
+  const downloadQuota = new CallerQuota(taskLimits.retainedFileReadersMax);
+  const operations = {
+    tasks,
+    files: new FileOperations({
+      access: deps.access,
+      dispatcher: queue.dispatcher,
+      blobs,
+      blobAccess,
+      untrustedUploads,
+      handover: context.handover,
+      uploads,
+      identities,
+      stdin,
+      tasks,
+      retention,
+      links,
+      logs,
+      downloadQuota,
+      checkpoints,
+    }),
+    logs: new LogOperations(logs, tasks, logQuota),
+    blobSources: new BlobSources({ nodeDirectory, links }),
+    images: new Images({
+      nodeDirectory,
+      links,
+      logs,
+      tasks,
+      dispatcher: queue.dispatcher,
+      clock,
+      node,
+      record: (nodeId) => enrolment.node(nodeId),
+    }),
+    liveTasks: new LiveTaskOperations({
+      clock,
+      events,
+      read: (reader, filter, page) => tasks.read(reader, filter, page),
+    }),
+  };
+  const module: ControllerModule = {
+    async start() {
+      await untrustedUploads.start();
+      await stdin.start();
+      await checkpoints.start();
+      retention.start();
+    },
+    async stop() {
+      retention.stop();
+      await stdin.stop();
+    },
+    linkHandlers: {
+      task_inputs_request: (request, nodeId) => pipelines.fetch(request, nodeId),
+      checkpoint_request: (request, nodeId) => checkpoints.fetch(request, nodeId),
+      async checkpoint_save_request(request, nodeId) {
+        await checkpoints.save(request, nodeId);
+        return {};
+      },
+    },
+    addEndpoints: (endpoints) =>
+      endpoints
+        .add(fileEndpoints, operations.files.endpoints)
+        .add(taskEndpoints, tasks.endpoints)
+        .add(orphanEndpoints, orphanOperations(queue)),
+  };
+  return {
+    ...module,
+    operations,
+    uploads,
+    blobAccess,
+    untrustedUploads,
+    checkpoints,
+    pipelines,
+    retention,
+    logs,
+    logQuota,
+    neededFiles,
+  };
+}

@@ -1,0 +1,412 @@
+/**
+ * Controller operations on task files: inputs, outputs, files retained on nodes, and standard
+ * input.
+ */
+
+import { Readable } from 'node:stream';
+import type { Authoriser } from '../../../cluster/access/controller.ts';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
+import type { CheckpointContent } from '../../../domain/tasks/checkpoint.ts';
+import { resolveLinks } from '../../../domain/tasks/file-tree.ts';
+import type { RetainedFileList } from '../../../domain/tasks/outcome.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { forEachConcurrently } from '../../../lib/slots.ts';
+import type { Call } from '../../../platform/controller.ts';
+import {
+  type AuthenticatedCaller,
+  type Caller,
+  requireLocal,
+  requireNode,
+} from '../../../platform/http/api/caller.ts';
+import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import type { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
+import type { DataOf } from '../../../platform/link/model/messages.ts';
+import { isTrustedFor } from '../../scheduler/placement/trust.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
+import { readBlobBatch } from '../../task-files/model/blob-batch.ts';
+import type { BlobAdded, BlobContent, Blobs, FileHandover } from '../../task-files/ports/blobs.ts';
+import type { files as endpoints } from '../api/files.ts';
+import type { Checkpoints } from '../checkpoints/controller.ts';
+import { isAttemptOf } from './attempt-access.ts';
+import type { BlobAccess } from './blob-access.ts';
+import type { Logs } from './logs/logs.ts';
+import { type Retention, sizeOfFiles } from './retention.ts';
+import type { StdinSpool } from './stdin-spool.ts';
+import type { TaskOperations } from './tasks.ts';
+import type { UntrustedUploads } from './untrusted-uploads.ts';
+import type { Sender, Uploads } from './uploads.ts';
+
+/** How many blobs of one batch are handled at once. */
+const concurrentBlobsMax = 32;
+
+type RetainedSelection = Pick<DataOf<'retained_list_request'>, 'path' | 'packed'>;
+
+/** Content that a node is ready to stream to the controller. */
+interface RetainedContent {
+  /** See `RetainedFileList`. */
+  readonly omitted: string | undefined;
+  readonly unreadable: string | undefined;
+  readonly sizeBytes: number;
+  /**
+   * Passes each chunk to the callback. Rejects with UNAVAILABLE if the size differs from
+   * `sizeBytes`.
+   */
+  read(onChunk: (chunk: Buffer) => Promise<void>, signal: AbortSignal): Promise<void>;
+}
+
+export interface FileOperationsDeps {
+  readonly access: Authoriser;
+  readonly blobs: Blobs;
+  readonly handover?: FileHandover | undefined;
+  readonly uploads: Uploads;
+  readonly blobAccess: BlobAccess;
+  readonly untrustedUploads: UntrustedUploads;
+  readonly identities: Pick<Identities, 'roleOfOwner'>;
+  readonly stdin: StdinSpool;
+  readonly tasks: TaskOperations;
+  readonly retention: Retention;
+  readonly checkpoints: Pick<Checkpoints, 'find' | 'view'>;
+  readonly dispatcher: Pick<DispatcherView, 'node' | 'task'>;
+  readonly links: Links;
+  readonly logs: Logs;
+  /** Limits concurrent downloads of retained files from each node. */
+  readonly downloadQuota: CallerQuota;
+}
+
+/** Authorises and serves uploads and downloads of task files. */
+export class FileOperations {
+  readonly #deps: FileOperationsDeps;
+
+  constructor(deps: FileOperationsDeps) {
+    this.#deps = deps;
+  }
+
+  readonly endpoints: Operations<typeof endpoints, Call> = {
+    prunable: async ({ unused_ms: unusedMs }) =>
+      sizeOfFiles(await this.#deps.retention.prunable(unusedMs)),
+    kept: async ({ id }, { caller }) => {
+      const task = await this.#findForNodeFiles(caller, id);
+      const { files, files_total } = await this.#queryRetained(task, { path: '*', packed: true });
+      return { node: this.#deps.tasks.view(task).node ?? '', files, files_total };
+    },
+    checkpoint: ({ id }, { caller }) => this.#checkpointOf(caller, id),
+    prune: async ({ unused_ms: unusedMs }) =>
+      sizeOfFiles(await this.#deps.retention.prune(unusedMs)),
+  };
+
+  /** Resolves with the blob's size in bytes. Rejects with NOT_FOUND. */
+  async blobSize(caller: AuthenticatedCaller, sha256: string): Promise<number> {
+    const sizeBytes = await this.#sizeOf(caller, sha256);
+    if (sizeBytes === undefined) throw noSuchBlob(sha256);
+    return sizeBytes;
+  }
+
+  async #sizeOf(caller: AuthenticatedCaller, sha256: string): Promise<number | undefined> {
+    const { uploads } = this.#deps;
+    const { kind, actor } = caller.principal;
+    // A sender skips the upload of a visible file, but an untrusted node must upload every output.
+    const isVisible =
+      caller.principal.kind === 'node'
+        ? !caller.principal.isUntrusted
+        : await this.#deps.blobAccess.holds(caller, sha256);
+    const sizeBytes = isVisible ? await uploads.stat(sha256) : undefined;
+    if (sizeBytes !== undefined && kind !== 'node') uploads.expect(actor, sha256);
+    return sizeBytes;
+  }
+
+  /**
+   * Opens a blob for reading. Rejects with NOT_FOUND if it does not exist or the caller may not
+   * read it.
+   */
+  async openBlob(caller: AuthenticatedCaller, sha256: string): Promise<BlobContent> {
+    const content = this.#mayRead(caller, sha256) ? await this.#deps.blobs.get(sha256) : undefined;
+    if (content === undefined) throw noSuchBlob(sha256);
+    return content;
+  }
+
+  /**
+   * Whether the caller may read a blob. An untrusted node may read only the inputs of the attempts
+   * that it is running. Other callers may read any blob.
+   */
+  #mayRead({ principal }: AuthenticatedCaller, sha256: string): boolean {
+    if (principal.kind !== 'node' || !principal.isUntrusted) return true;
+    const { dispatcher } = this.#deps;
+    return [...(dispatcher.node(principal.nodeId)?.allocation.tasks.keys() ?? [])]
+      .flatMap((id) => dispatcher.task(id)?.spec ?? [])
+      .some(
+        (spec) =>
+          isTrustedFor(principal, spec) && blobsOf(spec).some((input) => input.sha256 === sha256),
+      );
+  }
+
+  /**
+   * Stores an uploaded blob. A node's upload is charged to the owner of the task, and is rejected with
+   * CONFLICT unless the node is running an attempt of that task.
+   * @param sha256 The expected hash, if the sender knows it.
+   * @param taskId The task that produced the blob, if the caller is the node that runs it.
+   */
+  async storeBlob(
+    caller: AuthenticatedCaller,
+    sha256: string | undefined,
+    content: Readable,
+    taskId = '',
+  ): Promise<BlobAdded> {
+    const { uploads } = this.#deps;
+    const { principal } = caller;
+    if (principal.kind === 'node')
+      return await this.storeOutput(principal, taskId, sha256, content);
+    const stored = await uploads.store(this.#senderOf(caller), sha256, content);
+    uploads.expect(principal.actor, stored.sha256);
+    await this.#deps.blobAccess.record(caller, stored.sha256);
+    return stored;
+  }
+
+  /** Like `storeBlob`, for a node. The leader's own worker calls this directly. */
+  async storeOutput(
+    node: { readonly nodeId: string; readonly isUntrusted?: boolean },
+    taskId: string,
+    sha256: string | undefined,
+    content: Readable,
+  ): Promise<BlobAdded> {
+    const { uploads, access, identities, dispatcher } = this.#deps;
+    const task = dispatcher.task(taskId);
+    if (task === undefined || !dispatcher.node(node.nodeId)?.allocation.tasks.has(taskId)) {
+      throw new MusterError(
+        'CONFLICT',
+        'a node can store files only for a task that it is running',
+        {
+          details: `the node has no current attempt of the task ${JSON.stringify(taskId)}`,
+        },
+      );
+    }
+    const owner = access.ownerOf(task, identities.roleOfOwner(task.owner) ?? null);
+    const isExempt = !node.isUntrusted && access.may(owner, 'upload.exceedQuota');
+    const stored = await uploads.store(
+      { account: task.owner, isQuotaEnforced: !isExempt },
+      sha256,
+      content,
+    );
+    if (node.isUntrusted)
+      await this.#deps.untrustedUploads.record(taskId, node.nodeId, stored.sha256);
+    return stored;
+  }
+
+  /** Resolves with the hashes for which `blobSize` finds no blob. */
+  async missingBlobs(caller: AuthenticatedCaller, hashes: readonly string[]): Promise<string[]> {
+    const missing = new Set(hashes);
+    await forEachConcurrently(hashes, concurrentBlobsMax, async (sha256) => {
+      if ((await this.#sizeOf(caller, sha256)) !== undefined) missing.delete(sha256);
+    });
+    return [...missing];
+  }
+
+  /** Stores the open file that a command on this machine has passed. */
+  async storeHandedOver(
+    caller: AuthenticatedCaller,
+    token: string,
+    signal: AbortSignal,
+  ): Promise<BlobAdded> {
+    requireLocal(caller);
+    const { handover } = this.#deps;
+    if (!handover) throw new MusterError('NOT_FOUND', 'this node does not accept open files');
+    return await handover.receive(token, (content) => {
+      signal.addEventListener('abort', () => content.destroy(), { once: true });
+      return this.storeBlob(caller, undefined, content);
+    });
+  }
+
+  /** Passes a blob to a command on this machine, and closes it. Returns false if it must be streamed. */
+  handOver({ principal }: Caller, token: string, { fd, stream }: BlobContent): boolean {
+    if (principal?.kind !== 'local' || fd === undefined || !this.#deps.handover?.send(token, fd))
+      return false;
+    stream.destroy();
+    return true;
+  }
+
+  /** Stores the blobs of a batch, and resolves with their number. A failure can leave some of them stored. */
+  async storeBlobs(caller: AuthenticatedCaller, archive: Readable): Promise<number> {
+    // The stream is not destroyed on failure, so that a response can still be sent.
+    const blobs = await readBlobBatch(archive.iterator({ destroyOnReturn: false }));
+    await this.#deps.uploads.preload(this.#senderOf(caller), blobs);
+    await forEachConcurrently(blobs, concurrentBlobsMax, ({ sha256, content }) =>
+      this.storeBlob(caller, sha256, Readable.from([content])),
+    );
+    return blobs.length;
+  }
+
+  #senderOf(caller: AuthenticatedCaller): Sender {
+    const isExempt = this.#deps.access.may(caller, 'upload.exceedQuota');
+    return { account: caller.principal.actor, isQuotaEnforced: !isExempt };
+  }
+
+  /** Opens one of the task's output files. */
+  async openOutput(
+    caller: AuthenticatedCaller,
+    taskId: string,
+    path: string,
+  ): Promise<BlobContent> {
+    const task = await this.#deps.tasks.findReadable(caller, taskId);
+    const resolved = resolveLinks(task.outcome?.output_metadata?.links ?? [], path);
+    const output = task.outcome?.outputs?.find((file) => file.path === resolved);
+    if (output !== undefined) return await this.openBlob(caller, output.sha256);
+    throw new MusterError('NOT_FOUND', 'the task has no such output file', {
+      details: JSON.stringify(path.slice(0, 200)),
+      suggestion: `list its outputs with \`muster tasks show ${task.id}\``,
+    });
+  }
+
+  /** Opens a file of the task's latest checkpoint. Only the owner and operators may do this. */
+  async openCheckpointFile(
+    caller: AuthenticatedCaller,
+    taskId: string,
+    path: string,
+  ): Promise<BlobContent> {
+    const { files, links } = await this.#checkpointOf(caller, taskId);
+    const resolved = resolveLinks(links, path);
+    const file = files.find((one) => one.path === resolved);
+    if (file !== undefined) return await this.openBlob(caller, file.sha256);
+    throw new MusterError('NOT_FOUND', 'the checkpoint has no such file', {
+      details: JSON.stringify(path.slice(0, 200)),
+      suggestion: `list its files with \`muster tasks outputs ${taskId}\``,
+    });
+  }
+
+  async #checkpointOf(caller: AuthenticatedCaller, taskId: string): Promise<CheckpointContent> {
+    const { id, spec } = await this.#deps.tasks.findAuthorised(caller, taskId);
+    const { files = [], links = [], directories, times } = this.#deps.checkpoints.find(id) ?? {};
+    const inWork = <Entry extends { readonly path: string }>(entry: Entry) => ({
+      ...entry,
+      path: `${spec.checkpoint?.path}/${entry.path}`,
+    });
+    return {
+      files: files.map(inWork),
+      links: links.map(inWork),
+      ...(times && { times }),
+      ...(directories && { directories: directories.map(inWork) }),
+    };
+  }
+
+  /**
+   * Opens the files of a running task, or files that the node retained because they could not be stored:
+   * one file, or an archive of all matches. Only the owner and operators may do this, because the working
+   * directory also holds the task's inputs.
+   */
+  async openRetained(
+    caller: AuthenticatedCaller,
+    taskId: string,
+    selection: RetainedSelection,
+  ): Promise<RetainedContent> {
+    const { logs, downloadQuota } = this.#deps;
+    const task = await this.#findForNodeFiles(caller, taskId);
+    const {
+      stream_bytes: sizeBytes,
+      omitted,
+      unreadable,
+    } = await this.#queryRetained(task, selection);
+    const nodeId = task.nodeId ?? '';
+    const buildRequest = (id: string) =>
+      ({
+        message_type: 'retained_files_request',
+        data: { ...retainedRequest(task, selection), stream_id: id },
+      }) as const;
+    return {
+      sizeBytes,
+      omitted,
+      unreadable,
+      read: async (onChunk, signal) => {
+        let remainingBytes = sizeBytes;
+        const forwardChunk = async (chunk: Buffer) => {
+          remainingBytes -= chunk.length;
+          if (remainingBytes < 0) throw sizeMismatch();
+          await onChunk(chunk);
+        };
+        await downloadQuota.withSlot(
+          caller,
+          () => logs.receive(nodeId, buildRequest, signal, forwardChunk),
+          nodeId,
+        );
+        if (remainingBytes > 0) throw sizeMismatch();
+      },
+    };
+  }
+
+  /** The directory of a running task can hold anything that a shell in it could read. */
+  async #findForNodeFiles(caller: AuthenticatedCaller, taskId: string): Promise<TaskRecord> {
+    const task = await this.#deps.tasks.findAuthorised(caller, taskId);
+    if (task.state === 'running') this.#deps.tasks.checkCommandAccess(caller, task);
+    return task;
+  }
+
+  async #queryRetained(task: TaskRecord, selection: RetainedSelection): Promise<RetainedFileList> {
+    const hasFiles =
+      task.state === 'running' ||
+      task.outcome?.lacks_outputs === true ||
+      task.outcome?.undeclared_files !== undefined ||
+      Boolean(task.outcome && this.#deps.checkpoints.view(task)?.problem);
+    if (task.nodeId !== null && hasFiles) {
+      return await this.#deps.links.request(
+        task.nodeId,
+        'retained_list_request',
+        retainedRequest(task, selection),
+      );
+    }
+    throw new MusterError('NOT_FOUND', 'no node has retained files for this task', {
+      details: 'the task wrote no files other than its stored outputs',
+      suggestion: `list the stored outputs with \`muster tasks outputs ${task.id}\``,
+    });
+  }
+
+  /** Receives a task's entire stdin and resolves with its size in bytes. See `StdinSpool.write`. */
+  async writeStdin(
+    caller: AuthenticatedCaller,
+    taskId: string,
+    content: Readable,
+  ): Promise<number> {
+    const task = await this.#deps.tasks.findAuthorised(caller, taskId);
+    this.#deps.tasks.checkCommandAccess(caller, task);
+    if (task.spec.stdin !== 'stream') {
+      throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
+        suggestion: 'submit the task with "stdin": "stream"',
+      });
+    }
+    return await this.#deps.stdin.write(task.id, content, this.#senderOf(caller));
+  }
+
+  /** Streams a task's stdin. Only the node that is running the attempt may call this. */
+  async readStdin(
+    caller: Caller,
+    taskId: string,
+    attempt: number,
+    signal: AbortSignal,
+  ): Promise<AsyncGenerator<Buffer>> {
+    requireNode(caller);
+    const task = await this.#deps.tasks.find(taskId);
+    if (!isAttemptOf(caller, task, attempt)) {
+      throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
+    }
+    return this.#deps.stdin.read(task.id, signal);
+  }
+}
+
+function retainedRequest(
+  { id, attempt }: TaskRecord,
+  selection: RetainedSelection,
+): DataOf<'retained_list_request'> {
+  return { task_id: id, attempt, ...selection };
+}
+
+function sizeMismatch(): MusterError {
+  return new MusterError(
+    'UNAVAILABLE',
+    'the node sent a different number of bytes than it announced',
+  );
+}
+
+function noSuchBlob(sha256: string): MusterError {
+  return new MusterError('NOT_FOUND', 'there is no such file', {
+    details: `no file with the hash ${sha256.slice(0, 64)} is stored; it may have been deleted`,
+  });
+}

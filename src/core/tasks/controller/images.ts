@@ -1,0 +1,226 @@
+/** Relays container images between nodes when no registry provides them. */
+
+import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { hasRole } from '../../../domain/roles.ts';
+import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { inputOfImage } from '../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { type Caller, requireNode } from '../../../platform/http/api/caller.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
+import type { NodeStatus } from '../../scheduler/node-status.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
+import { isAttemptOf } from './attempt-access.ts';
+import type { Logs } from './logs/logs.ts';
+import type { TaskOperations } from './tasks.ts';
+
+/** A transfer slower than 1 MiB per minute is aborted, because another node may have the image. */
+const progressIntervalMs = 60_000;
+const progressBytesMin = 1 << 20;
+/** On a node with a transfer cap, an image may get only this fraction of the cap. */
+const capShareMin = 1 / 64;
+/**
+ * After a trusted node has offered the image, how long to wait for the responses of the other
+ * nodes. The wait is limited because a stalled node never responds.
+ */
+const otherNodesTimeoutMs = 1000;
+
+interface ImagesDeps {
+  readonly nodeDirectory: Pick<NodeDirectory, 'list' | 'live'>;
+  readonly links: Pick<Links, 'request'>;
+  readonly logs: Pick<Logs, 'receive'>;
+  readonly tasks: Pick<TaskOperations, 'find'>;
+  readonly dispatcher: Pick<DispatcherView, 'demandFor'>;
+  readonly clock: Clock;
+  /** The node that this controller runs on. */
+  node(): { readonly id: string };
+  record(nodeId: string): NodeRecord | undefined;
+}
+
+interface ImageSource {
+  readonly node: NodeStatus;
+  readonly digest: string;
+  readonly sizeBytes: number;
+}
+
+/** An image whose source node has been chosen. */
+export interface ImageTransfer extends ImageSource {
+  /**
+   * Streams the image once the source node has a free transfer slot. Rejects if the transfer fails.
+   */
+  send(onChunk: (chunk: Uint8Array) => Promise<void>, signal: AbortSignal): Promise<void>;
+}
+
+/** Finds a node that has a task's image, and streams the image from that node. */
+export class Images {
+  readonly #deps: ImagesDeps;
+  /** Active transfers and their waiters, by id of the source node. */
+  readonly #senders = new Map<string, { count: number; readonly waiting: (() => void)[] }>();
+
+  constructor(deps: ImagesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Opens the task's image. Only the node that is running the attempt may call this. */
+  async open(caller: Caller, taskId: string, attempt: number): Promise<ImageTransfer> {
+    const nodeId = requireNode(caller);
+    const task = await this.#deps.tasks.find(taskId);
+    const { image: name, inputs = [] } = task.spec;
+    const isFile = name !== undefined && inputs.some(({ path }) => path === inputOfImage(name));
+    if (!isAttemptOf(caller, task, attempt) || name === undefined || isFile) {
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        'this node is not running an attempt that needs this image',
+      );
+    }
+    const source = await this.#find(task, name, nodeId);
+    return {
+      ...source,
+      send: (onChunk, signal) =>
+        this.#send(
+          source.node.id,
+          name,
+          this.#progressIntervalMs([source.node.id, nodeId]),
+          onChunk,
+          signal,
+        ),
+    };
+  }
+
+  /** Returns the time within which a transfer between these nodes must move `progressBytesMin`. */
+  #progressIntervalMs(nodeIds: readonly string[]): number {
+    const caps = nodeIds.map(
+      (id) => this.#deps.nodeDirectory.live(id)?.policy.transfer_bytes_per_second ?? Infinity,
+    );
+    return Math.max(
+      progressIntervalMs,
+      (1000 * progressBytesMin) / (capShareMin * Math.min(...caps)),
+    );
+  }
+
+  /**
+   * Chooses the node to copy the image from. Running an image exposes its contents. The search
+   * therefore covers only the node from which the task was submitted, and the nodes that currently accept
+   * tasks and let the task's owner use their private images.
+   */
+  async #find(task: TaskRecord, name: string, nodeId: string): Promise<ImageSource> {
+    const { nodeDirectory, links, clock } = this.#deps;
+    const nodes = nodeDirectory.list();
+    const requester = nodes.find(({ id }) => id === nodeId);
+    const { role, starter } = this.#deps.dispatcher.demandFor(task.spec, task.owner);
+    const others = nodes.filter((node) => {
+      const isSameArchitecture = node.profile?.architecture === requester?.profile?.architecture;
+      const live = nodeDirectory.live(node.id);
+      const isAllowed =
+        hasRole(role, 'operator') ||
+        starter?.hasStarted(node.id) ||
+        live?.policy.shares_private_images;
+      const isOpen = isAllowed && (live?.closedReason === null || this.#rank(node, task) === 0);
+      return node.id !== nodeId && node.state === 'online' && isSameArchitecture && isOpen;
+    });
+    const requiredDigest = parseImageName(name)?.digest ?? null;
+    const found: ImageSource[] = [];
+    const enough = Promise.withResolvers<void>();
+    const queries = others.map(async (node) => {
+      // Treat a timeout or an unsupported request as a missing image.
+      const response = await links
+        .request(node.id, 'image_info_request', { name })
+        .catch(() => null);
+      const { digest = null, size_bytes: sizeBytes = 0 } = response ?? {};
+      if (digest === null || (requiredDigest !== null && digest !== requiredDigest)) return;
+      found.push({ node, digest, sizeBytes });
+      const isTrusted = requiredDigest !== null || Number.isFinite(this.#rank(node, task));
+      if (isTrusted) clock.after(otherNodesTimeoutMs, enough.resolve);
+    });
+    await Promise.race([Promise.all(queries), enough.promise]);
+    const sources = found.toSorted(
+      (a, b) =>
+        this.#rank(a.node, task) - this.#rank(b.node, task) ||
+        others.indexOf(a.node) - others.indexOf(b.node),
+    );
+    const [best] = sources;
+    if (best === undefined) {
+      throw new MusterError('NOT_FOUND', 'no other node in the cluster has the image');
+    }
+    // An image that is pinned by digest can be verified, so any node may supply it. Each attempt of
+    // the task uses a different source node, in case the previous one failed.
+    if (requiredDigest !== null) return sources[(task.attempt - 1) % sources.length] ?? best;
+    if (Number.isFinite(this.#rank(best.node, task))) return best;
+    throw new MusterError('NOT_FOUND', `${best.node.name} has an image of that name`, {
+      details: `to use that image, pin its digest: --image ${name}@${best.digest}`,
+    });
+  }
+
+  /**
+   * Ranks a node as the source of an image that is named only by tag; lower is more trusted. Such
+   * an image cannot be verified, so the source decides what the task runs. The submitter's own node
+   * comes first, then the controller's, then nodes whose local users are operators. Infinity means
+   * that the node may not supply the image. Nodes that are marked as untrusted are never queried at
+   * all.
+   */
+  #rank({ id, name }: NodeStatus, { owner }: TaskRecord): number {
+    const [ownerNode] = owner.startsWith('node:') ? owner.slice('node:'.length).split('/') : [];
+    const { localRole = 'none', formerNames = [] } = this.#deps.record(id) ?? {};
+    if (ownerNode !== undefined && [name, ...formerNames].includes(ownerNode)) return 0;
+    if (id === this.#deps.node().id) return 1;
+    return localRole !== 'none' && hasRole(localRole, 'operator') ? 2 : Number.POSITIVE_INFINITY;
+  }
+
+  async #send(
+    nodeId: string,
+    name: string,
+    intervalMs: number,
+    onChunk: (chunk: Uint8Array) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { clock, logs } = this.#deps;
+    await this.#acquireSlot(nodeId, signal);
+    const slow = new AbortController();
+    let bytes = 0;
+    const checkProgress = () => {
+      if (bytes < progressBytesMin) slow.abort();
+      bytes = 0;
+      cancel = clock.after(intervalMs, checkProgress);
+    };
+    let cancel = clock.after(intervalMs, checkProgress);
+    const buildRequest = (id: string) =>
+      ({ message_type: 'image_request', data: { name, stream_id: id } }) as const;
+    try {
+      const transferSignal = AbortSignal.any([signal, slow.signal]);
+      await logs.receive(nodeId, buildRequest, transferSignal, async (chunk) => {
+        bytes += chunk.length;
+        await onChunk(chunk);
+      });
+    } finally {
+      cancel();
+      this.#releaseSlot(nodeId);
+    }
+  }
+
+  /** Waits until the node has a free transfer slot, and takes it. */
+  async #acquireSlot(nodeId: string, signal: AbortSignal): Promise<void> {
+    const sender = this.#senders.get(nodeId) ?? { count: 0, waiting: [] };
+    this.#senders.set(nodeId, sender);
+    if (sender.count >= taskLimits.imageTransfersMax) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      sender.waiting.push(resolve);
+      signal.addEventListener('abort', () => resolve(), { once: true });
+      await promise;
+      const at = sender.waiting.indexOf(resolve);
+      if (at >= 0) sender.waiting.splice(at, 1);
+      signal.throwIfAborted();
+    }
+    sender.count += 1;
+  }
+
+  #releaseSlot(nodeId: string): void {
+    const sender = this.#senders.get(nodeId);
+    if (sender === undefined) return;
+    sender.count -= 1;
+    sender.waiting.shift()?.();
+    if (sender.count === 0 && sender.waiting.length === 0) this.#senders.delete(nodeId);
+  }
+}

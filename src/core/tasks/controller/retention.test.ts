@@ -1,0 +1,237 @@
+/** Tests for the garbage collection of task files. */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { mkdtemp, rm, utimes } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { after, test } from 'node:test';
+import { until } from '../../../../tests/support/until.ts';
+import { ManualClock } from '../../../cluster/membership/enrolment/testing.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
+import { FileBlobs } from '../../task-files/blob-store.ts';
+import { type FileRetentionPolicy, Retention } from './retention.ts';
+
+const directories: string[] = [];
+after(() => Promise.all(directories.map((directory) => rm(directory, { recursive: true }))));
+
+const sizeBytes = 1 << 20;
+const hourMs = 3600 * 1000;
+const dayMs = 24 * hourMs;
+
+async function blobsOf(clock: Clock): Promise<FileBlobs> {
+  const root = await mkdtemp(join(tmpdir(), 'retention-'));
+  directories.push(root);
+  const blobs = new FileBlobs(root, clock);
+  await blobs.start();
+  return blobs;
+}
+
+const checkpoints = { referencedFiles: () => [], prune: async () => {} };
+const alone = { nodeId: 'a', controllerIds: () => ['a'] };
+const uploads = { isAwaited: () => false, release() {} };
+const log = { debug() {}, info() {}, warn() {}, error() {} };
+
+/**
+ * Stores 1 MiB files last used `daysAgo`, runs retention, and returns the ages that remain. A task
+ * needs the first file.
+ */
+async function survivingAges(
+  daysAgo: readonly number[],
+  fileRetention: FileRetentionPolicy,
+  { isDiskLow = false, isLater = false } = {},
+) {
+  const clock = new ManualClock();
+  const blobs = await blobsOf(clock);
+  const hashes: string[] = [];
+  for (const [index, days] of daysAgo.entries()) {
+    const content = Buffer.alloc(sizeBytes, index + 1);
+    const sha256 = createHash('sha256').update(content).digest('hex');
+    await blobs.put(sha256, Readable.from([content]), sizeBytes);
+    const at = new Date(Date.now() - days * dayMs);
+    await utimes(blobs.pathOf(sha256), at, at);
+    hashes.push(sha256);
+  }
+  const store = createMemoryStore();
+  await store.open();
+  Object.defineProperty(blobs, 'isDiskLow', { value: isDiskLow });
+  const neededFiles = () => new Set(hashes.slice(0, 1));
+  const retention = new Retention({
+    ...alone,
+    checkpoints,
+    store,
+    blobs,
+    uploads,
+    clock,
+    log,
+    fileRetention,
+    neededFiles,
+  });
+  await retention.run();
+  if (isLater) {
+    clock.advance(hourMs);
+    await retention.run();
+  }
+  const remaining = new Set((await blobs.list()).map(({ sha256 }) => sha256));
+  assert.equal(blobs.usage.files, remaining.size);
+  return daysAgo.filter((_days, index) => remaining.has(hashes[index] ?? ''));
+}
+
+test('over the size limit, the oldest files that no task needs are evicted', async () => {
+  const policy = { bytesMax: 3 * sizeBytes, accountBytesMax: null, ageMsMax: 30 * dayMs };
+  assert.deepEqual(await survivingAges([9, 1, 8, 2, 7], policy), [9, 1, 2]);
+  assert.deepEqual(await survivingAges([9, 1, 8], policy), [9, 1, 8]);
+});
+
+test('files past the maximum age are deleted even when there is free space', async () => {
+  const policy = { bytesMax: null, accountBytesMax: null, ageMsMax: 5 * dayMs };
+  assert.deepEqual(await survivingAges([9, 1, 8, 2, 7], policy, { isLater: true }), [9, 1, 2]);
+});
+
+test('recently used files are exempt from all limits', async () => {
+  assert.deepEqual(
+    await survivingAges([9, 0, 0, 1], { bytesMax: 0, accountBytesMax: null, ageMsMax: 0 }),
+    [9, 0, 0],
+  );
+});
+
+test('low disk space evicts only as many of the oldest files as needed', async () => {
+  const policy = { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * dayMs };
+  assert.deepEqual(await survivingAges([9, 1, 8, 2], policy, { isDiskLow: true }), [9, 1, 2]);
+});
+
+test('a clock jump in either direction, at startup or later, deletes no files', async () => {
+  const clock = new ManualClock();
+  let yearsAhead = 3;
+  const wallNow = () => clock.wallNow() + yearsAhead * 365 * dayMs;
+  const skewedClock = { now: () => clock.now(), after: () => () => {}, wallNow };
+  const blobs = await blobsOf(skewedClock);
+  const store = createMemoryStore();
+  await store.open();
+  const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
+  const neededFiles = () => new Set<string>();
+  const deps = { store, blobs, uploads, clock: skewedClock, log, fileRetention, neededFiles };
+  const sha256 = createHash('sha256').update('output').digest('hex');
+  const put = () => blobs.put(sha256, Readable.from([Buffer.from('output')]), sizeBytes);
+  yearsAhead = 0;
+  await put();
+  const retention = new Retention({ ...alone, ...deps, checkpoints });
+  for (const years of [3, 0, -3, 0, 3]) {
+    yearsAhead = years;
+    await retention.run();
+    assert.equal((await blobs.list()).length, 1, `${years} years ahead`);
+    clock.advance(years === 3 ? 60_000 : hourMs);
+  }
+  clock.advance(hourMs);
+  await retention.run();
+  assert.equal((await blobs.list()).length, 1, 'a clock jump marks the file as used');
+  clock.advance(2 * dayMs);
+  await retention.run();
+  assert.equal((await blobs.list()).length, 0);
+});
+
+test('files of a deleted task are removed even while other deletions keep arriving', async () => {
+  const clock = new ManualClock();
+  const blobs = await blobsOf(clock);
+  const sha256 = createHash('sha256').update('output').digest('hex');
+  await blobs.put(sha256, Readable.from([Buffer.from('output')]), sizeBytes);
+  const store = createMemoryStore();
+  await store.open();
+  const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
+  const neededFiles = () => new Set<string>();
+  const retention = new Retention({
+    ...alone,
+    checkpoints,
+    store,
+    blobs,
+    uploads,
+    clock,
+    log,
+    fileRetention,
+    neededFiles,
+  });
+  retention.start();
+  clock.advance(10_000);
+  retention.release([sha256]);
+  await until('the file is deleted', async () => {
+    clock.advance(500);
+    retention.release(['0'.repeat(64)]);
+    return (await blobs.list()).length === 0;
+  });
+  retention.stop();
+});
+
+test('the scan for referenced files reads tasks in small pages', async () => {
+  const clock = new ManualClock();
+  const store = createMemoryStore();
+  await store.open();
+  const read = store.tasks.bind(store);
+  const pageLimits: number[] = [];
+  store.tasks = async (filter, page) => {
+    pageLimits.push(page.limit);
+    return await read(filter, page);
+  };
+  const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
+  const deps = { store, blobs: await blobsOf(clock), uploads, clock, log, fileRetention };
+  await new Retention({ ...alone, ...deps, checkpoints, neededFiles: () => new Set() }).prunable();
+  assert.ok(pageLimits.length > 0 && Math.max(...pageLimits) <= 100, pageLimits.join());
+});
+
+/** Stores six files that are two days old. The result runs retention on a leader, and counts the files. */
+async function clusterWithFiles() {
+  const clock = new ManualClock();
+  const blobs = await blobsOf(clock);
+  for (let index = 1; index <= 6; index++) {
+    const content = Buffer.alloc(sizeBytes, index);
+    const sha256 = createHash('sha256').update(content).digest('hex');
+    await blobs.put(sha256, Readable.from([content]), sizeBytes);
+    await blobs.markUsed(sha256, clock.wallNow() - 2 * dayMs);
+  }
+  const store = createMemoryStore();
+  await store.open();
+  const { usage } = blobs;
+  return async (
+    nodeId: 'large' | 'small',
+    settings: Partial<FileRetentionPolicy> = {},
+    { ids = ['large', 'small'], isDiskLow = false } = {},
+  ) => {
+    const diskBytes = (nodeId === 'large' ? 1000 : 12) * sizeBytes;
+    Object.defineProperties(blobs, {
+      usage: { value: { ...usage, diskBytes }, configurable: true },
+      isDiskLow: { value: isDiskLow, configurable: true },
+    });
+    const retention = new Retention({
+      ...{ checkpoints, store, blobs, uploads, clock, log, nodeId },
+      fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * dayMs, ...settings },
+      controllerIds: () => ids,
+      neededFiles: () => new Set(),
+    });
+    await retention.run();
+    clock.advance(hourMs);
+    await retention.run();
+    return (await blobs.list()).length;
+  };
+}
+
+test('the disk and the settings of a new leader delete no files', async () => {
+  const lead = await clusterWithFiles();
+  await lead('large', {}, { ids: ['large'] });
+  assert.equal(await lead('small'), 6);
+  assert.equal(await lead('small', {}, { isDiskLow: true }), 6);
+  assert.equal(await lead('small', { bytesMax: sizeBytes }), 6);
+  assert.equal(await lead('small', { ageMsMax: dayMs, isAgeConfigured: true }), 6);
+  assert.equal(await lead('small', {}, { ids: ['small'] }), 6, 'after a promotion');
+});
+
+test('a small leader deletes no files if its predecessor stored no limits', async () => {
+  const lead = await clusterWithFiles();
+  assert.equal(await lead('small'), 6);
+});
+
+test('a setting lowers a limit on its own controller, or once that is removed', async () => {
+  const lead = await clusterWithFiles();
+  await lead('large');
+  assert.equal(await lead('large', { bytesMax: 5 * sizeBytes }), 5);
+  assert.equal(await lead('small', { bytesMax: 2 * sizeBytes }, { ids: ['small'] }), 2);
+});

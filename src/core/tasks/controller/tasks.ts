@@ -1,0 +1,678 @@
+/** Handlers for the task endpoints, and idempotent submission. */
+
+import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import type { Actor, Authoriser } from '../../../cluster/access/controller.ts';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
+import type { Events } from '../../../cluster/events/controller.ts';
+import { taskEvent } from '../../../cluster/events/model/event-log.ts';
+import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
+import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import {
+  activeStates,
+  endedStates,
+  isTerminal,
+  type TaskState,
+  taskStates,
+  taskTransitions,
+} from '../../../domain/tasks/states.ts';
+import { invalidField, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { derivedTaskIds, isArrayId } from '../../../lib/ids.ts';
+import { sortRows } from '../../../lib/list-query.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Owned } from '../../../lib/principals.ts';
+import type { RequestContext } from '../../../lib/request-context.ts';
+import type { Call } from '../../../platform/controller.ts';
+import {
+  type AuthenticatedCaller,
+  requireStillAuthorised,
+} from '../../../platform/http/api/caller.ts';
+import { type Operations, sliceOf } from '../../../platform/http/api/endpoint.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
+import type { Paged, Store, TaskFilter, TaskPage } from '../../../platform/store/ports.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
+import {
+  resolveDependencyNames,
+  withDependencyIds,
+  withImpliedDependencies,
+} from '../../scheduler/dependencies.ts';
+import { roleRefusal } from '../../scheduler/placement/node-policy.ts';
+import {
+  type Admission,
+  type AdmissionRequest,
+  type OptionalStage,
+  ownerOf,
+  placementStages,
+} from '../admission/admission.ts';
+import { checkFields, roleCapOf } from '../admission/steps.ts';
+import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
+import type { JobArrays } from '../arrays/controller/arrays.ts';
+import type { Checkpoints } from '../checkpoints/controller.ts';
+import { type RetryChanges, withRetryChanges } from '../model/retry-changes.ts';
+import type { Pipelines } from '../pipelines/controller.ts';
+import { checkProducer } from '../pipelines/model.ts';
+import type { Schedules } from '../schedules/controller.ts';
+import type { BlobAccess } from './blob-access.ts';
+import { findTask } from './find-task.ts';
+import type { Queue } from './queue.ts';
+import { filesOf, type Retention } from './retention.ts';
+import {
+  estimateView,
+  type NodeNames,
+  taskDetailView,
+  taskSummary,
+  taskView,
+  withoutSecrets,
+} from './task-views.ts';
+import type { Uploads } from './uploads.ts';
+
+export interface TaskOperationsDeps {
+  readonly admission: Admission;
+  readonly access: Authoriser;
+  /** Whether a grant gives the caller access to the task. */
+  readonly isGranted: (caller: Actor, task: TaskRecord) => boolean;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Queue;
+  readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
+  readonly identities: Pick<Identities, 'roleOfOwner' | 'roleOfAnyOwner' | 'heldSince'>;
+  readonly store: Store;
+  readonly uploads: Pick<Uploads, 'submitted'>;
+  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
+  readonly clock: Clock;
+  readonly events: Events;
+  readonly retention: Retention;
+  readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
+  readonly pipelines: Pick<Pipelines, 'assertUnneeded'>;
+  readonly arrays: Pick<JobArrays, 'all' | 'find'>;
+  readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
+}
+
+/** Validates, authorises and executes task requests. */
+export class TaskOperations {
+  readonly #deps: TaskOperationsDeps;
+  readonly #once: SubmitOnce;
+
+  constructor(deps: TaskOperationsDeps) {
+    this.#deps = deps;
+    this.#once = new SubmitOnce(deps);
+  }
+
+  /**
+   * Submits one task.
+   * @param key An idempotency key; see `SubmitOnce`.
+   * @param stored See `BlobAccess.sizesOf`.
+   */
+  async submit(
+    caller: AuthenticatedCaller,
+    spec: TaskSpec,
+    key?: string,
+    stored: readonly TaskSpec[] = [],
+  ): Promise<TaskView> {
+    const [task] = await this.#submit([spec], { caller, stored }, key);
+    if (task === undefined) throw new Error('the queue returned no task for a submission');
+    return { ...this.view(task), ...this.policyWarnings(caller, [spec]) };
+  }
+
+  /** Returns the id that `submit` gives the caller's task with this idempotency key. */
+  idFor(caller: AuthenticatedCaller, key: string): string {
+    const owner = ownerOf({ caller });
+    return idsOfKey(owner, key, this.#deps.identities.heldSince(owner) ?? 0, 1)[0] ?? '';
+  }
+
+  /** Returns the `policy_warnings` field for specs that the caller has submitted. */
+  policyWarnings(caller: AuthenticatedCaller, specs: readonly TaskSpec[]) {
+    const stored = specs.map((spec) => this.#deps.admission.withDefaults(spec, { caller }));
+    return this.#deps.queue.policyWarnings(stored, caller.principal.actor);
+  }
+
+  /** Submits the tasks atomically, and returns their ids in the order of the specs. */
+  async submitBatch(
+    caller: AuthenticatedCaller,
+    specs: readonly TaskSpec[],
+    key?: string,
+  ): Promise<readonly string[]> {
+    const tasks = await this.#submit(specs, { caller }, key, (index) => `tasks/${index}/`);
+    return tasks.map((task) => task.id);
+  }
+
+  /** @param whereOf Returns the position of a spec in the request, for errors. */
+  async #submit(
+    requested: readonly TaskSpec[],
+    { stored = [], ...request }: AdmissionRequest & { readonly stored?: readonly TaskSpec[] },
+    key: string | undefined,
+    whereOf: (index: number) => string = () => '',
+  ) {
+    const { admission, identities, queue, uploads } = this.#deps;
+    const { caller, work } = request;
+    const specs = await this.resolveDependencies(caller, requested);
+    const fileSizes = await this.#deps.blobAccess.sizesOf(caller, specs, { stored });
+    const admit: AdmitAll = (skipped) => {
+      requireStillAuthorised(caller);
+      return specs.map((spec, index) =>
+        admission.admit(
+          spec,
+          { ...request, fileSizes, where: whereOf(index), hasResolvedDependencies: true },
+          skipped,
+        ),
+      );
+    };
+    const owner = ownerOf(request);
+    const tasks = await (key === undefined
+      ? queue.submit(owner, admit([]), { request: caller.request })
+      : this.#once.submit(key, work?.createdAt ?? identities.heldSince(owner) ?? 0, {
+          owner,
+          count: specs.length,
+          admit,
+          request: caller.request,
+        }));
+    uploads.submitted(caller.principal.actor, new Set(fileSizes.keys()));
+    const guarded = tasks.filter(
+      ({ spec, state }) => (spec.secrets ?? spec.links ?? spec.volumes) && !isTerminal(state),
+    );
+    if (guarded.length > 0) await this.#recheckReferences(guarded, request);
+    return tasks;
+  }
+
+  /**
+   * Resolves each dependency to a full id, except names of tasks in the same batch. Rejects with NOT_FOUND
+   * if a dependency does not exist, or with PERMISSION_DENIED if the caller may not read its outputs.
+   */
+  async resolveDependencies(
+    caller: AuthenticatedCaller,
+    requested: readonly TaskSpec[],
+  ): Promise<readonly TaskSpec[]> {
+    const specs = requested.map(withImpliedDependencies);
+    if (specs.every(({ after }) => after === undefined)) return specs;
+    const inputs = Map.groupBy(
+      specs.flatMap((spec) => spec.task_inputs ?? []),
+      ({ task }) => task,
+    );
+    const batch = new Map(specs.map((spec) => [spec.name, spec]));
+    const ids = new Map<string, string>();
+    for (const text of new Set(specs.flatMap(({ after = {} }) => Object.keys(after)))) {
+      // A single task or job array that reads from its own name means its predecessor.
+      let spec = specs.length === 1 && inputs.has(text) ? undefined : batch.get(text);
+      if (spec === undefined) {
+        const found = await (inputs.has(text)
+          ? this.#findProducer(caller, text)
+          : this.#findDependency(caller, text).catch(noSuchDependency(text)));
+        ids.set(text, found.id);
+        spec = found.spec;
+      }
+      for (const input of inputs.get(text) ?? []) checkProducer(spec, input);
+    }
+    return specs.map((spec) => withDependencyIds(spec, (text) => ids.get(text)));
+  }
+
+  async #findDependency(caller: AuthenticatedCaller, text: string) {
+    const { arrays } = this.#deps;
+    const array = isArrayId(text) ? arrays.find(text.toLowerCase()) : undefined;
+    if (array !== undefined) return array;
+    const task = await this.find(text, caller);
+    // If the name belongs to the tasks of a job array, depend on the whole array.
+    if (task.group?.index === undefined || (task.spec.name !== text && text !== '@last'))
+      return task;
+    return arrays.find(task.group.id) ?? { ...task, id: task.group.id };
+  }
+
+  async #findProducer(caller: AuthenticatedCaller, text: string) {
+    const { access, isGranted } = this.#deps;
+    const found = await this.#findDependency(caller, text).catch((error: unknown) => {
+      if (toMusterError(error).code !== 'NOT_FOUND') throw error;
+    });
+    if (found === undefined || (found.spec.name === text && !access.owns(caller, found))) {
+      throw new MusterError(
+        'NOT_FOUND',
+        `the input ${text} is neither a local file nor one of your tasks`,
+        {
+          suggestion:
+            'use --input LOCAL[:PATH] or --input TASK:PATH; a task of another user needs its id',
+        },
+      );
+    }
+    access.requireRead(caller, found, 'state' in found && isGranted(caller, found));
+    return found;
+  }
+
+  /**
+   * Repeats the access checks after the commit, and cancels the tasks if a check fails. A secret
+   * may have been removed during the commit, and the tasks must not receive a secret that another
+   * user later creates with the same name.
+   */
+  async #recheckReferences(
+    active: readonly TaskRecord[],
+    request: AdmissionRequest,
+  ): Promise<void> {
+    try {
+      for (const { spec } of active) this.#deps.admission.check(['access'], spec, request);
+    } catch (error) {
+      const reason =
+        'a secret, volume or linked service changed while the task was being submitted';
+      for (const { id } of active) await this.#deps.queue.cancel(id, reason).catch(() => undefined);
+      throw error;
+    }
+  }
+
+  readonly endpoints: Operations<typeof endpoints, Call> = {
+    list: async (query, { caller }) => {
+      const { since, after, sort: order = 'newest' } = query;
+      const filter = {
+        ...taskFilterOf(query),
+        ...(since !== undefined && { createdSince: timeOf(since) }),
+      };
+      const cursor = after === undefined ? {} : { after };
+      return await this.read(caller, filter, { ...sliceOf(query), order, ...cursor });
+    },
+    show: async ({ id }, { caller }) => await this.#detail(caller, await this.find(id, caller)),
+    plan: (request, { caller }) => {
+      const { admission, queue, clock } = this.#deps;
+      // The request type is a read-only TaskSpec, and planning does not modify it.
+      const spec = admission.withDefaults(request as TaskSpec, { caller });
+      checkFields(spec, { caller });
+      admission.check(placementStages, spec, { caller });
+      const plan = queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
+      const estimate = queue.dispatcher.estimate(
+        spec,
+        caller.principal.actor,
+        plan.node && this.#nodeId(plan.node),
+      );
+      return { ...plan, ...(estimate && { estimate: estimateView(estimate, null) }) };
+    },
+    explain: async ({ id, limit }, { caller }) => {
+      const task = await this.findReadable(caller, id);
+      const { summary, nodes } = await this.#deps.queue.explain(task.id);
+      const cancellation = this.#pendingCancellation(task);
+      return {
+        task_id: task.id,
+        state: task.state,
+        summary: cancellation === null ? summary : `the task is ${task.state}, ${cancellation}`,
+        nodes:
+          limit === undefined ? nodes : sortRows(nodes, failedRuleCount, false).slice(0, limit),
+      };
+    },
+    /** Resolves when the task finishes, the timeout expires or the client disconnects. */
+    wait: async ({ id, timeout_ms: timeoutMs = waitMsMax }, { caller, abortSignal }) => {
+      const task = await this.find(id, caller);
+      await this.#waitUntilEnded(task.id, timeoutMs, abortSignal());
+      return await this.#detail(caller, await this.find(task.id));
+    },
+    cancel: async ({ id, signal }, { caller }) => {
+      const task = await this.findAuthorised(caller, id, activeStates);
+      const reason = `cancelled by ${caller.principal.actor}`;
+      return await this.#detail(
+        caller,
+        await this.#deps.queue.cancel(task.id, reason, signal, caller.request?.id),
+      );
+    },
+    remove: async ({ id }, { caller, commit }) => {
+      const { store, events, retention, clock, queue, links } = this.#deps;
+      const task = await this.findAuthorised(caller, id, endedStates);
+      if (!isTerminal(task.state)) throw notEnded(task);
+      this.#deps.pipelines.assertUnneeded(task);
+      const attempts = await queue.attempts(task);
+      const audited = commit.withAuditFields({ subject: task.id });
+      await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);
+      const cause = `deleted by ${caller.principal.actor}`;
+      const node = this.#nodeName(task.nodeId ?? '');
+      events.record([
+        { ...taskEvent(task, node, clock.wallNow(), caller.request?.id), what: 'deleted', cause },
+      ]);
+      retention.release(filesOf(task));
+      await this.#deps.checkpoints.remove(task.id);
+      for (const { attempt, nodeId } of attempts) {
+        const data = { task_id: task.id, attempt };
+        links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
+      }
+      return this.view(task);
+    },
+  };
+
+  async read(caller: Actor, filter: TaskFilter, page: TaskPage): Promise<Paged<TaskView>> {
+    const nodeId = filter.nodeId && this.#nodeId(filter.nodeId);
+    const { items, total } = await this.#deps.queue.tasks(
+      nodeId === undefined ? filter : { ...filter, nodeId },
+      page,
+    );
+    const viewOf = (task: TaskRecord) =>
+      this.#mayRead(caller, task) ? this.view(task) : taskSummary(this.view(task));
+    return { items: items.map(viewOf), total };
+  }
+
+  #mayRead(caller: Actor, task: TaskRecord): boolean {
+    return this.#deps.access.mayRead(caller, task, this.#deps.isGranted(caller, task));
+  }
+
+  async #waitUntilEnded(id: string, timeoutMs: number, abortSignal: AbortSignal): Promise<void> {
+    const { queue, clock } = this.#deps;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const stopWatching = queue.watch(id, ({ state }) => {
+      if (isTerminal(state)) resolve();
+    });
+    const stopTimer = clock.after(Math.min(timeoutMs, waitMsMax), resolve);
+    abortSignal.addEventListener('abort', () => resolve(), { once: true });
+    try {
+      // The task may have finished before the watch was registered.
+      const now = await queue.task(id);
+      if (now !== undefined && !isTerminal(now.state) && !abortSignal.aborted) await promise;
+    } finally {
+      stopWatching();
+      stopTimer();
+    }
+  }
+
+  /**
+   * Submits a new task with the same spec. It keeps the original owner, so that another user's
+   * program does not gain access to the caller's caches and memory regions.
+   * @param key An idempotency key, as for `submit`.
+   * @param change A function derives the new spec from the task. Otherwise, the new task resumes from the
+   *   checkpoint of a task that has ended without completing.
+   */
+  async retry(
+    caller: AuthenticatedCaller,
+    id: string,
+    key?: string,
+    change: RetryChanges | ((task: TaskRecord) => TaskSpec) = {},
+  ): Promise<TaskView> {
+    const task = await this.findAuthorised(caller, id);
+    const spec =
+      typeof change === 'function'
+        ? change(task)
+        : withRetryChanges(await this.#resumedSpec(task), change);
+    if (spec.nodes !== undefined) {
+      throw new MusterError('CONFLICT', 'one rank of a multi-node job cannot be retried alone', {
+        suggestion: `retry the job: muster tasks retry ${task.group?.id}`,
+      });
+    }
+    if (spec.stdin === 'stream') {
+      throw new MusterError('CONFLICT', 'a task with streamed stdin cannot be retried', {
+        details: `the stdin of ${task.id} was deleted when the task ended`,
+        suggestion: 'submit a new task and send the input again',
+      });
+    }
+    if (this.#deps.access.owns(caller, task))
+      return await this.submit(caller, spec, key, [task.spec]);
+    const request = { caller, work: task };
+    this.#deps.admission.check(['restart'], spec, request);
+    const [retried = task] = await this.#submit([spec], request, key);
+    return this.view(retried);
+  }
+
+  async #resumedSpec({ id, spec, state }: TaskRecord): Promise<TaskSpec> {
+    if (spec.checkpoint === undefined) return spec;
+    const { resume_from: earlier, ...checkpoint } = spec.checkpoint;
+    const isUnfinished = isTerminal(state) && state !== 'completed';
+    for (const source of [isUnfinished ? id : undefined, earlier]) {
+      if (source !== undefined && (await this.#deps.checkpoints.isResumable(source)))
+        return { ...spec, checkpoint: { ...checkpoint, resume_from: source } };
+    }
+    return { ...spec, checkpoint };
+  }
+
+  view(task: TaskRecord): TaskView {
+    return taskView(task, this.#nodeName);
+  }
+
+  /** Resolves a task reference; see `findTask`. */
+  async find(
+    text: string,
+    caller?: AuthenticatedCaller,
+    states?: readonly TaskState[],
+  ): Promise<TaskRecord> {
+    return await findTask(this.#deps, text, caller, states);
+  }
+
+  /** Like `find`, but rejects with PERMISSION_DENIED if the caller may see only the task's summary. */
+  async findReadable(
+    caller: AuthenticatedCaller,
+    text: string,
+    states?: readonly TaskState[],
+  ): Promise<TaskRecord> {
+    const task = await this.find(text, caller, states);
+    this.#deps.access.requireRead(caller, task, this.#deps.isGranted(caller, task));
+    return task;
+  }
+
+  /**
+   * Like `find`, but rejects with PERMISSION_DENIED unless the caller is the owner or an operator.
+   */
+  async findAuthorised(
+    caller: AuthenticatedCaller,
+    text: string,
+    states?: readonly TaskState[],
+  ): Promise<TaskRecord> {
+    const task = await this.find(text, caller, states);
+    this.#deps.access.require(caller, 'task.manage', task);
+    return task;
+  }
+
+  /**
+   * Call this before a caller runs a command in a workload or sends it input. A submitter's key or node may
+   * do so only if it could have started that workload on that node itself. Throws PERMISSION_DENIED.
+   */
+  checkCommandAccess(
+    caller: AuthenticatedCaller,
+    work: Owned & Pick<TaskRecord, 'spec' | 'nodeId'>,
+  ): void {
+    const { spec, nodeId } = work;
+    const { access, admission } = this.#deps;
+    admission.check(['command'], spec, { caller, work });
+    // A retry reads streamed input again, possibly on another node.
+    const onNode = spec.stdin === 'stream' ? null : nodeId;
+    if (
+      !access.may(caller, 'workload.usePrivileges') &&
+      this.#deps.queue.dispatcher.mayRunInEngine(spec, work.owner, onNode)
+    )
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        'entering this container requires the admin role',
+        {
+          details: 'it may run in Docker or Podman, where root in a container is root on the node',
+          suggestion: 'ask an admin to do this, or to run the workload with --isolation sandbox',
+        },
+      );
+    const roleCap = roleCapOf(this.#deps, spec, { caller, work });
+    if (access.may(caller, 'workload.enter', { roleCap })) return;
+    admission.check(['access'], spec, { caller, work });
+    const role = roleCap ?? 'submitter';
+    const node = this.#deps.queue.dispatcher.node(nodeId ?? '');
+    if (node !== undefined && roleRefusal(node.policy, role) === null) return;
+    const { actor, credential = actor } = caller.principal;
+    const place = node
+      ? `runs on ${node.name}, which does not accept that role`
+      : 'has no node yet';
+    throw new MusterError('PERMISSION_DENIED', 'the workload was started with a higher role', {
+      details: `${credential} has the role ${role}, and the workload ${place}`,
+      suggestion: `use a key or session that has the full role of ${work.owner}`,
+    });
+  }
+
+  async #detail(caller: AuthenticatedCaller, task: TaskRecord): Promise<TaskView> {
+    if (!this.#mayRead(caller, task)) return { ...taskSummary(this.view(task)), is_owner: false };
+    const attempts = await this.#deps.queue.attempts(task);
+    const found = taskDetailView(task, attempts, this.#nodeName);
+    const { queue, clock } = this.#deps;
+    const { spec, owner, state, nodeId, startedAt } = task;
+    const estimate = isTerminal(state) ? null : queue.dispatcher.estimate(spec, owner, nodeId);
+    const ranMs = state === 'running' && startedAt !== null ? clock.wallNow() - startedAt : null;
+    const checkpoint = this.#deps.checkpoints.view(task);
+    const view = {
+      ...found,
+      ...(checkpoint && { checkpoint }),
+      reason: this.#pendingCancellation(task) ?? found.reason,
+      ...(estimate && { estimate: estimateView(estimate, ranMs) }),
+    };
+    const isOwn = this.#deps.access.owns(caller, task);
+    const seesAll = this.#deps.access.may(caller, 'task.readSpec', task);
+    return { ...(seesAll ? view : withoutSecrets(view)), is_owner: isOwn };
+  }
+
+  /**
+   * Returns the status text for a task that was cancelled but has not stopped yet, or null for any
+   * other task. The text names who cancelled the task, and mentions if its node is unreachable.
+   */
+  #pendingCancellation({ state, cancelReason, nodeId }: TaskRecord): string | null {
+    if (cancelReason === null || isTerminal(state)) return null;
+    const node = this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId);
+    const isUnreachable = node !== undefined && node.state !== 'online';
+    return `being stopped (${cancelReason})${isUnreachable ? `, but ${node.name} is unreachable: ${node.cause}` : ''}`;
+  }
+
+  /** Returns a node's name, even if the node has been removed. */
+  readonly #nodeName: NodeNames = (id) => this.#deps.enrolment.node(id)?.name ?? null;
+
+  #nodeId(nameOrId: string): string {
+    const nodes = this.#deps.enrolment.listNodes();
+    const named = nodes.find(({ name, state }) => name === nameOrId && state === 'active');
+    return named?.id ?? nameOrId;
+  }
+}
+
+/**
+ * Returns an error handler for a dependency that was not found. `build:web` can be a task name, or
+ * the task `build` with a mistyped condition. If no task has the full name, the error therefore
+ * lists the valid conditions.
+ */
+function noSuchDependency(text: string): (error: unknown) => never {
+  const [, name, condition] = /^(.+):([^:]*)$/s.exec(text) ?? [];
+  return (error) => {
+    if (condition === undefined || toMusterError(error).code !== 'NOT_FOUND') throw error;
+    throw new MusterError('NOT_FOUND', `the dependency ${text.slice(0, 64)} does not exist`, {
+      details: `if you meant ${name?.slice(0, 64)}: the condition must be ok, any or failed, not ${condition.slice(0, 40)}`,
+      suggestion: `use --after ${name?.slice(0, 64)}:ok`,
+      cause: error,
+    });
+  };
+}
+
+function notEnded({ id, state }: TaskRecord): MusterError {
+  return new MusterError('CONFLICT', `the task is ${state}`, {
+    details: 'only tasks that have ended can be deleted',
+    suggestion: `cancel the task first with \`muster tasks cancel ${id}\``,
+  });
+}
+
+/** Builds a task filter from query parameters. Throws INVALID_ARGUMENT. */
+export function taskFilterOf(query: {
+  readonly state?: string;
+  readonly node?: string;
+  readonly owner?: string;
+  readonly name?: string;
+  readonly array?: string;
+}): TaskFilter {
+  const { state, node, owner, name, array } = query;
+  return {
+    ...(state !== undefined && { states: statesOf(state) }),
+    ...(node !== undefined && { nodeId: node }),
+    ...(owner !== undefined && { owner }),
+    ...(name !== undefined && { name }),
+    ...(array !== undefined && { group: array === 'none' ? null : array.toLowerCase() }),
+  };
+}
+
+function statesOf(text: string): TaskState[] {
+  const isState = (word: string): word is TaskState => Object.hasOwn(taskTransitions, word);
+  return text.split(',').map((word) => {
+    if (isState(word)) return word;
+    throw invalidField('state', {
+      details: `${JSON.stringify(word.slice(0, 40))} is not one of: ${taskStates.join(', ')}`,
+    });
+  });
+}
+
+/** Parses the `since` parameter to ms since 1970. Throws INVALID_ARGUMENT. */
+export function timeOf(text: string): number {
+  const at = Date.parse(text);
+  if (!Number.isNaN(at)) return at;
+  throw invalidField('since', {
+    details: `${JSON.stringify(text)} is not a valid time`,
+    suggestion: 'use ISO 8601, such as 2026-01-31T12:00:00Z',
+  });
+}
+
+function idsOfKey(owner: string, key: string, since: number, count: number): readonly string[] {
+  return derivedTaskIds(
+    createHash('sha256')
+      .update(JSON.stringify([owner, key, since]))
+      .digest(),
+    count,
+  );
+}
+
+/** Admits all specs of a submission. */
+type AdmitAll = (skipped: readonly OptionalStage[]) => readonly AdmittedSpec[];
+
+interface Submission {
+  readonly owner: string;
+  /** The number of specs. */
+  readonly count: number;
+  readonly admit: AdmitAll;
+  readonly request: RequestContext | undefined;
+}
+
+/**
+ * Idempotent submission: repeating a request with the same key queues its tasks only once. Task ids
+ * are derived from the owner and the key, so no separate record of keys is needed.
+ */
+class SubmitOnce {
+  readonly #queue: Queue;
+  readonly #store: Store;
+  /**
+   * Submissions in flight. A concurrent duplicate waits for the first one and returns its tasks.
+   */
+  readonly #inFlight = new Map<string, Promise<readonly TaskRecord[]>>();
+
+  constructor({ queue, store }: { readonly queue: Queue; readonly store: Store }) {
+    this.#queue = queue;
+    this.#store = store;
+  }
+
+  /**
+   * Like `Queue.submit`. Rejects with CONFLICT if the key was already used for different tasks.
+   * @param since When the owner got its name, to distinguish it from earlier holders.
+   */
+  async submit(key: string, since: number, submission: Submission): Promise<readonly TaskRecord[]> {
+    // Derive one more id than there are specs. If a task with that id exists, the key was used
+    // before for a larger submission.
+    const ids = idsOfKey(submission.owner, key, since, submission.count + 1);
+    const [first = ''] = ids;
+    for (;;) {
+      const other = this.#inFlight.get(first);
+      if (other === undefined) break;
+      await other.catch(() => undefined);
+    }
+    const submitted = this.#submit(ids, submission);
+    this.#inFlight.set(first, submitted);
+    return await submitted.finally(() => this.#inFlight.delete(first));
+  }
+
+  async #submit(idsAndNext: readonly string[], { owner, admit, request }: Submission) {
+    const ids = idsAndNext.slice(0, -1);
+    const found = await this.#store.tasksOf(idsAndNext);
+    if (found.length === 0) return await this.#queue.submit(owner, admit([]), { ids, request });
+    // A repeated request succeeds even if its tasks could no longer be placed.
+    const specs = admit(placementStages);
+    const tasks = new Map(found.map((task) => [task.id, task]));
+    const known = ids.map((id) => tasks.get(id)).filter((task) => task !== undefined);
+    const isSame = isDeepStrictEqual(
+      known.map((task) => task.spec),
+      resolveDependencyNames(specs, ids),
+    );
+    if (isSame && known.length === found.length) return known;
+    throw new MusterError('CONFLICT', 'this idempotency key was used for other tasks', {
+      details: `the earlier submission includes the task ${found[0]?.id ?? ''}`,
+      suggestion:
+        'use a new key for each submission, and reuse a key only to repeat the same request',
+    });
+  }
+}
+
+function failedRuleCount({
+  rules,
+}: {
+  readonly rules: readonly { readonly pass: boolean }[];
+}): number {
+  return rules.filter(({ pass }) => !pass).length;
+}

@@ -1,0 +1,76 @@
+/**
+ * Records the files that untrusted nodes upload for their tasks. The owner of a task can download the files
+ * that its result names, so such a node may name only files whose content it has sent. A
+ * trusted node needs no record, because it can download any file.
+ */
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { Store } from '../../../platform/store/ports.ts';
+import type { AttemptResult } from '../../scheduler/attempt-result.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
+
+const collection = 'untrusted_uploads';
+/** At the limit, the task's earliest upload is forgotten. */
+const uploadsPerTaskMax = taskLimits.outputsListedMax;
+const deletionsPerCommit = 100;
+
+const idOf = (taskId: string, nodeId: string, sha256: string) => `${taskId}.${nodeId}.${sha256}`;
+
+export class UntrustedUploads {
+  readonly #store: Store;
+  readonly #dispatcher: Pick<DispatcherView, 'node' | 'task'>;
+  /** The document ids by task, earliest first. */
+  readonly #ids = new Map<string, Set<string>>();
+
+  constructor(store: Store, dispatcher: Pick<DispatcherView, 'node' | 'task'>) {
+    this.#store = store;
+    this.#dispatcher = dispatcher;
+  }
+
+  async start(): Promise<void> {
+    for (const { id } of await this.#store.documents(collection)) this.#remember(id);
+  }
+
+  /** The record is durable, because the result can arrive after a restart or a failover. */
+  async record(taskId: string, nodeId: string, sha256: string): Promise<void> {
+    const id = idOf(taskId, nodeId, sha256);
+    const deletions = this.#forgetObsolete()
+      .take(deletionsPerCommit)
+      .map((old) => ({ kind: 'document.delete', collection, id: old }) as const);
+    await this.#store.commit([...deletions, { kind: 'document.put', collection, id, body: {} }]);
+    this.#remember(id);
+  }
+
+  mayName(taskId: string, nodeId: string, sha256: string): boolean {
+    if (!this.#dispatcher.node(nodeId)?.isUntrusted) return true;
+    return this.#ids.get(taskId)?.has(idOf(taskId, nodeId, sha256)) ?? false;
+  }
+
+  /** Replaces a result with a failure if it names a file that the node may not name. */
+  checked(reported: AttemptResult, nodeId: string): AttemptResult {
+    const { outputs = [], execution_ms } = reported.result;
+    if (outputs.every(({ sha256 }) => this.mayName(reported.task_id, nodeId, sha256)))
+      return reported;
+    const reason = 'the untrusted node reported an output file that it has not uploaded';
+    return { ...reported, status: 'failed', result: { exit_code: null, execution_ms, reason } };
+  }
+
+  #remember(id: string): void {
+    const [taskId = ''] = id.split('.');
+    const ids = this.#ids.get(taskId) ?? new Set();
+    ids.delete(id);
+    this.#ids.set(taskId, ids.add(id));
+  }
+
+  /** Removes and yields the ids of ended tasks, and those that exceed the limit. */
+  *#forgetObsolete(): Generator<string> {
+    for (const [taskId, ids] of this.#ids) {
+      const sizeMax = this.#dispatcher.task(taskId) ? uploadsPerTaskMax : 0;
+      for (const id of ids) {
+        if (ids.size <= sizeMax) break;
+        ids.delete(id);
+        yield id;
+      }
+      if (ids.size === 0) this.#ids.delete(taskId);
+    }
+  }
+}

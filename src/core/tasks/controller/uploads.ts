@@ -1,0 +1,262 @@
+/**
+ * Per-account disk quotas for uploads, and tracking of uploaded files whose task is not submitted
+ * yet.
+ */
+import type { Readable } from 'node:stream';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { formatSize } from '../../../lib/size.ts';
+import type { BlobAdded, Blobs, SmallBlob } from '../../task-files/ports/blobs.ts';
+
+/** Overhead charged per file, because even a small file occupies a disk block. */
+const blockBytes = 4096;
+/** Bytes received between quota checks. */
+const uncheckedBytesMax = 1 << 20;
+
+export interface UploadsDeps {
+  readonly blobs: Blobs;
+  readonly clock: Clock;
+  /** The quota per account. Null means that an account may use as much space as remains free. */
+  readonly accountBytesMax: number | null;
+  /** Hashes of the files that active tasks need. */
+  neededFiles(): ReadonlySet<string>;
+}
+
+/** The account that an upload is charged to. */
+export interface Sender {
+  /** In the same format as a task's owner. */
+  readonly account: string;
+  /** Whether the quota applies. Admins are exempt. */
+  readonly isQuotaEnforced: boolean;
+}
+
+interface Share {
+  readonly account: string;
+  bytes: number;
+  /** Bytes received since the last quota check. */
+  uncheckedBytes: number;
+  /** When the file was last used, in monotonic ms. */
+  usedMs: number;
+}
+
+/**
+ * Records that an account is expected to submit tasks that use a file. `count` rises each time the
+ * account uploads the file or checks that it exists, and falls with each submission that uses it.
+ */
+interface Awaited {
+  count: number;
+  /** When the account last checked or uploaded the file, in monotonic ms. */
+  readonly requestedAtMs: number;
+}
+
+/**
+ * Counts files that cannot be deleted yet against their uploader's quota, so that one account
+ * cannot fill the disk. Also tracks uploaded files whose task has not been submitted yet. All state
+ * is in memory and is lost on restart.
+ */
+export class Uploads {
+  readonly #deps: UploadsDeps;
+  /**
+   * The bytes charged for each file, least recently used first. The key is the file's hash, or the
+   * name of an upload in progress or of a stdin spool.
+   */
+  readonly #shares = new Map<string, Share>();
+  readonly #accountBytes = new Map<string, number>();
+  /** Keyed by file hash, then by account. */
+  readonly #awaited = new Map<string, Map<string, Awaited>>();
+  #uploadCount = 0;
+
+  constructor(deps: UploadsDeps) {
+    this.#deps = deps;
+  }
+
+  get isDiskLow(): boolean {
+    return this.#deps.blobs.isDiskLow;
+  }
+
+  /** The quota of an account that has not uploaded anything yet. */
+  get accountBytesMax(): number {
+    return this.#deps.accountBytesMax ?? Math.floor(this.#deps.blobs.usage.freeBytes / 2);
+  }
+
+  /**
+   * The file's size in bytes, or undefined if it is not stored. Marks the file as recently used.
+   */
+  async stat(sha256: string): Promise<number | undefined> {
+    const share = this.#shares.get(sha256);
+    if (share !== undefined) this.#touch(sha256, share);
+    return await this.#deps.blobs.stat(sha256);
+  }
+
+  /**
+   * Like `Blobs.put`, or `Blobs.add` if there is no hash. Also rejects with STORAGE_FULL if the sender
+   * exceeds its quota.
+   */
+  async store(sender: Sender, sha256: string | undefined, content: Readable): Promise<BlobAdded> {
+    const { blobs } = this.#deps;
+    this.#uploadCount += 1;
+    const uploadName = `coming ${this.#uploadCount}`;
+    const charge = (bytes: number) => this.charge(sender, uploadName, bytes);
+    try {
+      charge(blockBytes);
+      const stored =
+        sha256 === undefined
+          ? await blobs.add(content, taskLimits.blobBytesMax, charge)
+          : { ...(await blobs.put(sha256, content, taskLimits.blobBytesMax, charge)), sha256 };
+      const share = this.#shares.get(uploadName);
+      if (stored.created && share !== undefined) {
+        this.release([stored.sha256, uploadName]);
+        this.#charge(stored.sha256, share);
+      }
+      return stored;
+    } finally {
+      this.release([uploadName]);
+    }
+  }
+
+  /** Like `Blobs.preload`. Also rejects with STORAGE_FULL if the batch exceeds the sender's quota. */
+  async preload(sender: Sender, blobs: readonly SmallBlob[]): Promise<void> {
+    const bytesOf = ({ content }: SmallBlob) => blockBytes + content.length;
+    const uploadName = `coming ${++this.#uploadCount}`;
+    try {
+      this.charge(
+        sender,
+        uploadName,
+        blobs.reduce((sum, blob) => sum + bytesOf(blob), 0),
+      );
+      const created = (await this.#deps.blobs.preload?.(blobs)) ?? [];
+      this.release(created.map(({ sha256 }) => sha256));
+      for (const blob of sender.isQuotaEnforced ? created : [])
+        this.#charge(blob.sha256, {
+          account: sender.account,
+          bytes: bytesOf(blob),
+          usedMs: 0,
+          uncheckedBytes: 0,
+        });
+    } finally {
+      this.release([uploadName]);
+    }
+  }
+
+  /**
+   * Records that the account is about to submit a task with this file. Until then, deleting another
+   * task does not delete the file.
+   */
+  expect(account: string, sha256: string): void {
+    const awaited = this.#awaited.get(sha256) ?? new Map<string, Awaited>();
+    const count = (awaited.get(account)?.count ?? 0) + 1;
+    awaited.set(account, { count, requestedAtMs: this.#deps.clock.now() });
+    this.#awaited.delete(sha256);
+    this.#awaited.set(sha256, awaited);
+    const [oldest = sha256] = this.#awaited.keys();
+    if (this.#awaited.size > taskLimits.trackedUploadsMax) this.#awaited.delete(oldest);
+  }
+
+  /** Records that the account has submitted a task with these files. */
+  submitted(account: string, files: ReadonlySet<string>): void {
+    for (const sha256 of files) {
+      const awaited = this.#awaited.get(sha256);
+      const entry = awaited?.get(account);
+      if (entry === undefined) continue;
+      entry.count -= 1;
+      if (entry.count === 0) awaited?.delete(account);
+      if (awaited?.size === 0) this.#awaited.delete(sha256);
+    }
+  }
+
+  /** Whether any account is about to submit a task with this file. */
+  isAwaited(sha256: string): boolean {
+    const since = this.#deps.clock.now() - taskLimits.fileRetentionMsMin;
+    return [...(this.#awaited.get(sha256)?.values() ?? [])].some(
+      ({ requestedAtMs }) => requestedAtMs > since,
+    );
+  }
+
+  /**
+   * Adds `bytes` to the sender's disk usage for the upload or stdin spool called `name`. Throws
+   * STORAGE_FULL if that exceeds the quota.
+   */
+  charge({ account, isQuotaEnforced }: Sender, name: string, bytes: number): void {
+    if (!isQuotaEnforced) return;
+    const share = this.#shares.get(name) ?? {
+      account,
+      bytes: 0,
+      usedMs: 0,
+      uncheckedBytes: uncheckedBytesMax,
+    };
+    this.release([name]);
+    share.bytes += bytes;
+    share.uncheckedBytes += bytes;
+    this.#charge(name, share);
+    if (share.uncheckedBytes < uncheckedBytesMax) return;
+    share.uncheckedBytes = 0;
+    this.#check(account);
+  }
+
+  /** Removes the charges for files that have been deleted. */
+  release(names: Iterable<string>): void {
+    for (const name of names) {
+      const share = this.#shares.get(name);
+      if (share === undefined) continue;
+      this.#shares.delete(name);
+      const remaining = (this.#accountBytes.get(share.account) ?? 0) - share.bytes;
+      if (remaining > 0) this.#accountBytes.set(share.account, remaining);
+      else this.#accountBytes.delete(share.account);
+    }
+  }
+
+  #charge(name: string, share: Share): void {
+    share.usedMs = this.#deps.clock.now();
+    this.#shares.set(name, share);
+    const before = this.#accountBytes.get(share.account) ?? 0;
+    this.#accountBytes.set(share.account, before + share.bytes);
+    const [oldest = name] = this.#shares.keys();
+    if (this.#shares.size > taskLimits.trackedUploadsMax) this.release([oldest]);
+  }
+
+  #touch(name: string, share: Share): void {
+    this.release([name]);
+    this.#charge(name, share);
+  }
+
+  #check(account: string): void {
+    if (this.#excess(account) === null) return;
+    this.#forgetSettled();
+    const excess = this.#excess(account);
+    if (excess === null) return;
+    throw new MusterError('STORAGE_FULL', 'your files exceed the storage quota on the controller', {
+      details: `${excess}; files count while a task needs them and for 30 minutes afterwards`,
+      suggestion:
+        "store less data, wait, or ask an admin to raise files.account_max in the controller's muster.toml",
+    });
+  }
+
+  /** Describes the account's usage if it exceeds the quota. Otherwise returns null. */
+  #excess(account: string): string | null {
+    const { blobs, accountBytesMax } = this.#deps;
+    const usedBytes = this.#accountBytes.get(account) ?? 0;
+    const bytesMax = accountBytesMax ?? blobs.usage.freeBytes;
+    if (usedBytes <= bytesMax) return null;
+    const bound = accountBytesMax === null ? 'free space' : 'limit';
+    return `your files need at least ${formatSize(usedBytes)} with this upload, ${bound}: ${formatSize(bytesMax)}`;
+  }
+
+  /**
+   * Stops charging for files that are neither needed nor recently used, since retention can evict
+   * them.
+   */
+  #forgetSettled(): void {
+    const settledMs = this.#deps.clock.now() - taskLimits.fileRetentionMsMin;
+    let needed: ReadonlySet<string> | undefined;
+    for (const [name, share] of this.#shares) {
+      if (share.usedMs > settledMs) return;
+      needed ??= this.#deps.neededFiles();
+      // An entry whose name is not a hash is an upload in progress or a stdin spool. Keep it,
+      // because the code that created the entry removes it.
+      const isFile = /^[0-9a-f]{64}$/.test(name);
+      if (!isFile || needed.has(name)) this.#touch(name, share);
+      else this.release([name]);
+    }
+  }
+}

@@ -1,0 +1,25 @@
+/** The list of the hand-written routes of tasks. */
+import type { RouteContext } from '../../../platform/http/route-context.ts';
+import type { tasksModule } from '../controller-module.ts';
+import { internalTaskRoutes } from './internal.ts';
+import { logRoutes } from './logs.ts';
+import { blobRoutes, bulkUploadRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
+import { stdinRoutes, taskRoutes, taskStream } from './tasks.ts';
+
+export function addTaskRoutes(
+  { app, api, stopping }: RouteContext,
+  { operations }: ReturnType<typeof tasksModule>,
+): void {
+  const { tasks, files, logs, liveTasks } = operations;
+  taskStream(app, liveTasks, stopping);
+  internalTaskRoutes(app, operations, stopping);
+  api((scope) => {
+    taskRoutes(scope, tasks);
+    logRoutes(scope, logs, stopping);
+    outputRoutes(scope, files);
+    retainedFileRoutes(scope, files, stopping);
+    blobRoutes(scope, files);
+    bulkUploadRoutes(scope, files, stopping);
+    stdinRoutes(scope, files);
+  });
+}

@@ -1,0 +1,303 @@
+/** HTTP routes for task files: outputs, retained files and content-addressed blobs. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { Sha256 } from '../../../domain/tasks/spec.ts';
+import { Count, Type } from '../../../lib/schema.ts';
+import { authenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { closed } from '../../../platform/http/api/endpoint.ts';
+import type { App } from '../../../platform/http/app-types.ts';
+import { success } from '../../../platform/http/envelope.ts';
+import {
+  contentResponses,
+  jsonResponses,
+  octetStreamType,
+  routeMetadata,
+  uploadBody,
+} from '../../../platform/http/route-schema.ts';
+import {
+  abortOnPermissionLoss,
+  disableIdleTimeout,
+  requestAbortSignal,
+  sendChunks,
+  streamingRoutes,
+} from '../../../platform/http/streams.ts';
+import { blobBatchLimits } from '../../task-files/model/blob-batch.ts';
+import { handoverHeader } from '../../task-files/model/handover.ts';
+import type { FileOperations } from '../controller/files.ts';
+
+const OutputParams = Type.Object({
+  id: Type.String({ minLength: 1, maxLength: 128 }),
+  '*': Type.String({ description: 'Path of the file in the working directory' }),
+});
+
+export function outputRoutes(app: App, files: FileOperations): void {
+  // An explicit HEAD route, because Fastify's default would read the whole file and discard it.
+  app.head(
+    '/tasks/:id/outputs/*',
+    {
+      schema: {
+        ...routeMetadata('files', 'Check whether an output file exists', 'viewer'),
+        params: OutputParams,
+        response: contentResponses('The file exists; Content-Length is its size', octetStreamType),
+      },
+    },
+    async (request, reply) => {
+      const { id, '*': path } = request.params;
+      const file = await files.openOutput(authenticatedCaller(request.caller), id, path);
+      file.stream.destroy();
+      return reply.header('content-length', file.sizeBytes).type(octetStreamType).send();
+    },
+  );
+  app.get(
+    '/tasks/:id/outputs/*',
+    {
+      schema: {
+        ...routeMetadata('files', 'Download an output file of a task', 'viewer'),
+        params: OutputParams,
+        response: contentResponses('The file contents', octetStreamType),
+      },
+    },
+    async (request, reply) => {
+      const { id, '*': path } = request.params;
+      const file = await files.openOutput(authenticatedCaller(request.caller), id, path);
+      const token = request.headers[handoverHeader];
+      if (typeof token === 'string' && files.handOver(request.caller, token, file))
+        return reply.header(handoverHeader, token).type(octetStreamType).send();
+      abortOnPermissionLoss(reply);
+      return (
+        reply
+          .header('content-length', file.sizeBytes)
+          // Task output is untrusted, so make browsers save it instead of rendering it.
+          .header('content-disposition', 'attachment')
+          .type(octetStreamType)
+          .send(file.stream)
+      );
+    },
+  );
+  app.get(
+    '/tasks/:id/checkpoint/*',
+    {
+      exposeHeadRoute: false,
+      schema: {
+        ...routeMetadata('files', 'Download a file of a task’s latest checkpoint', 'owner'),
+        params: OutputParams,
+        response: contentResponses('The file contents', octetStreamType),
+      },
+    },
+    async (request, reply) => {
+      const { id, '*': path } = request.params;
+      const file = await files.openCheckpointFile(authenticatedCaller(request.caller), id, path);
+      abortOnPermissionLoss(reply);
+      return reply
+        .header('content-length', file.sizeBytes)
+        .header('content-disposition', 'attachment')
+        .type(octetStreamType)
+        .send(file.stream);
+    },
+  );
+}
+
+const RetainedParams = Type.Object({
+  id: Type.String({ minLength: 1, maxLength: 128 }),
+  '*': Type.String({
+    minLength: 1,
+    maxLength: taskLimits.pathLengthMax,
+    description: 'Path of the file in the working directory',
+  }),
+});
+const RetainedQuery = Type.Object(
+  {
+    archive: Type.Boolean({
+      default: false,
+      description:
+        'Return a tar archive of all files that match the path, which may contain * and ?',
+    }),
+  },
+  closed,
+);
+
+/**
+ * Registers the route for files that a task retained on its node when its outputs were not stored.
+ */
+export function retainedFileRoutes(app: App, files: FileOperations, stopping: AbortSignal): void {
+  app.get(
+    '/tasks/:id/retained-files/*',
+    {
+      schema: {
+        ...routeMetadata('files', 'Download a file retained on a task’s node', 'owner'),
+        params: RetainedParams,
+        querystring: RetainedQuery,
+        response: contentResponses('The file contents', octetStreamType, 'application/x-tar'),
+      },
+    },
+    async (request, reply) => {
+      const { id, '*': path } = request.params;
+      const { archive: packed } = request.query;
+      const file = await files.openRetained(authenticatedCaller(request.caller), id, {
+        path,
+        packed,
+      });
+      // Task output is untrusted, so make browsers save it instead of rendering it.
+      const disposition = packed ? `attachment; filename="${id}.tar"` : 'attachment';
+      const headers = {
+        'content-length': file.sizeBytes,
+        'content-type': packed ? 'application/x-tar' : octetStreamType,
+        'content-disposition': disposition,
+        ...(file.omitted && { 'muster-omitted': headerText(file.omitted) }),
+        ...(file.unreadable && { 'muster-unreadable': headerText(file.unreadable) }),
+      };
+      return await sendChunks(
+        reply,
+        headers,
+        (write, signal) => file.read(write, signal),
+        stopping,
+      );
+    },
+  );
+}
+
+const BlobParams = Type.Object({ sha256: Sha256 });
+const UploadQuery = Type.Object({ task: Type.Optional(Type.String({ maxLength: 64 })) });
+const AddedBlob = Type.Object({ sha256: Sha256, size_bytes: Count });
+const Hashes = Type.Array(Sha256, { maxItems: blobBatchLimits.blobsMax });
+
+/** Registers the routes for blobs, which are files addressed by their SHA-256 hash. */
+export function blobRoutes(app: App, files: FileOperations): void {
+  app.head(
+    '/blobs/:sha256',
+    {
+      schema: {
+        ...routeMetadata('files', 'Check whether a file is stored', 'submitter or node'),
+        params: BlobParams,
+        response: contentResponses('The file exists; Content-Length is its size', octetStreamType),
+      },
+    },
+    async (request, reply) => {
+      const sizeBytes = await files.blobSize(
+        authenticatedCaller(request.caller),
+        request.params.sha256,
+      );
+      return reply.header('content-length', sizeBytes).type(octetStreamType).send();
+    },
+  );
+  app.get(
+    '/blobs/:sha256',
+    {
+      schema: {
+        ...routeMetadata('files', 'Download a file', 'operator or node'),
+        params: BlobParams,
+        response: contentResponses('The file contents', octetStreamType),
+      },
+    },
+    async (request, reply) => {
+      const blob = await files.openBlob(authenticatedCaller(request.caller), request.params.sha256);
+      // A node with a transfer cap can take minutes to drain the socket's buffer.
+      if (request.caller.principal?.kind === 'node') disableIdleTimeout(request.raw);
+      abortOnPermissionLoss(reply);
+      return reply.header('content-length', blob.sizeBytes).type(octetStreamType).send(blob.stream);
+    },
+  );
+  streamingRoutes(app, (scope) => {
+    scope.put(
+      '/blobs/:sha256',
+      {
+        schema: {
+          ...routeMetadata(
+            'files',
+            'Upload a file',
+            'submitter or node',
+            'The hash is verified. If the file is already stored, the body is ignored.',
+          ),
+          params: BlobParams,
+          querystring: UploadQuery,
+          body: uploadBody,
+          response: {
+            ...jsonResponses(201, Type.Object({ size_bytes: Count })),
+            ...jsonResponses(200, Type.Object({ size_bytes: Count })),
+          },
+        },
+      },
+      async (request, reply) => {
+        const content = request.raw;
+        const stored = await files.storeBlob(
+          authenticatedCaller(request.caller),
+          request.params.sha256,
+          content,
+          request.query.task,
+        );
+        reply.statusCode = stored.created ? 201 : 200;
+        return success(request, { size_bytes: stored.sizeBytes });
+      },
+    );
+  });
+}
+
+/** Registers the routes with which a sender avoids a separate hash pass, or requests for each small file. */
+export function bulkUploadRoutes(app: App, files: FileOperations, stopping: AbortSignal): void {
+  app.post(
+    '/blobs/lookup',
+    {
+      schema: {
+        ...routeMetadata('files', 'Check which of several files are not stored', 'submitter'),
+        body: Type.Object({ hashes: Hashes }, closed),
+        response: jsonResponses(200, Type.Object({ missing: Hashes })),
+      },
+    },
+    async (request) => {
+      const caller = authenticatedCaller(request.caller);
+      return success(request, { missing: await files.missingBlobs(caller, request.body.hashes) });
+    },
+  );
+  streamingRoutes(app, (scope) => {
+    scope.post(
+      '/blobs',
+      {
+        schema: {
+          ...routeMetadata(
+            'files',
+            'Upload a file whose hash is not known yet',
+            'submitter or node',
+            'Compare the returned hash with that of the bytes that were sent.',
+          ),
+          querystring: UploadQuery,
+          body: uploadBody,
+          response: jsonResponses(200, AddedBlob),
+        },
+      },
+      async (request, reply) => {
+        const caller = authenticatedCaller(request.caller);
+        const token = request.headers[handoverHeader];
+        if (token !== undefined && caller.principal.kind === 'local')
+          disableIdleTimeout(request.raw);
+        const added = await (typeof token === 'string'
+          ? files.storeHandedOver(caller, token, requestAbortSignal(reply, stopping))
+          : files.storeBlob(caller, undefined, request.raw, request.query.task));
+        return success(request, { sha256: added.sha256, size_bytes: added.sizeBytes });
+      },
+    );
+    scope.post(
+      '/blobs/batch',
+      {
+        schema: {
+          ...routeMetadata(
+            'files',
+            'Upload several small files',
+            'submitter',
+            'The body is a tar archive of at most 4 MiB and 1,000 files, each named by its SHA-256 hash.',
+          ),
+          body: uploadBody,
+          response: jsonResponses(200, Type.Object({ files: Count })),
+        },
+      },
+      async (request) => {
+        const caller = authenticatedCaller(request.caller);
+        return success(request, { files: await files.storeBlobs(caller, request.raw) });
+      },
+    );
+  });
+}
+
+/** Replaces the characters that a header cannot contain. */
+function headerText(text: string): string {
+  return text.replace(/[^ -~]/g, '?');
+}

@@ -1,0 +1,202 @@
+/** HTTP routes that submit tasks, stream the task list and receive standard input. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { Count, Type } from '../../../lib/schema.ts';
+import { authenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { closed, refTo } from '../../../platform/http/api/endpoint.ts';
+import type { App } from '../../../platform/http/app-types.ts';
+import { success } from '../../../platform/http/envelope.ts';
+import { lastIdOf, liveFields, sendLive } from '../../../platform/http/live-stream.ts';
+import {
+  contentResponses,
+  IdParams,
+  jsonResponses,
+  pageFields,
+  routeMetadata,
+  uploadBody,
+} from '../../../platform/http/route-schema.ts';
+import { streamingRoutes } from '../../../platform/http/streams.ts';
+import { PolicyWarnings, Spec, Task, taskFilter } from '../api/tasks.ts';
+import type { FileOperations } from '../controller/files.ts';
+import type { LiveTaskOperations } from '../controller/live-tasks.ts';
+import type { TaskOperations } from '../controller/tasks.ts';
+import { taskFilterOf } from '../controller/tasks.ts';
+import { retryFields } from '../model/retry-changes.ts';
+
+const Batch = Type.Object(
+  { tasks: Type.Array(refTo(Spec), { minItems: 1, maxItems: taskLimits.batchTasksMax }) },
+  closed,
+);
+
+/** The headers of a submission. */
+export const SubmitHeaders = Type.Object({
+  'idempotency-key': Type.Optional(
+    Type.String({
+      minLength: 1,
+      maxLength: taskLimits.idempotencyKeyLengthMax,
+      pattern: '^[!-~]+$',
+      description:
+        'A unique key for each submission. Repeating a request with the same key and body returns the ' +
+        'original tasks, as long as they are retained',
+    }),
+  ),
+});
+
+const FollowQuery = Type.Object({ ...taskFilter, ...pageFields, ...liveFields }, closed);
+
+/**
+ * Registers the submission routes. A request repeated with its idempotency key creates no new task.
+ */
+export function taskRoutes(app: App, tasks: TaskOperations): void {
+  app.post(
+    '/tasks',
+    {
+      schema: {
+        ...routeMetadata(
+          'tasks',
+          'Submit a task',
+          'submitter',
+          'Returns once the task is durably stored.',
+        ),
+        headers: SubmitHeaders,
+        body: refTo(Spec),
+        response: jsonResponses(201, refTo(Task)),
+      },
+    },
+    async (request, reply) => {
+      reply.statusCode = 201;
+      const { caller, body, headers } = request;
+      return success(
+        request,
+        await tasks.submit(authenticatedCaller(caller), body, headers['idempotency-key']),
+      );
+    },
+  );
+  app.post(
+    '/tasks/batch',
+    {
+      schema: {
+        ...routeMetadata(
+          'tasks',
+          'Submit a batch of tasks',
+          'submitter',
+          'Creates all of the tasks or none.',
+        ),
+        headers: SubmitHeaders,
+        body: Batch,
+        response: jsonResponses(
+          201,
+          Type.Object({ ids: Type.Array(Type.String()), policy_warnings: PolicyWarnings }),
+        ),
+      },
+    },
+    async (request, reply) => {
+      reply.statusCode = 201;
+      const { caller, body, headers } = request;
+      const ids = await tasks.submitBatch(
+        authenticatedCaller(caller),
+        body.tasks,
+        headers['idempotency-key'],
+      );
+      const warnings = tasks.policyWarnings(authenticatedCaller(caller), body.tasks);
+      return success(request, { ids, ...warnings });
+    },
+  );
+  retryRoute(app, tasks);
+}
+
+/** Registers `/stream/tasks`, which streams changes to one page of the task list. */
+export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSignal): void {
+  app.get(
+    '/stream/tasks',
+    {
+      schema: {
+        ...routeMetadata(
+          'tasks',
+          'Stream one page of the task list, running tasks first',
+          'viewer',
+          'Server-sent events as in `/stream/nodes`: one `snapshot` of the `tasks` and `totals` ' +
+            'tables, then `task_update`. For the events of all tasks, use `/stream/events`.',
+        ),
+        querystring: FollowQuery,
+        response: contentResponses('Server-sent events', 'text/event-stream'),
+      },
+    },
+    async (request, reply) => {
+      const { query } = request;
+      const { page, page_size: size, limit: framesMax = Number.POSITIVE_INFINITY } = query;
+      const caller = authenticatedCaller(request.caller);
+      const { id, actor, role } = caller.principal;
+      const selection = {
+        reader: { principal: { id, actor, role } },
+        filter: taskFilterOf(query),
+        page: { offset: (page - 1) * size, limit: size },
+      };
+      return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
+        live.follow(caller, selection, lastIdOf(request), follower, signal),
+      );
+    },
+  );
+}
+
+function retryRoute(app: App, tasks: TaskOperations): void {
+  app.post(
+    '/tasks/:id/retry',
+    {
+      config: { isBodyOptional: true },
+      schema: {
+        ...routeMetadata(
+          'tasks',
+          'Submit a new task with the same spec, or with other resources',
+          'owner',
+        ),
+        params: IdParams,
+        headers: SubmitHeaders,
+        body: Type.Object(retryFields, closed),
+        response: jsonResponses(201, refTo(Task)),
+      },
+    },
+    async (request, reply) => {
+      reply.statusCode = 201;
+      const { caller, params, headers } = request;
+      return success(
+        request,
+        await tasks.retry(
+          authenticatedCaller(caller),
+          params.id,
+          headers['idempotency-key'],
+          request.body,
+        ),
+      );
+    },
+  );
+}
+
+export function stdinRoutes(app: App, files: FileOperations): void {
+  streamingRoutes(app, (scope) => {
+    scope.put(
+      '/tasks/:id/stdin',
+      {
+        schema: {
+          ...routeMetadata(
+            'files',
+            "Send a task's standard input",
+            'owner',
+            'For tasks with `"stdin": "stream"`. The end of the body closes stdin. If the upload is ' +
+              'interrupted after its first byte, the task is cancelled. After a change of leader, send the input again from its start.',
+          ),
+          params: IdParams,
+          body: uploadBody,
+          response: jsonResponses(200, Type.Object({ size_bytes: Count })),
+        },
+      },
+      async (request) => {
+        const { id } = request.params;
+        const content = request.raw;
+        return success(request, {
+          size_bytes: await files.writeStdin(authenticatedCaller(request.caller), id, content),
+        });
+      },
+    );
+  });
+}

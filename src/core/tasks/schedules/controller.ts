@@ -1,0 +1,191 @@
+/** The schedule reconciler, which starts recurring tasks. */
+
+import { isTerminal } from '../../../domain/tasks/states.ts';
+import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
+import type { Moment } from '../../../domain/tasks/timing.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import {
+  type AuditedCommit,
+  Collection,
+  type Step,
+} from '../../../platform/store/controller/collection.ts';
+import type { Store } from '../../../platform/store/ports.ts';
+import type { Batch } from '../../scheduler/outbox.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
+import type { ReconcileChanges, ReconcileResult, Reconciler } from '../controller/reconciler.ts';
+import { dueRun, neverRun, type ScheduleProgress, type ScheduleRecord } from './model.ts';
+
+/** Key of the only document in `schedule-numbers`, which holds the last schedule number issued. */
+const lastNumberKey = 'last';
+/** Maximum sleep between checks, because the wall clock may be adjusted in the meantime. */
+const pollMsMax = 60_000;
+
+/**
+ * Starts tasks on cron schedules. As with job arrays, the definition (`ScheduleRecord`) is stored
+ * separately from the progress (`ScheduleProgress`).
+ */
+export class Schedules implements Reconciler {
+  readonly #store: Store;
+  readonly #clock: Clock;
+  readonly #wake: () => void;
+  readonly #schedules = new Collection<ScheduleRecord>('schedules');
+  readonly #progress = new Collection<ScheduleProgress>('schedule-progress');
+  readonly #numbers = new Collection<number>('schedule-numbers');
+  /** The earliest time at which any schedule is due, in wall-clock ms. */
+  #nextAt = Number.NEGATIVE_INFINITY;
+  /** When `#nextAt` was computed, in wall-clock ms. */
+  #computedAt = Number.NEGATIVE_INFINITY;
+
+  /** @param wake Schedules a tick of the queue. */
+  constructor(store: Store, clock: Clock, wake: () => void) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#wake = wake;
+  }
+
+  async start(): Promise<void> {
+    for (const all of [this.#schedules, this.#progress, this.#numbers]) await all.load(this.#store);
+  }
+
+  get all(): readonly ScheduleRecord[] {
+    return this.#schedules.all().map(([, schedule]) => schedule);
+  }
+
+  find(id: string): ScheduleRecord | undefined {
+    return this.#schedules.get(id);
+  }
+
+  progressOf({ id }: Pick<ScheduleRecord, 'id'>): ScheduleProgress {
+    return this.#progress.get(id) ?? neverRun;
+  }
+
+  /** Returns the hashes of the input files that the schedules need. */
+  neededFiles(): readonly string[] {
+    return this.all.flatMap(({ spec }) => blobsOf(spec).map(({ sha256 }) => sha256));
+  }
+
+  /** Assigns an id and stores the schedule. */
+  async add(schedule: Omit<ScheduleRecord, 'id'>, commit: AuditedCommit): Promise<ScheduleRecord> {
+    const number = (this.#numbers.get(lastNumberKey) ?? 0) + 1;
+    const id = `s${number}`;
+    const added = { ...schedule, id };
+    const steps = [this.#numbers.put(lastNumberKey, number), this.#schedules.put(id, added)];
+    await this.#change(commit.withAuditFields({ subject: id }), steps);
+    return added;
+  }
+
+  async save(schedule: ScheduleRecord, commit: AuditedCommit): Promise<ScheduleRecord> {
+    const { id, cron, zone } = schedule;
+    const steps = [this.#schedules.put(id, schedule)];
+    if (this.find(id)?.cron !== cron || this.find(id)?.zone !== zone)
+      steps.push(this.#progress.put(id, { ...this.progressOf(schedule), nextAt: null }));
+    await this.#change(commit, steps);
+    return schedule;
+  }
+
+  /**
+   * Makes a run due now, without moving later runs. Rejects with CONFLICT if the schedule is
+   * paused, or if a run is still active and the overlap policy is `skip`.
+   */
+  async runNow(schedule: ScheduleRecord, commit: AuditedCommit): Promise<void> {
+    const before = this.progressOf(schedule);
+    const isActive = before.last !== null && !isTerminal(before.last.state);
+    if (schedule.isPaused) throw cannotRunNow(schedule, null);
+    if (isActive && schedule.overlap === 'skip') throw cannotRunNow(schedule, before.last.taskId);
+    const progress = { ...before, nextAt: this.#clock.wallNow() };
+    await this.#change(commit, [this.#progress.put(schedule.id, progress)]);
+  }
+
+  async remove({ id }: ScheduleRecord, commit: AuditedCommit): Promise<void> {
+    await this.#change(commit, [this.#schedules.delete(id), this.#progress.delete(id)]);
+  }
+
+  async #change(commit: AuditedCommit, steps: readonly Step[]): Promise<void> {
+    await commit.commit(this.#store, [], steps);
+    this.#nextAt = Number.NEGATIVE_INFINITY;
+    this.#wake();
+  }
+
+  /** Returns the monotonic time of the next check. */
+  wakeAt(): number {
+    if (this.#schedules.size === 0) return Number.POSITIVE_INFINITY;
+    const leftMs = Math.max(0, this.#nextAt - this.#clock.wallNow());
+    return this.#clock.now() + Math.min(leftMs, pollMsMax);
+  }
+
+  reconcile(at: Moment, tasks: DispatcherView, { slotBudget }: ReconcileChanges): ReconcileResult {
+    const result: ReconcileResult = { start: [], stop: [], steps: [] };
+    // Recompute the due times after a restart or if the clock was set back, because they may have
+    // been computed while the clock was ahead.
+    const isCacheValid = Number.isFinite(this.#computedAt) && this.#computedAt <= at.wallMs;
+    if (this.#nextAt > at.wallMs && isCacheValid) return result;
+    this.#computedAt = at.wallMs;
+    this.#nextAt = Number.POSITIVE_INFINITY;
+    for (const schedule of this.all) {
+      const { id, owner, spec } = schedule;
+      const before = this.progressOf(schedule);
+      // Reuse the stored due time if possible. Computing one takes milliseconds, and there may be a
+      // thousand schedules.
+      if (
+        isCacheValid &&
+        before.nextAt !== null &&
+        before.nextAt > at.wallMs &&
+        !schedule.isPaused
+      ) {
+        this.#nextAt = Math.min(this.#nextAt, before.nextAt);
+        continue;
+      }
+      const all = tasks.tasksInGroup(id);
+      const active = all.filter(({ record }) => record.cancelReason === null);
+      // If the owner has no free queue slots, allow only one run at a time.
+      const isFull = all.length > 0 && slotBudget.take(owner, spec, 1) === 0;
+      const { isStarted, isReplacing, progress } = dueRun(
+        isFull ? { ...schedule, overlap: 'skip' } : schedule,
+        before,
+        at.wallMs,
+        isFull || active.length > 0,
+      );
+      const reason = 'replaced by the next run of its schedule';
+      if (isReplacing) {
+        result.stop.push(...active.map(({ record }) => ({ taskId: record.id, reason })));
+      }
+      if (isStarted)
+        result.start.push({
+          owner,
+          spec,
+          group: { kind: 'schedule', id, generation: progress.runs },
+        });
+      if (progress !== before) result.steps.push(this.#progress.put(id, progress));
+      this.#nextAt = Math.min(this.#nextAt, progress.nextAt ?? Number.POSITIVE_INFINITY);
+    }
+    return result;
+  }
+
+  /** Records the state of each schedule's latest run, in the commit that stores the task. */
+  stepsForBatch(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
+    if (this.#schedules.size === 0) return [];
+    return [...inserts, ...updates].flatMap(({ id: taskId, group, state }) => {
+      const schedule = group && this.find(group.id);
+      if (!schedule) return [];
+      const progress = this.progressOf(schedule);
+      if (group.generation !== progress.runs) return [];
+      return [this.#progress.put(schedule.id, { ...progress, last: { taskId, state } })];
+    });
+  }
+}
+
+/**
+ * Returns the error for a manual run. `taskId` is the active run, or null if the schedule is
+ * paused.
+ */
+function cannotRunNow({ id }: ScheduleRecord, taskId: string | null): MusterError {
+  return taskId === null
+    ? new MusterError('CONFLICT', 'the schedule is paused', {
+        suggestion: `resume the schedule first: muster schedules resume ${id}`,
+      })
+    : new MusterError('CONFLICT', 'the previous run is still active', {
+        details: `task ${taskId} has not ended, and this schedule allows one run at a time`,
+        suggestion: `wait for the task, or cancel it: muster tasks cancel ${taskId}`,
+      });
+}

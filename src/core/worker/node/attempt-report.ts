@@ -1,0 +1,136 @@
+/** The report of an exited attempt, which begins with its exit status and logs, and to which hooks add. */
+import { isSandboxed, levelNumber } from '../../../domain/runtimes/isolation.ts';
+import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import type {
+  AttemptOutcome,
+  AttemptReasonCode,
+  OutputTail,
+} from '../../../domain/tasks/outcome.ts';
+import { notStarted } from '../../../domain/tasks/reasons.ts';
+import type { DriverExit } from '../../../execution/ports.ts';
+import { toMusterError } from '../../../lib/errors.ts';
+import type {
+  AttemptDirectories,
+  WrittenFiles,
+} from '../../task-files/ports/attempt-directories.ts';
+import type { WorkFiles } from '../../task-files/ports/work-files.ts';
+import { networkHint } from '../model/network-hint.ts';
+
+/** The longest reason that the control link accepts. */
+export const reasonLengthMax = 4000;
+
+export interface AttemptReport {
+  /** The part that is sent to the controller. */
+  readonly outcome: AttemptOutcome;
+  /** Whether the command finished its work successfully. */
+  readonly isSuccess: boolean;
+  /** Why the command failed, if its exit status does not show that. */
+  readonly failure: string | undefined;
+  /** Whether the outcome contains all of stdout and stderr. */
+  readonly isOutputComplete: boolean;
+  /** Whether the working directory is retained, because some of its files are not stored. */
+  readonly keepsWork: boolean;
+  readonly written: WrittenFiles;
+  /** Whether the node's disk had enough free space after the exit. */
+  readonly hasRoom: boolean;
+}
+
+interface Exited {
+  readonly assignment: Assignment;
+  readonly directory: string;
+  readonly exit: DriverExit;
+  readonly isUnfinished: boolean;
+}
+
+/** Reads the log tails of an exited attempt, and diagnoses a failure. Never rejects. */
+export async function readReport(
+  { directories, workFiles }: { directories: AttemptDirectories; workFiles: WorkFiles },
+  attempt: Exited,
+): Promise<AttemptReport> {
+  const { assignment, directory, exit, isUnfinished } = attempt;
+  let readError: string | undefined;
+  const { stdout, stderr, written, hasRoom } = await directories
+    .summarize(directory)
+    .catch((error: unknown) => {
+      readError = `the output could not be read: ${toMusterError(error).message}`;
+      const empty: OutputTail = { size_bytes: 0, tail_base64: '' };
+      return {
+        stdout: empty,
+        stderr: empty,
+        written: { files: [], count: 0, diskBytes: 0 },
+        hasRoom: true,
+      };
+    });
+  // With exit code 0, the driver reports a reason only if a child process was OOM-killed.
+  const ignoresOom = exit.exitCode === 0 && assignment.spec.on_oom === 'continue';
+  const failure = ignoresOom
+    ? undefined
+    : ((await diagnoseFailure(workFiles, attempt, stderr)) ?? exit.reason);
+  const reason = failure ?? readError;
+  return {
+    failure,
+    isSuccess: exit.exitCode === 0 && failure === undefined && !isUnfinished,
+    isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
+    keepsWork: false,
+    written,
+    hasRoom,
+    outcome: {
+      exit_code: exit.exitCode,
+      execution_ms: Math.max(0, exit.endedAt - exit.startedAt),
+      isolation_level: levelNumber(exit.isolationLevel),
+      ...(exit.isSandboxShared && { shared_sandbox: true }),
+      usage: exit.usage,
+      stdout,
+      stderr,
+      ...(exit.signal === undefined ? {} : { signal: exit.signal }),
+      ...(reason ? { reason: reason.slice(0, reasonLengthMax) } : {}),
+      ...(exit.neverRan && { reason_code: 'not_started' satisfies AttemptReasonCode }),
+    },
+  };
+}
+
+export function withReason(report: AttemptReport, reason: string): AttemptReport {
+  return { ...report, outcome: { ...report.outcome, reason: reason.slice(0, reasonLengthMax) } };
+}
+
+/**
+ * Fails a successful attempt whose files could not all be stored, and retains them on the node. Only the
+ * first such problem is reported.
+ */
+export function withUnstoredFiles(
+  report: AttemptReport,
+  problem: string,
+  where: { readonly nodeName: string; readonly taskId: string },
+): AttemptReport {
+  if (report.outcome.lacks_outputs) return report;
+  const note = `its files are retained on ${where.nodeName} for a day: muster fetch ${where.taskId}`;
+  const { outcome } = withReason(report, `${problem.slice(0, 3900)}; ${note}`);
+  return { ...report, keepsWork: true, outcome: { ...outcome, lacks_outputs: true } };
+}
+
+function isComplete({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): boolean {
+  return Buffer.byteLength(tail, 'base64') === sizeBytes;
+}
+
+/** Diagnoses a failed command, for causes that the submitter could not see in its output. */
+async function diagnoseFailure(
+  workFiles: WorkFiles,
+  { assignment, exit }: Exited,
+  stderr: OutputTail,
+): Promise<string | undefined> {
+  const { spec } = assignment;
+  const { exitCode, reason, neverRan = false, isolationLevel } = exit;
+  if (exitCode === 0) return undefined;
+  const { command, inputs = [], image, ports } = spec;
+  const network = spec.host_network || (spec.network ?? ports !== undefined);
+  const files = inputs.map(({ path }) => path);
+  // The diagnosis is optional, so its failure must not replace the attempt's result.
+  const diagnosis =
+    image === undefined &&
+    (await workFiles
+      .explainStartFailure(assignment, { command, files, exitCode, neverRan })
+      .catch(() => undefined));
+  if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
+  if (reason !== undefined || network || !isSandboxed(isolationLevel)) return undefined;
+  return networkHint(Buffer.from(stderr.tail_base64, 'base64').toString());
+}

@@ -1,0 +1,160 @@
+/**
+ * Health checks for running attempts.
+ *
+ * `src/domain/tasks/health.ts` decides when to probe and what a result means. At most one probe runs at
+ * a time.
+ */
+
+import {
+  applyProbe,
+  awaitingProbe,
+  firstProbeMs,
+  type Health,
+  healthSettings,
+  type Settings,
+  unknownHealth,
+} from '../../../../domain/tasks/health.ts';
+import { firstTcpPortName, reportsReadiness } from '../../../../domain/tasks/port-spec.ts';
+import type { Driver } from '../../../../execution/ports.ts';
+import type { Clock } from '../../../../lib/ports/clock.ts';
+import type { LocalPorts } from '../../../../lib/ports/network.ts';
+import type { FrozenAttempts } from '../../model/frozen-attempts.ts';
+import type { AttemptHook, StartedAttempt } from '../attempt-hook.ts';
+
+interface Deps {
+  readonly clock: Clock;
+  readonly ports: LocalPorts;
+  readonly driver: Pick<Driver, 'check' | 'imageCheck'>;
+  readonly frozen?: FrozenAttempts;
+}
+
+export function healthHook(deps: Deps): AttemptHook {
+  return {
+    name: 'health',
+    started(attempt) {
+      if (reportsReadiness(attempt.assignment.spec)) new HealthWatch(deps, attempt).start();
+    },
+  };
+}
+
+/** Delay before the health check of the image is requested again from a driver that failed. */
+const imageCheckRetryMs = 1000;
+const frozenRetryMs = 250;
+
+/** Probes an attempt's health by TCP, HTTP or command, for as long as it runs. */
+class HealthWatch {
+  readonly #deps: Deps;
+  readonly #attempt: StartedAttempt;
+  /**
+   * When this watch began. An attempt adopted from a previous daemon thus gets a full startup
+   * period again.
+   */
+  readonly #startedMs: number;
+  #settings: Settings;
+  #lacksCheck = false;
+  #health: Health = unknownHealth;
+  #cancelProbe: () => void = () => {};
+
+  constructor(deps: Deps, attempt: StartedAttempt) {
+    this.#deps = deps;
+    this.#attempt = attempt;
+    this.#startedMs = deps.clock.now();
+    this.#settings = healthSettings(attempt.assignment.spec);
+  }
+
+  start(): void {
+    const { assignment, ageMs, finished } = this.#attempt;
+    finished.addEventListener('abort', () => this.#cancelProbe());
+    const { from_image: fromImage, disable } = assignment.spec.health ?? {};
+    if (fromImage === undefined || disable) this.#scheduleFirstProbe(ageMs);
+    else void this.#useImageCheck(ageMs);
+  }
+
+  /** Adds the health check of the image to the settings, and starts probing. Never rejects. */
+  async #useImageCheck(ageMs: number): Promise<void> {
+    const { taskId, attempt, spec } = this.#attempt.assignment;
+    const { driver, clock } = this.#deps;
+    const check = await driver.imageCheck({ taskId, attempt }).catch(() => undefined);
+    if (this.#attempt.finished.aborted) return;
+    if (check === undefined) {
+      this.#cancelProbe = clock.after(imageCheckRetryMs, () => void this.#useImageCheck(ageMs));
+      return;
+    }
+    this.#settings = healthSettings(spec, check);
+    this.#lacksCheck = check === null;
+    this.#scheduleFirstProbe(ageMs);
+  }
+
+  #scheduleFirstProbe(ageMs: number): void {
+    const delayMs = firstProbeMs(this.#settings) - ageMs;
+    if (delayMs <= 0) void this.#probe();
+    else {
+      this.#health = awaitingProbe;
+      this.#cancelProbe = this.#deps.clock.after(delayMs, () => void this.#probe());
+      this.#report();
+    }
+  }
+
+  #report(): void {
+    const { isReady, isUnhealthy, problem } = this.#health;
+    this.#attempt.reportReadiness({
+      is_ready: isReady,
+      ...(isUnhealthy && { is_unhealthy: true }),
+      ...(this.#lacksCheck && { lacks_check: true }),
+      has_own_network: this.#hasOwnNetwork(),
+      ports: { ...this.#attempt.assignment.ports },
+      ...(problem !== null && { reason: problem.slice(0, 1000) }),
+    });
+  }
+
+  /**
+   * On the host network, a program listens on the host port itself. A container engine maps ports without
+   * this node, so only a port with a fixed number shows that mapping.
+   */
+  #hasOwnNetwork(): boolean {
+    const { spec, ports = {} } = this.#attempt.assignment;
+    return Object.entries(ports).some(([name, port]) => {
+      const number = spec.ports?.[name]?.number;
+      return number === undefined ? this.#deps.ports.isMapped(port) : number !== port;
+    });
+  }
+
+  /** Runs one probe and schedules the next. Never rejects. */
+  async #probe(): Promise<void> {
+    const { taskId, attempt, spec, ports = {} } = this.#attempt.assignment;
+    const settings = this.#settings;
+    const name = firstTcpPortName(spec) ?? '';
+    const port = ports[name] ?? 0;
+    const { ports: ownPorts, driver, clock } = this.#deps;
+    const { command, http, timeout_ms: timeoutMs } = settings;
+    using watch = this.#deps.frozen?.watch(`${taskId}.${attempt}`);
+    const postponeIfFrozen = () => {
+      if (watch?.wasFrozen)
+        this.#cancelProbe = clock.after(frozenRetryMs, () => void this.#probe());
+      return watch?.wasFrozen;
+    };
+    if (postponeIfFrozen()) return;
+    const check = () =>
+      command
+        ? driver.check({ taskId, attempt }, command, timeoutMs)
+        : ownPorts.probe(port, timeoutMs, http);
+    const found =
+      settings.problem ??
+      (await ownPorts.findPortConflict(Object.values(ports), this.#attempt.directory)) ??
+      (settings.disable || (!command && port === 0) ? null : await check());
+    // Report the port number that the program listens on, not the mapped host port.
+    const programPort = spec.ports?.[name]?.number ?? port;
+    const problem = found?.replace(`port ${port}`, `port ${programPort}`) ?? null;
+    if (this.#attempt.finished.aborted) return;
+    if (problem !== null && postponeIfFrozen()) return;
+    const before = this.#health;
+    const verdict = applyProbe(before, problem, clock.now() - this.#startedMs, settings);
+    this.#health = verdict;
+    const isNew = (['isReady', 'isUnhealthy', 'problem'] as const).some(
+      (field) => verdict[field] !== before[field],
+    );
+    if (isNew) this.#report();
+    if (verdict.stopReason !== null) return this.#attempt.fail(verdict.stopReason);
+    this.#cancelProbe = clock.after(verdict.nextProbeMs, () => void this.#probe());
+  }
+}

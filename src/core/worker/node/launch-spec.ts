@@ -1,0 +1,257 @@
+/** Translates an assignment into the launch that a driver executes. */
+
+import { createHash } from 'node:crypto';
+import { posix } from 'node:path';
+import { gpuRuntimeOf } from '../../../domain/runtimes/gpu-runtimes.ts';
+import { type IsolationLevel, isSandboxed } from '../../../domain/runtimes/isolation.ts';
+import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
+import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { progressFile } from '../../../domain/tasks/mount-points.ts';
+import { rankCommand, rankVariables } from '../../../domain/tasks/multi-node.ts';
+import { setupVariables } from '../../../domain/tasks/setup.ts';
+import type { Launch } from '../../../execution/ports.ts';
+import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
+import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { definedFields } from '../../../lib/pick.ts';
+import { traceHeaders } from '../../../lib/request-context.ts';
+import type { Prepared } from './attempt-hook.ts';
+import { mountsOf } from './launch-mounts.ts';
+import type { WorkerDeps } from './worker-deps.ts';
+
+interface LaunchRequest {
+  readonly assignment: Assignment;
+  readonly directory: string;
+  readonly isolationLevel: IsolationLevel;
+  readonly network: NetworkMode;
+  readonly fetched: Prepared;
+  /** The remaining lease time, or Infinity if the attempt needs no lease. */
+  leaseLeftMs(): number;
+}
+
+/** Rejects if a shared directory is not available, or if the attempt's lease has expired. */
+export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
+  const { assignment, isolationLevel } = request;
+  const { account = '', series } = assignment;
+  const { image, secrets, trees } = request.fetched;
+  if (assignment.gpus?.length)
+    await deps.gpus.tests?.assertPassed(
+      assignment.gpus,
+      gpuRuntimeOf(isolationLevel, image !== undefined),
+    );
+  const mounts = await mountsOf(deps, assignment, isolationLevel);
+  return {
+    ...processSpecOf(deps, request, image),
+    ...(account !== '' && { account }),
+    ...(series !== undefined && { series }),
+    ...(secrets && { secrets }),
+    ...(trees && { trees }),
+    ...mounts,
+  };
+}
+
+const cacheDirectory = '/work/.cache';
+
+/**
+ * The driver's name for a cache. The account is hashed, because it may not be a valid directory
+ * name.
+ */
+export function cacheOf(account: string, name: string): string {
+  return `${createHash('sha256').update(account).digest('hex').slice(0, 32)}.${name}`;
+}
+
+/** Cache names by mount path. */
+function cachesOf({ account = '', spec }: Assignment): Readonly<Record<string, string>> {
+  return Object.fromEntries(
+    (spec.caches ?? []).map((name) => [`${cacheDirectory}/${name}`, cacheOf(account, name)]),
+  );
+}
+
+/** Environment variables that size common thread pools to the attempt's CPU reservation. */
+function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>> {
+  if (cpus === undefined) return {};
+  const threads = String(Math.ceil(cpus));
+  return {
+    MUSTER_CPUS: String(cpus),
+    // Read by OpenMP, OpenBLAS, MKL, BLIS, NumExpr and nproc.
+    OMP_NUM_THREADS: threads,
+    GOMAXPROCS: threads,
+    RAYON_NUM_THREADS: threads,
+    JULIA_NUM_THREADS: threads,
+    PYTHON_CPU_COUNT: threads,
+  };
+}
+
+/** The environment variables from which OpenTelemetry SDKs read the parent span. */
+function traceVariables({ trace }: Assignment): Readonly<Record<string, string>> {
+  const headers = Object.entries(trace ? traceHeaders(trace) : {});
+  return Object.fromEntries(headers.map(([name, value]) => [name.toUpperCase(), value]));
+}
+
+/**
+ * Environment variables that specify where to listen. They are also expanded in command arguments.
+ */
+function portVariables(ports: readonly Port[], host: string): Readonly<Record<string, string>> {
+  const [first] = ports;
+  if (first === undefined) return {};
+  const variables: Record<string, string> = { HOST: host, PORT: String(first.container) };
+  for (const { name, container } of ports) {
+    variables[`MUSTER_PORT_${name.toUpperCase()}`] = String(container);
+  }
+  return variables;
+}
+
+interface Port {
+  readonly name: string;
+  /** The port on the node. */
+  readonly host: number;
+  /**
+   * The port that the program listens on. It equals `host` unless the attempt has its own network.
+   */
+  readonly container: number;
+  readonly isPublished?: boolean;
+}
+
+function portsOf({ ports = {}, spec }: Assignment, hasOwnNetwork: boolean): readonly Port[] {
+  return Object.entries(ports).map(([name, host]) => {
+    const inside = hasOwnNetwork ? spec.ports?.[name]?.number : undefined;
+    const isPublished = spec.ports?.[name]?.publish !== undefined;
+    return { name, host, container: inside ?? host, ...(isPublished && { isPublished }) };
+  });
+}
+
+function withPorts(argument: string, ports: Readonly<Record<string, string>>): string {
+  return argument.replace(
+    /\$(?:(PORT|MUSTER_PORT_[A-Z0-9_]+)\b|\{(PORT|MUSTER_PORT_[A-Z0-9_]+)\})/g,
+    (text, plain: string | undefined, braced: string | undefined) =>
+      ports[plain ?? braced ?? ''] ?? text,
+  );
+}
+
+function processSpecOf(
+  { baseEnv, nodeName, gpus }: WorkerDeps,
+  request: LaunchRequest,
+  image: string | undefined,
+): Launch {
+  const { directory, isolationLevel, network } = request;
+  const hasOwnNetwork = network !== 'host';
+  const { taskId, attempt, spec, gpus: reserved = [] } = request.assignment;
+  const { rendezvous } = request.assignment;
+  const access = gpus.access(reserved, isSandboxed(isolationLevel) && !spec.container?.privileged);
+  const { isEngine, guest } = runtimeFor(isolationLevel);
+  // Only the build of an image is privileged, not the container that runs it.
+  const isPrivileged = privilegedReasons({ ...spec, build: undefined }).length > 0;
+  // The owner has given such a container its devices, which may include a GPU.
+  const isOpenContainer = isEngine && isPrivileged && reserved.length === 0;
+  const ports = portsOf(request.assignment, hasOwnNetwork);
+  // Programs listen on loopback. Only the gateway exposes them to the network.
+  // The members of a project also connect to each other. Those with fixed ports get no variables,
+  // because an image that reads `PORT` or `HOST` must behave as it does under Docker Compose.
+  const { project_network: project } = spec;
+  const isFixed = Object.values(spec.ports ?? {}).every(({ number }) => number !== undefined);
+  const portNames =
+    project && isFixed ? {} : portVariables(ports, project || guest ? '0.0.0.0' : '127.0.0.1');
+  const leaseMs = request.leaseLeftMs();
+  if (leaseMs <= 0) {
+    throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
+  }
+  const limits = limitsOf(request);
+  const listeners = ports.map(({ name, container: port }) => {
+    return { port, protocol: spec.ports?.[name]?.protocol ?? 'tcp' };
+  });
+  const work = posix.join(isSandboxed(isolationLevel) ? '/' : directory, 'work');
+  return {
+    key: { taskId, attempt },
+    directory,
+    command: rankCommand(
+      spec,
+      spec.command.map((argument) => withPorts(argument, portNames)),
+    ),
+    ...(image === undefined ? {} : { image }),
+    ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
+    ...(spec.container && { container: spec.container }),
+    ...(isPrivileged && { privileged: true }),
+    ...(spec.confirmation && { confirmedProject: spec.confirmation.project }),
+    env: {
+      // An image defines its own PATH.
+      ...(image === undefined && baseEnv),
+      MUSTER_TASK: taskId,
+      MUSTER_ATTEMPT_NUMBER: String(attempt),
+      MUSTER_NODE: nodeName(),
+      MUSTER_PROGRESS: posix.join(work, progressFile),
+      ...(spec.checkpoint && { MUSTER_CHECKPOINT: posix.join(work, spec.checkpoint.path) }),
+      // Otherwise Python buffers its output, which then appears only at exit, or never.
+      PYTHONUNBUFFERED: '1',
+      // Set explicitly, because an image may use a different home directory.
+      ...(spec.caches && { XDG_CACHE_HOME: cacheDirectory }),
+      // A cache is a separate mount, so uv cannot create hard links to it.
+      ...(spec.caches?.includes('uv') && { UV_LINK_MODE: 'copy' }),
+      ...setupVariables(spec),
+      ...cpuVariables(limits.cpus),
+      ...traceVariables(request.assignment),
+      ...portNames,
+      ...(rendezvous && rankVariables(spec, rendezvous)),
+      ...spec.env,
+      // The GPU variables come last, so that a task cannot override its GPU reservation.
+      ...(isOpenContainer ? {} : access.env),
+      // If NVIDIA's runtime is the engine's default, it would add the GPUs that the image names.
+      ...(isEngine &&
+        !isOpenContainer &&
+        'NVIDIA_VISIBLE_DEVICES' in access.env && { NVIDIA_VISIBLE_DEVICES: 'void' }),
+    },
+    stdin: spec.stdin === 'stream' || spec.terminal === true,
+    ...(spec.terminal && { terminal: true }),
+    isolationLevel,
+    network,
+    devices: access.devices,
+    ...storageOf(request, image),
+    ...(hasOwnNetwork && spec.ports && { ports }),
+    ...(guest && spec.ports && { listeners }),
+    ...(spec.links && { links: spec.links }),
+    ...(project && { project: { ...project, internal: network === 'none' } }),
+    ...limits,
+    isService: spec.lifetime === 'service',
+    leased: spec.on_disconnect === 'exclusive',
+    ...(Number.isFinite(leaseMs) ? { leaseMs } : {}),
+  };
+}
+
+/** The working directory, and the files that outlive the attempt. */
+function storageOf({ assignment }: LaunchRequest, image: string | undefined) {
+  const { spec, existingVolumes } = assignment;
+  // An image has its own working directory, which does not contain the synced files.
+  const startsInWork = image !== undefined && (spec.sync ?? spec.setup) !== undefined;
+  const workdir = spec.workdir ?? (startsInWork ? '.' : undefined);
+  return {
+    ...(existingVolumes && { existingVolumes }),
+    ...(image !== undefined &&
+      workdir === undefined &&
+      hasRelativeCheckpoint(spec) && { hasRelativeCheckpoint: true }),
+    ...(image !== undefined && spec.lifetime === 'service' && { keepsImageVolumes: true }),
+    ...(spec.container_id && { containerId: spec.container_id }),
+    ...(spec.caches && { caches: cachesOf(assignment) }),
+    ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),
+  };
+}
+
+function limitsOf({ assignment: { spec }, isolationLevel }: LaunchRequest) {
+  const { guest } = runtimeFor(isolationLevel);
+  const { disk_bytes: diskBytes } = spec.resources ?? {};
+  const defaults = guest ? { memory_bytes: guest.memoryBytesDefault } : {};
+  const { memory_bytes: memoryBytes, cpus } = { ...defaults, ...spec.resources, ...spec.limits };
+  const { pids, output_bytes: outputBytes } = spec.limits ?? {};
+  // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
+  const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
+  return {
+    ...definedFields({ memoryBytes, cpus, pids, fileSizeBytes, diskBytes }),
+    outputBytes: outputBytes ?? taskLimits.outputBytesDefault,
+  };
+}
+
+/** Whether the task has a checkpoint, and neither its command nor its variables name the absolute path. */
+function hasRelativeCheckpoint({ checkpoint, command, env }: Assignment['spec']): boolean {
+  if (!checkpoint) return false;
+  const text = JSON.stringify([command, env]);
+  return !text.includes('MUSTER_CHECKPOINT') && !text.includes(`/work/${checkpoint.path}`);
+}

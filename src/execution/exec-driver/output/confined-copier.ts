@@ -1,0 +1,179 @@
+/**
+ * The output copier, a confined process that `output-pipes.ts` starts. One process copies the output of all
+ * attempts from pipes to files, which it receives as descriptors. It outlives the daemon as long as any
+ * attempt is running.
+ */
+
+import { closeSync, readSync, write, writeFileSync } from 'node:fs';
+import { clearInterval, setInterval } from 'node:timers';
+import { promisify } from 'node:util';
+import { confine, confinement } from '../../../lib/system/confine.ts';
+import { receiveMessage } from '../../../lib/system/descriptor-passing.ts';
+import {
+  type CopyRequest,
+  copyDescriptors,
+  type FromCopier,
+  type ToCopier,
+  tagOf,
+} from './output-protocol.ts';
+
+const writeSome = promisify(write);
+
+/**
+ * Poll interval for an ended attempt whose pipes are still open. That happens if one of its
+ * processes escaped being killed.
+ */
+const openPipePollMs = 500;
+/** After this many polls without new data, the attempt's output is considered complete. */
+const openPipePollsMax = 4;
+/**
+ * The most that a pipe can buffer, unless root raises the limit. If more than this is read after an
+ * attempt has ended, a surviving process is still writing.
+ */
+const pipeBytesMax = 1 << 20;
+/** Interval between checks that the runners are alive, once the daemon has disconnected. */
+const runnerPollMs = 1000;
+
+interface CopyJob {
+  /** The descriptor of the runner's /proc/PID/stat. */
+  readonly runner: number;
+  readonly streams: readonly CopiedStream[];
+  endPollTimer: NodeJS.Timeout | undefined;
+  isPipeStillOpen: boolean;
+}
+
+interface CopiedStream {
+  readonly pipe: number;
+  readonly file: number;
+  readonly reader: ReadableStreamDefaultReader<Uint8Array>;
+  readBytes: number;
+  isWriting: boolean;
+}
+
+/** Active copy jobs, by the id of their request. */
+const jobs = new Map<number, CopyJob>();
+/** Descriptors that have arrived before their request, oldest first. */
+const received: { readonly byte: number; readonly fd?: number }[] = [];
+
+// Load the C library while it can still be reached.
+receiveDescriptors();
+const root = confine();
+
+// At system shutdown every process gets SIGTERM. Keep running to copy the attempts' final output.
+process.on('SIGTERM', () => {});
+// Messages come only from the driver that started this process.
+process.on('message', (message: ToCopier) => {
+  if (message.kind === 'copy') void serve(message);
+  else finish(message.id);
+});
+process.on('disconnect', () => {
+  const poll = () => {
+    for (const [id, { runner }] of jobs) if (!isRunning(runner)) finish(id);
+  };
+  setInterval(poll, runnerPollMs).unref();
+});
+
+function sendToDriver(message: FromCopier): void {
+  if (process.connected) process.send?.(message);
+}
+
+function receiveDescriptors(): void {
+  for (;;) {
+    const message = receiveMessage(confinement.socketFd);
+    if (typeof message !== 'object') return;
+    received.push(message);
+  }
+}
+
+/** Returns those descriptors of a request that have arrived. Requests come in the same order. */
+function takeDescriptors(id: number): readonly number[] {
+  receiveDescriptors();
+  const others = received.findIndex(({ byte }) => byte !== tagOf(id));
+  return received.splice(0, others < 0 ? received.length : others).flatMap(({ fd }) => fd ?? []);
+}
+
+/** Never rejects. */
+async function serve({ id, lossMarker }: CopyRequest): Promise<void> {
+  const fds = takeDescriptors(id);
+  if (fds.length < copyDescriptors.length) {
+    for (const fd of fds) closeSync(fd);
+    return sendToDriver({ kind: 'failed', id });
+  }
+  const [outPipe = -1, errPipe = -1, stdout = -1, stderr = -1, runner = -1] = fds;
+  const streams = [startReading(outPipe, stdout), startReading(errPipe, stderr)];
+  const job: CopyJob = { runner, streams, endPollTimer: undefined, isPipeStillOpen: false };
+  jobs.set(id, job);
+  sendToDriver({ kind: 'ready', id });
+  await Promise.all(streams.map((stream) => copy(stream, lossMarker)));
+  jobs.delete(id);
+  clearInterval(job.endPollTimer);
+  closeSync(runner);
+  sendToDriver({ kind: 'finished', id, isPipeStillOpen: job.isPipeStillOpen });
+}
+
+/**
+ * Starts reading a pipe. The read waits for the first writer, and ends when the last writer closes
+ * the pipe.
+ */
+function startReading(pipe: number, file: number): CopiedStream {
+  const reader = Bun.file(pipe).stream().getReader();
+  return { pipe, file, reader, readBytes: 0, isWriting: false };
+}
+
+/** Copies a pipe to its file until EOF. A closed pipe shows a later daemon that the file is complete. */
+async function copy(stream: CopiedStream, lossMarker: string): Promise<void> {
+  const { pipe, file, reader } = stream;
+  try {
+    for (;;) {
+      const { done, value } = await reader.read();
+      if (done) return;
+      stream.readBytes += value.length;
+      stream.isWriting = true;
+      for (let at = 0; at < value.length; ) at += (await writeSome(file, value, at)).bytesWritten;
+      stream.isWriting = false;
+    }
+  } catch {
+    markLoss(lossMarker);
+    // Stop reading and close the pipe, so that the attempt's further writes fail with SIGPIPE.
+    await reader.cancel().catch(() => undefined);
+  } finally {
+    stream.isWriting = false;
+    closeSync(pipe);
+    closeSync(file);
+  }
+}
+
+/** The marker is empty, so it can be created even on a full disk. */
+function markLoss(name: string): void {
+  try {
+    writeFileSync(root + name, '');
+  } catch {
+    // The disk has no free inode either. The attempt still sees its writes fail.
+  }
+}
+
+/** Stops waiting for the writers of an ended attempt, once its pipes are drained. */
+function finish(id: number): void {
+  const job = jobs.get(id);
+  if (!job || job.endPollTimer) return;
+  const read = () => job.streams.reduce((sum, { readBytes }) => sum + readBytes, 0);
+  const readBefore = read();
+  let readLast = readBefore;
+  let idlePolls = 0;
+  job.endPollTimer = setInterval(() => {
+    const isIdle = read() === readLast && !job.streams.some(({ isWriting }) => isWriting);
+    readLast = read();
+    idlePolls = isIdle ? idlePolls + 1 : 0;
+    if (idlePolls < openPipePollsMax && readLast - readBefore <= 2 * pipeBytesMax) return;
+    job.isPipeStillOpen = true;
+    for (const { reader } of job.streams) void reader.cancel().catch(() => undefined);
+  }, openPipePollMs);
+}
+
+function isRunning(runner: number): boolean {
+  try {
+    return readSync(runner, Buffer.alloc(1), 0, 1, 0) > 0;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,129 @@
+/** Adds the vendor's driver to launches with GPUs, and tests it in the runtimes. */
+import { hash } from 'node:crypto';
+import { join } from 'node:path';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { driverDirectoryName } from '../exec-driver/host/host.ts';
+import { explain, runProbe } from '../exec-driver/host/self-test.ts';
+import type { LaunchStep } from '../launch-steps.ts';
+import type { Driver, DriverEvents, GpuTestRequest, Launch, TestGpu } from '../ports.ts';
+import { describeDriver, loadUnifiedMemory } from './host-driver.ts';
+import { gpuDirectory, imageBinds } from './model.ts';
+
+/**
+ * The test, which Bun runs. Images bring their own libraries for AMD and Intel, so there it only opens the
+ * devices, which creates a context in the kernel's driver.
+ */
+const testScript = `try {
+  const { cuda, devices } = JSON.parse(process.env.GPU_TEST);
+  if (cuda) {
+    const { symbols } = require('bun:ffi').dlopen(cuda, { cuInit: { args: ['int'], returns: 'int' } });
+    const code = symbols.cuInit(0);
+    if (code !== 0) throw new Error('cuInit returned CUDA error ' + code);
+  } else if (!devices.some((path) => path.includes('/dri/'))) throw new Error('its render node is missing');
+  else for (const path of devices) require('node:fs').openSync(path, 'r+');
+} catch (error) {
+  console.log(error.message);
+  process.exit(1);
+}`;
+
+/** Must be the last launch step, because its tests use `driver` directly and other steps must not see them. */
+export function gpuStep(
+  driver: Pick<Driver, 'launch' | 'signal'>,
+  attemptsDirectory: string,
+  clock: Clock,
+): LaunchStep & { readonly testGpu: TestGpu } {
+  /** The receivers of the tests' events, by task id. */
+  const tests = new Map<string, DriverEvents>();
+  let lastTest: Promise<unknown> = Promise.resolve();
+
+  async function saveLoaderFile(text: string): Promise<string> {
+    const name = join(driverDirectoryName, `loader-${hash('sha256', text)}`);
+    using attempts = Directory.open(attemptsDirectory);
+    if (attempts.stat(name)?.size !== Buffer.byteLength(text))
+      await attempts.writeFile(name, text, 0o644);
+    await attempts.chmod(name, 0o644);
+    return join(attemptsDirectory, name);
+  }
+
+  async function launch(next: Driver['launch'], request: Launch): Promise<void> {
+    if (!request.devices?.length) return await next(request);
+    if (request.devices.includes('/dev/nvidia-uvm')) await loadUnifiedMemory();
+    const { devices, files } = describeDriver(request.devices);
+    const saved = (request.image === undefined ? [] : files).map(
+      async ({ source, target, text }) => ({
+        source: text === undefined ? source : await saveLoaderFile(text),
+        target,
+      }),
+    );
+    const gpuBinds = [...imageBinds(await Promise.all(saved)), ...(request.gpuBinds ?? [])];
+    await next({ ...request, devices, gpuBinds });
+  }
+
+  async function test({ cudaDevice, ...request }: GpuTestRequest): Promise<string | null> {
+    const { vendors, devices, files } = describeDriver(request.devices);
+    // Without this device, ROCm finds no GPU, and programs use the CPU.
+    if (
+      vendors.includes('amd') &&
+      Directory.exists('/sys/class/kfd') &&
+      !devices.includes('/dev/kfd')
+    )
+      return '/dev/kfd is missing; in a container, pass that device to it';
+    const onHost = files.findLast(({ target }) => target.endsWith('/libcuda.so.1'))?.source;
+    const cuda =
+      vendors.includes('nvidia') && ((request.image ? undefined : onHost) ?? 'libcuda.so.1');
+    const env = {
+      BUN_BE_BUN: '1',
+      CUDA_DEVICE_ORDER: 'PCI_BUS_ID',
+      CUDA_VISIBLE_DEVICES: cudaDevice,
+      GPU_TEST: JSON.stringify({ cuda, devices }),
+    };
+    const bun = { source: process.execPath, target: `${gpuDirectory}/test` };
+    const tested = {
+      signal: driver.signal.bind(driver),
+      async launchUnchecked(probe: Launch, events: DriverEvents) {
+        tests.set(probe.key.taskId, events);
+        await launch(driver.launch.bind(driver), {
+          ...probe,
+          ...request,
+          env,
+          gpuBinds: [bun],
+        }).catch((error: unknown) => {
+          tests.delete(probe.key.taskId);
+          throw error;
+        });
+      },
+    };
+    const { exit, stdout, stderr } = await runProbe(
+      { driver: tested, host: { attemptsDirectory }, clock },
+      request.isolationLevel,
+      [
+        isSandboxed(request.isolationLevel) ? bun.target : bun.source,
+        '--no-install',
+        '-e',
+        testScript,
+      ],
+    );
+    return exit.exitCode === 0 ? null : stdout.trim().slice(0, 256) || explain(exit, stderr);
+  }
+
+  return {
+    start: (next, events) =>
+      next({
+        ...events,
+        started: (key, ...times) => (tests.get(key.taskId) ?? events).started(key, ...times),
+        exited(key, exit) {
+          (tests.get(key.taskId) ?? events).exited(key, exit);
+          tests.delete(key.taskId);
+        },
+      }),
+    launch,
+    // Tests do not count towards the owner's limits, so only one runs at a time.
+    testGpu(request) {
+      const result = lastTest.then(() => test(request));
+      lastTest = result.catch(() => undefined);
+      return result;
+    },
+  };
+}

@@ -1,0 +1,270 @@
+/**
+ * Stages bind mounts for attempts on a node that runs as root. See README.md.
+ *
+ * An attempt's stage is a tmpfs in /run with one mount per entry. An entry refers to the inode that was
+ * opened, so replacing a path afterwards cannot redirect it. The stage is outside the data directory, so
+ * that deleting an attempt's files can never reach a shared directory.
+ */
+
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { MusterError } from '../../lib/errors.ts';
+import {
+  attachMount,
+  cloneMount,
+  descriptor,
+  detachMount,
+  type IdMapping,
+  mountTmpfs,
+  openUserNamespace,
+  setMountAttributes,
+  shareMount,
+} from '../../lib/linux/mount-api.ts';
+import { runProgram, startProgram } from '../../lib/system/programs.ts';
+import { stagesDirectory } from './model.ts';
+
+const propagatingEntry = 'propagating';
+/** Lists the host paths that the attempt writes through bindfs, each followed by NUL. */
+const fusePathsEntry = 'fuse-paths';
+const commandTimeoutMs = 30_000;
+
+export interface StagedSource {
+  /** An O_PATH descriptor of a directory or a regular file. */
+  readonly fd: number;
+  readonly isReadOnly: boolean;
+}
+
+export class MountStage {
+  readonly #path: string;
+  #entries = 0;
+
+  private constructor(path: string) {
+    this.#path = path;
+  }
+
+  /** @param gid The only group, apart from root, that may enter the stage. */
+  static create(attemptDirectory: string, gid: number): MountStage {
+    MountStage.remove(attemptDirectory);
+    const path = pathOf(attemptDirectory);
+    fs.mkdirSync(stagesDirectory, { recursive: true });
+    fs.chmodSync(stagesDirectory, 0o711);
+    fs.symlinkSync(attemptDirectory, `${path}.attempt`);
+    fs.mkdirSync(path, 0o700);
+    // Keep the entries on a tmpfs. A container engine in another mount namespace then finds none, and
+    // fails instead of mounting empty directories.
+    mountTmpfs(path, `mode=0710,gid=${gid},size=64k`);
+    return new MountStage(path);
+  }
+
+  /** Removes the attempt's stage, if it has one. Removing the mount point affects every namespace. */
+  static remove(attemptDirectory: string): void {
+    const path = pathOf(attemptDirectory);
+    if (!fs.lstatSync(`${path}.attempt`, { throwIfNoEntry: false })) return;
+    detachMount(path);
+    if (fs.existsSync(path)) fs.rmdirSync(path);
+    fs.rmSync(`${path}.attempt`, { force: true });
+  }
+
+  /**
+   * Removes the stages of deleted attempts.
+   * @param node The attempts directory of this node. If it is starting, its volume jobs have all ended.
+   */
+  static removeStale(node: string, { isStarting = false } = {}): void {
+    if (process.getuid?.() !== 0 || !fs.existsSync(stagesDirectory)) return;
+    for (const name of fs.readdirSync(stagesDirectory).filter((it) => it.endsWith('.attempt'))) {
+      try {
+        const attemptDirectory = fs.readlinkSync(join(stagesDirectory, name));
+        // A job has no directory, and one of another node on this machine may still be running.
+        const owner = attemptDirectory.replace(/\/volumes\/job-[\w-]+$/, '');
+        // The directories of a node in another mount namespace may exist only there, as its stages do.
+        const isVisible =
+          attemptDirectory.startsWith(`${node}/`) ||
+          fs.statSync(pathOf(attemptDirectory)).dev !== fs.statSync(stagesDirectory).dev;
+        if ((isStarting && owner === node) || (isVisible && !fs.existsSync(owner)))
+          MountStage.remove(attemptDirectory);
+      } catch {
+        // Another node on this machine has removed it.
+      }
+    }
+  }
+
+  /** Returns the path of a new entry. */
+  add({ fd, isReadOnly }: StagedSource): string {
+    using mount = cloneMount(fd);
+    setMountAttributes(mount, { isReadOnly });
+    return this.#attach(mount.fd);
+  }
+
+  /** Like `add`, but then gives the stage to a user, who could tamper with any later entry. */
+  addLastFor(source: StagedSource, uid: number): string {
+    const path = this.add(source);
+    fs.chownSync(this.#path, uid, 0);
+    return path;
+  }
+
+  /**
+   * Returns the path of a directory whose bind mounts, in any namespace, show what `propagate` mounts on it.
+   * The directory itself is private, so that a task cannot mistake it for that mount.
+   */
+  addPropagating(): string {
+    shareMount(this.#path);
+    const path = join(this.#path, propagatingEntry);
+    fs.mkdirSync(path, 0o700);
+    return path;
+  }
+
+  /** Mounts an open directory on the entry from `addPropagating`, until `withdraw`. */
+  static propagate(attemptDirectory: string, fd: number): void {
+    using mount = cloneMount(fd);
+    setMountAttributes(mount, { isReadOnly: false });
+    attachMount(mount.fd, join(pathOf(attemptDirectory), propagatingEntry));
+  }
+
+  static withdraw(attemptDirectory: string): void {
+    detachMount(join(pathOf(attemptDirectory), propagatingEntry));
+  }
+
+  /** Like `add`, with translated owners. Undefined if the file system has no ID-mapped mounts. */
+  async addMapped({ fd, isReadOnly }: StagedSource, ids: IdMapping): Promise<string | undefined> {
+    using userNamespace = await openUserNamespace(ids);
+    using mount = cloneMount(fd);
+    try {
+      setMountAttributes(mount, { isReadOnly, userNamespace });
+    } catch {
+      return undefined;
+    }
+    return this.#attach(mount.fd);
+  }
+
+  /**
+   * Like `addMapped`, but translates the owners with bindfs(1), which works on network and FUSE file
+   * systems. The source must be a directory. bindfs exits when its last mount is gone.
+   */
+  async addThroughFuse(
+    { fd: directoryFd, isReadOnly }: StagedSource,
+    { onDisk, shownAs, count }: IdMapping,
+    hasLocalLocks: boolean,
+  ): Promise<string> {
+    // bindfs works with paths. The kernel follows no symbolic link on this mount, so a task cannot
+    // lead bindfs out of it.
+    using lower = cloneMount(directoryFd);
+    setMountAttributes(lower, { isReadOnly, followsNoLinks: true });
+    const source = this.#attach(lower.fd);
+    const target = this.newEntry(true);
+    // Run bindfs as the owner, because a file server checks the client's uid and usually denies access
+    // to root. The capabilities apply only locally: they let bindfs enter the stage, open /dev/fuse and
+    // mount.
+    const capabilities = '+sys_admin,+dac_override';
+    const asOwner = [
+      ...['setpriv', `--reuid=${onDisk.uid}`, `--regid=${onDisk.gid}`, '--clear-groups'],
+      ...[`--inh-caps=${capabilities}`, `--ambient-caps=${capabilities}`, '--'],
+    ];
+    const command =
+      count === 1
+        ? [
+            ...[
+              ...asOwner,
+              'bindfs',
+              `--force-user=${shownAs.uid}`,
+              `--force-group=${shownAs.gid}`,
+            ],
+            ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
+          ]
+        : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
+    const options = await bindfsOptions(hasLocalLocks);
+    const failure = await run([...command, ...options, source, target]);
+    // bindfs keeps the source as its working directory.
+    detachMount(source);
+    if (failure === undefined) return target;
+    throw new MusterError('UNSATISFIABLE', 'cannot translate file owners for a shared directory', {
+      details: `its file system has no ID-mapped mounts, so the node needs bindfs (apt install bindfs): ${failure}`,
+    });
+  }
+
+  /** Records a host path that the attempt writes through bindfs, also for later daemons. */
+  recordFusePath(path: string): void {
+    fs.appendFileSync(join(this.#path, fusePathsEntry), `${path}\0`, { mode: 0o600 });
+  }
+
+  static fusePathsOf(attemptDirectory: string): readonly string[] {
+    const path = join(pathOf(attemptDirectory), fusePathsEntry);
+    return fs.existsSync(path) ? fs.readFileSync(path, 'utf8').split('\0').slice(0, -1) : [];
+  }
+
+  /** Makes the stage visible to a process, which may have its own mount namespace. */
+  async showTo(pid: number): Promise<void> {
+    const namespace = `/proc/${pid}/ns/mnt`;
+    if (fs.readlinkSync(namespace) === fs.readlinkSync('/proc/self/ns/mnt')) return;
+    using stage = descriptor(fs.openSync(this.#path, 'r'));
+    using mount = cloneMount(stage.fd);
+    setMountAttributes(mount, { isReadOnly: false });
+    const move = [
+      'mount',
+      '--no-canonicalize',
+      '--no-mtab',
+      '--move',
+      '/proc/self/fd/3',
+      this.#path,
+    ];
+    const failure = await run(['nsenter', `--mount=${namespace}`, '--', ...move], mount.fd);
+    if (failure !== undefined)
+      throw new MusterError('UNAVAILABLE', 'cannot pass mounts to the sandbox', {
+        details: failure,
+      });
+  }
+
+  #attach(mountFd: number): string {
+    const path = this.newEntry(fs.fstatSync(mountFd).isDirectory());
+    attachMount(mountFd, path);
+    return path;
+  }
+
+  /** Returns the path of an empty mount point. */
+  newEntry(isDirectory: boolean): string {
+    const path = join(this.#path, String(this.#entries++));
+    if (isDirectory) fs.mkdirSync(path);
+    else fs.writeFileSync(path, '');
+    return path;
+  }
+}
+
+/**
+ * bindfs takes forwarded POSIX locks as one process, so they no longer separate the processes of an attempt.
+ * A service or an only writer needs that more than it needs locks between attempts.
+ */
+async function bindfsOptions(hasLocalLocks: boolean): Promise<readonly string[]> {
+  const version = await runProgram('bindfs', ['--fuse-version'], { cwd: '/' }).catch(() => '');
+  // A size that is cached by path would cut short the reads of a file that the host replaces.
+  const options = ['--multithreaded', '-o', 'nosuid,nodev,attr_timeout=0'];
+  const forwarding = [...options, '--enable-lock-forwarding'];
+  if (!version.includes('version 2.')) return hasLocalLocks ? options : forwarding;
+  // Only libfuse 2 divides writes into pages by default, and can forward flock(2) alone.
+  return [...forwarding, '-o', hasLocalLocks ? 'big_writes,no_remote_posix_lock' : 'big_writes'];
+}
+
+function pathOf(attemptDirectory: string): string {
+  const digest = createHash('sha256').update(attemptDirectory).digest('hex');
+  return join(stagesDirectory, digest.slice(0, 24));
+}
+
+/** Runs a command with an optional descriptor 3. Resolves with its error message if it fails. */
+export async function run(
+  [program = '', ...args]: readonly string[],
+  fd?: number,
+): Promise<string | undefined> {
+  const child = startProgram(program, args, {
+    cwd: '/',
+    stdio: ['ignore', 'ignore', 'pipe', ...(fd === undefined ? [] : [fd])],
+    timeout: commandTimeoutMs,
+  });
+  const errors = child.stderr ? text(child.stderr).catch(() => '') : Promise.resolve('');
+  try {
+    await once(child, 'exit');
+  } catch {
+    return `${program} is not installed`;
+  }
+  return child.exitCode === 0 ? undefined : (await errors).trim().slice(0, 500);
+}

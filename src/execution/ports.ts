@@ -1,0 +1,564 @@
+/** The interfaces through which a worker runs attempts, and manages their images, volumes and terminals. */
+
+import type { Duplex, Readable, Writable } from 'node:stream';
+import type { Writers } from '../domain/nodes/shares.ts';
+import type { BuildOptions } from '../domain/runtimes/build-options.ts';
+import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
+import type { ImageCheck } from '../domain/runtimes/image-check.ts';
+import type { IsolationLevel } from '../domain/runtimes/isolation.ts';
+import type { MicrovmMode } from '../domain/runtimes/microvm.ts';
+import type { NetworkFeature, NetworkMode } from '../domain/runtimes/network-mode.ts';
+import type { OciFeature } from '../domain/runtimes/oci-features.ts';
+import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
+import type { Usage } from '../domain/tasks/outcome.ts';
+import type { SeedAttributes } from '../domain/tasks/spec.ts';
+import type { HeldImage, SentImage } from '../platform/link/ports.ts';
+import type { GpuBind } from './gpu/model.ts';
+import type { NodeRoutes } from './network/projects/model/topology.ts';
+import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
+import type { VolumeJob, WriterGuard } from './volumes/model/jobs.ts';
+
+/** An attempt's identity on its node. */
+export interface AttemptKey {
+  readonly taskId: string;
+  /** The attempt number, starting at 1. It also serves as the fencing token. */
+  readonly attempt: number;
+}
+
+/** The features that the driver's self-test found to work on this machine. */
+export interface DriverCapabilities {
+  readonly driver: string;
+  /** Isolation levels, from weakest to strongest. */
+  readonly isolationLevels: readonly IsolationLevel[];
+  /** Whether each concurrent attempt runs under its own unprivileged uid. */
+  readonly ownUid: boolean;
+  /** The host's directories and links that a sandbox sees. */
+  readonly systemView?:
+    | {
+        readonly directories: readonly string[];
+        readonly links: readonly { readonly path: string }[];
+      }
+    | undefined;
+  /** The mechanism that enforces memory, CPU and process limits. */
+  readonly limits: 'cgroup-v2' | 'cgroup-v1' | 'rlimit' | 'none';
+  /**
+   * The features available to a sandbox with its own network namespace. Absent: only a loopback
+   * device.
+   */
+  readonly networkFeatures?: readonly NetworkFeature[];
+  /** Whether a project can use Docker's networks. */
+  readonly hasEngineNetworks?: boolean;
+  /** Whether attempts can mount the shares of other nodes. */
+  readonly hasRemoteMounts?: boolean;
+  /** Absent: at the sandbox level, images run in bubblewrap, without container settings. */
+  readonly ociFeatures?: readonly OciFeature[];
+  /** Absent: the node runs no microVMs. */
+  readonly microvm?: MicrovmMode;
+  /** Why an installed runtime fails its test. The driver repeats that test with backoff. */
+  readonly fault?: string;
+  /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
+  readonly notes: readonly string[];
+}
+
+/** An image that is identified by its digest. */
+export interface ImageContent {
+  /** The digest of its config, manifest or index. */
+  readonly digest: string;
+  /**
+   * Selects a separate copy, which knowing the digest does not unlock. `holder` is an account, or `public`
+   * for an anonymous download.
+   */
+  readonly scope?: { readonly repository: string; readonly holder: string };
+}
+
+/** An image for a driver. With neither `archive` nor `content`, a container engine pulls the name. */
+export interface ImageSource {
+  readonly name: string;
+  /** The isolation level at which the image will run. */
+  readonly isolationLevel: IsolationLevel;
+  /** Set if the image is an archive file. */
+  readonly archive?: {
+    readonly sha256: string;
+    /** Opens the archive. Called only if the driver lacks the image. */
+    fetch(): Promise<Readable>;
+  };
+  readonly content?: ImageContent & {
+    /** Names the registry or node in errors. */
+    readonly sender: string;
+    /** Opens an archive in `docker save` format, which the driver verifies against the digest. */
+    fetch(): Promise<Readable>;
+  };
+  /** Reject with NOT_FOUND unless the driver already has the image. */
+  readonly isOffline?: boolean;
+  /** Set if `archive` is a build context, which only a container engine can build. */
+  readonly build?: BuildOptions;
+  /** See `Launch.confirmedProject`. */
+  readonly confirmedProject?: string;
+  /** Aborted when the attempt is to be stopped. A download has no other time limit. */
+  readonly abort?: AbortSignal;
+}
+
+/** The image that a task specifies, and the ways to obtain it. */
+export interface ImageRequest extends Omit<ImageSource, 'content' | 'isOffline'> {
+  /**
+   * Set if the task may use neither the machine's registry credentials nor an image that is present for
+   * another reason, even if the task names its digest.
+   */
+  readonly isPublicOnly?: boolean;
+  /** The account's own `USER:PASSWORD`. What it downloads is available only to that account. */
+  readonly login?: string | undefined;
+  /**
+   * Requests the image from another node after the registry has failed. A string result explains
+   * why no node can supply it.
+   */
+  fetchFromPeerNode?(): Promise<SentImage | string>;
+  /** The account that owns the task. An image from another node is trusted only for this account. */
+  readonly account?: string;
+  /** Set for the containers of an admin's project, which pull a tag only if the machine lacks it. */
+  readonly prefersLocal?: boolean;
+  /** With `prefersLocal`, the service whose replica this is. The node records its image. */
+  readonly service?: string | undefined;
+}
+
+export interface TaggedImage {
+  readonly digest: string;
+  /**
+   * - `engine`: the engine has the image under the tag.
+   * - `retagged`: the same, but the tag has moved since the service got its image, as after `docker pull`.
+   * - `service`: the service last ran the image, and the engine's tag is older or missing.
+   */
+  readonly source: 'engine' | 'retagged' | 'service';
+}
+
+/** Resolves image names, downloads images for the driver, and serves them to other nodes. */
+export interface NodeImages {
+  /** See `RuntimeImages.pullImage`. */
+  pull(request: ImageRequest, onProgress: (progress: string) => void): Promise<string>;
+  /** Returns the image that a tag means for a service on this machine, without using a registry. */
+  resolveTag(service: string, name: string): Promise<TaggedImage | null>;
+  /** Makes the service's next replica resolve the tag again, if it has no digest. */
+  renewTag(service: string, name: string, source: 'machine' | 'registry'): Promise<void>;
+  /** Looks up an image that another node can verify against its digest. Null if there is none. */
+  find(name: string): Promise<HeldImage | null>;
+  /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */
+  pack(name: string): Promise<Readable>;
+  /** The name under which an image with this id was downloaded, if that is known. */
+  nameOf(id: string): Promise<string | undefined>;
+  /**
+   * Deletes the downloads of all other images. Later pulls wait until it has finished.
+   * @param remove Deletes the drivers' copies.
+   */
+  prune(needed: readonly NeededImage[], remove: (kept: KeptImages) => Promise<void>): Promise<void>;
+}
+
+/** An image that stored work refers to. */
+export interface NeededImage {
+  readonly name: string;
+  readonly account: string;
+  /** The SHA-256 of its archive or build context. */
+  readonly archive?: string;
+  readonly build?: BuildOptions;
+}
+
+export interface KeptImages {
+  /** As `downloadOf` and `buildId` return them. */
+  readonly ids: readonly string[];
+  /** For the images that an engine has pulled itself. */
+  readonly names: readonly string[];
+}
+
+/**
+ * Starts the process that communicates with the registry of an image's repository. It serves
+ * `registryOperations` on the socket until that closes. `login` is a Base64 `USER:PASSWORD`.
+ * Null means none, and absent means the machine's.
+ */
+export type StartRegistryProcess = (
+  repository: { readonly name: string; readonly login?: string | null },
+  socket: number,
+  abort: AbortSignal | undefined,
+) => Promise<void>;
+
+/** How one entry of `Launch.volumes` or `Launch.mounts` is mounted. */
+export interface MountOptions {
+  /** For a volume, which is writable by default. */
+  readonly readOnly?: boolean;
+  /** The directory or file in the volume to mount. A missing directory is created. */
+  readonly subpath?: string;
+  /** Do not copy the image's files into an empty volume. */
+  readonly noCopy?: boolean;
+  /** The subdirectory of `uploadsDirectory` with which an empty volume is filled. */
+  readonly seed?: string;
+  readonly seedAttributes?: SeedAttributes;
+  /** For a host path, which is read-only by default. Requires `share`. */
+  readonly writable?: boolean;
+  /** Create a missing host directory. Requires `share`. */
+  readonly create?: boolean;
+  /** The outermost directory around the host path that is shared for writing, if there is one. */
+  readonly share?: string;
+  /** The owner's choice for the host path, which applies only if it needs bindfs. */
+  readonly writers?: Writers;
+  /** The project for which the machine's owner has confirmed the host path. */
+  readonly project?: string;
+  /** With `project`: the digest of its confirmed version, and the paths confirmed with `--no-locks`. */
+  readonly confirmed?: { readonly digest: string; readonly unlocked: readonly string[] };
+  /** Set if another node serves the files. The host path is then ignored. */
+  readonly remote?: RemoteSource;
+}
+
+export interface RemoteSource {
+  /** Names the socket to which the gateway connects; see `shareSocketPath`. */
+  readonly socket: string;
+  readonly isFile: boolean;
+  /** Names the share and its node in errors. */
+  readonly title: string;
+}
+
+/** Serves this node's shares. Only a node that runs as root has one. */
+export interface ShareExports {
+  /** Runs an SFTP server for one host path, until the gateway closes its connection to the socket. */
+  serve(request: {
+    readonly socket: string;
+    readonly source: string;
+    readonly writable: boolean;
+    readonly create: boolean;
+  }): Promise<{ readonly isFile: boolean }>;
+}
+
+/** A network namespace that was prepared for an attempt. Its DNS resolver is `projectResolver`. */
+export interface JoinedNetwork {
+  /** A process in the namespace. */
+  readonly pid: number;
+  /** The address of its interface. */
+  readonly address: string;
+  /** The Docker container that owns the namespace, if there is one. */
+  readonly container?: string;
+  /** The path of the container's user namespace, if that owns the network namespace. */
+  readonly userNamespace?: string;
+}
+
+export interface Launch {
+  readonly key: AttemptKey;
+  /**
+   * The attempt directory, which exists and is private to the daemon's user. Its `work/`
+   * subdirectory holds the inputs and is the working directory. The driver creates stdin (a FIFO),
+   * stdout, stderr and its own state files. An attempt with its own uid cannot replace any of them.
+   */
+  readonly directory: string;
+  /**
+   * The owning account; absent if unknown. Accounts share no uid and no runner.
+   */
+  readonly account?: string;
+  /**
+   * Cached trees of the account, topmost first, to mount below the files in `work/`. Requires a runtime
+   * with `mountsTrees`, and `FileProcessFacts.canMountTrees`.
+   */
+  readonly trees?: readonly string[];
+  /**
+   * Set for the items of a job array that may run one after another in one sandbox, and equal for those of
+   * one array. The driver may report such an attempt's start up to 25 ms late.
+   */
+  readonly series?: string;
+  /** May be empty if there is an image, in which case the image's default command runs. */
+  readonly command: readonly string[];
+  /** Overrides the image's entrypoint. */
+  readonly entrypoint?: readonly string[];
+  /** The image id returned by `RuntimeImages.pullImage`. Absent: the attempt uses the host file system. */
+  readonly image?: string;
+  /** Requires an image, and a container engine or `DriverCapabilities.ociFeatures`. */
+  readonly container?: ContainerOptions;
+  /** Run the container as root on the host, even if no setting in `container` requires that. */
+  readonly privileged?: boolean;
+  /** The project for which the machine's owner has confirmed privileges or paths. */
+  readonly confirmedProject?: string;
+  readonly env: Readonly<Record<string, string>>;
+  /**
+   * Secret values, keyed by environment variable name or by a file path under /run/secrets (which
+   * requires a sandbox). They must not be exposed anywhere else.
+   */
+  readonly secrets?: Readonly<Record<string, string>>;
+  /** Persistent volumes, as mount path → volume name. Requires a sandbox. */
+  readonly volumes?: Readonly<Record<string, string>>;
+  /** The names in `volumes` that must already exist. See `VolumeDirectories.assertExist`. */
+  readonly existingVolumes?: readonly string[];
+  /** Refuse to start unless every `VOLUME` of the image has a mount. See `checkDeclaredVolumes`. */
+  readonly keepsImageVolumes?: boolean;
+  /**
+   * Under runc or an engine, continue with the files that the last container with this id and image wrote
+   * outside its mounts. Such a container has no mount at /work.
+   */
+  readonly containerId?: string;
+  /** The command may expect its checkpoint below the directory in which it starts. */
+  readonly hasRelativeCheckpoint?: boolean;
+  /** Host directories and files, as mount path → host path without links. Requires a sandbox. */
+  readonly mounts?: Readonly<Record<string, string>>;
+  /** Options for `volumes` and `mounts`, by mount path. */
+  readonly mountOptions?: Readonly<Record<string, MountOptions>>;
+  /** The mount paths of read-only files. Entry N is the input `file-N` in `uploadsDirectory`. */
+  readonly files?: readonly string[];
+  /**
+   * Cache directories that may be reused between attempts, as mount path → cache id (owner and
+   * name).
+   */
+  readonly caches?: Readonly<Record<string, string>>;
+  /**
+   * Working directory inside the sandbox. Absent: the work directory, or the image's working
+   * directory.
+   */
+  readonly workdir?: string;
+  /**
+   * Whether stdin is a stream, which the daemon writes through `Driver.stdin`. Otherwise it is
+   * /dev/null.
+   */
+  readonly stdin: boolean;
+  /**
+   * Whether the command runs on a terminal. If so, the driver launches only a placeholder process,
+   * and `Driver.enter` with an empty command returns the command line that starts the real command.
+   * The placeholder reads two lines from stdin: one when the command has started, and one with its
+   * exit status.
+   */
+  readonly terminal?: boolean;
+  /** One of the levels in `DriverCapabilities.isolationLevels`. */
+  readonly isolationLevel: IsolationLevel;
+  /**
+   * The network mode. If it is unavailable, the driver never falls back to `host`. Ignored without
+   * a sandbox.
+   */
+  readonly network: NetworkMode;
+  /**
+   * Port mappings for an attempt with its own network: the port on the node, and the port the
+   * program listens on.
+   */
+  readonly ports?: readonly {
+    readonly host: number;
+    readonly container: number;
+    readonly isPublished?: boolean;
+  }[];
+  /** The ports on which the program in a microVM listens. QEMU forwards them to the guest. */
+  readonly listeners?: readonly { readonly port: number; readonly protocol: 'tcp' | 'udp' }[];
+  /** Services reachable from the attempt's network, as service name → port. */
+  readonly links?: Readonly<Record<string, number>>;
+  /** The project networks that the attempt joins. Requires a sandbox. */
+  readonly project?: ProjectNetwork;
+  /** The namespace to run in, which replaces `network`. Only `projectNetworksStep` sets it. */
+  readonly joinedNetwork?: JoinedNetwork;
+  /** Set instead of `joinedNetwork` if the driver creates the namespace. Returns the completed launch. */
+  readonly joinNetwork?: (created: { pid: number; userNamespace: string }) => Promise<Launch>;
+  /** The files of the GPUs' driver, to mount read-only. Only `gpuStep` sets it. */
+  readonly gpuBinds?: readonly GpuBind[];
+  /** Device files, such as those of GPUs, to expose in the sandbox. */
+  readonly devices?: readonly string[];
+  /** Hard limits; absent means none beyond the node's own. */
+  readonly memoryBytes?: number;
+  readonly cpus?: number;
+  readonly pids?: number;
+  readonly fileSizeBytes?: number;
+  /** Size limit that applies separately to stdout and stderr. */
+  readonly outputBytes: number;
+  /**
+   * Whether the attempt is a replica of a service. At the output limit, it loses its oldest lines instead of
+   * being killed. Signals and bindfs's locking also differ from those of a batch task.
+   */
+  readonly isService?: boolean;
+  /**
+   * Disk usage limit for the attempt directory, checked periodically. Absent: half of the space
+   * that is free at launch.
+   */
+  readonly diskBytes?: number;
+  /**
+   * True under `on_disconnect: exclusive`. The supervisor kills the attempt when its lease expires
+   * (see `Driver.renewLease`), even if the daemon is dead.
+   */
+  readonly leased: boolean;
+  /** Time remaining on the lease at launch. Absent: the driver's default. */
+  readonly leaseMs?: number;
+}
+
+export interface GpuTestRequest extends Pick<Launch, 'isolationLevel' | 'image'> {
+  readonly devices: readonly string[];
+  /** The value of CUDA_VISIBLE_DEVICES. */
+  readonly cudaDevice: string;
+}
+
+/** Current resource usage, summed over an attempt's processes. An absent field was not measured. */
+export interface DriverLoad {
+  /** CPU time since the attempt started. */
+  readonly cpuMs?: number;
+  readonly memoryBytes?: number;
+}
+
+export interface DriverExit {
+  /** Exit status 0–255, or null if the process was killed by a signal or never started. */
+  readonly exitCode: number | null;
+  readonly signal?: string;
+  /** Set if the attempt exceeded a limit or could not start: `OOM killed: …`, `output limit …`. */
+  readonly reason?: string;
+  /** The command was never executed, because it does not exist or is not executable. */
+  readonly neverRan?: boolean;
+  /** The supervisor was killed or the machine restarted, so the real exit status is unknown. */
+  readonly interrupted: boolean;
+  /** Unix time in milliseconds. */
+  readonly startedAt: number;
+  readonly endedAt: number;
+  readonly usage: Usage;
+  readonly isolationLevel: IsolationLevel;
+  /** Other attempts of the same `Launch.series` may have used the sandbox. */
+  readonly isSandboxShared?: boolean;
+}
+
+export interface DriverEvents {
+  /**
+   * The process is running.
+   * @param startedAt Wall-clock time in ms, for display.
+   * @param ageMs How long it has been running, independent of clock changes. Positive for an
+   *   adopted attempt.
+   */
+  started(key: AttemptKey, startedAt: number, ageMs: number): void;
+  /**
+   * The whole process tree has exited and the output files are complete. Called once per attempt.
+   */
+  exited(key: AttemptKey, exit: DriverExit): void;
+  /** An isolation level became available or unavailable after `start`. */
+  changed?(capabilities: DriverCapabilities): void;
+}
+
+/** Executes attempts. Lifecycle: start → launch/adopt … → stop. */
+export interface Driver {
+  readonly name: string;
+  /** Runs the self-test and resolves when the driver is ready. */
+  start(events: DriverEvents): Promise<DriverCapabilities>;
+  /** Releases all resources. Running attempts continue and can be adopted later. Idempotent. */
+  stop(): Promise<void>;
+  /**
+   * Adopts an attempt that an earlier daemon launched. Resolves with `running` if events will
+   * follow as for a normal launch (including `exited` if it has already ended), or `unknown` if it
+   * was never started.
+   */
+  adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'>;
+  /**
+   * Resolves once the launch has begun. Later failures are reported through `exited`, with a
+   * reason. If it rejects, the command never runs.
+   */
+  launch(launch: Launch): Promise<void>;
+  /** Returns the stream for the attempt's stdin. Ending the stream closes the process's stdin. */
+  stdin(key: AttemptKey): Promise<Writable>;
+  /** Sends a signal to every process of the attempt. A no-op if it has ended. */
+  signal(
+    key: AttemptKey,
+    signal: 'SIGTERM' | 'SIGKILL' | 'SIGINT' | 'SIGHUP' | 'SIGUSR1' | 'SIGUSR2',
+  ): Promise<void>;
+  /** Pauses or resumes all processes of the attempt. A no-op if it has ended. */
+  setPaused(key: AttemptKey, isPaused: boolean): Promise<void>;
+  /** Sets the lease of a leased attempt to expire `remainingMs` from now. */
+  renewLease(key: AttemptKey, remainingMs: number): Promise<void>;
+  usage(key: AttemptKey): Promise<Usage>;
+  /** Resolves with an empty object if the attempt has ended. */
+  load(key: AttemptKey): Promise<DriverLoad>;
+  /**
+   * Returns a command line that runs `command` inside the attempt, like `docker exec`: with the
+   * same user, limits, sandbox and environment. It does not outlive the attempt. Rejects with
+   * NOT_FOUND if the attempt is not running, or UNSATISFIABLE if this machine does not support it.
+   * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
+   * @param mode Default: `terminal`.
+   */
+  enter(key: AttemptKey, command: readonly string[], mode?: EntryMode): Promise<TerminalCommand>;
+  /** Like `enter`, for the serial console of a microVM. Absent if the driver runs no microVMs. */
+  enterConsole?(key: AttemptKey): Promise<TerminalCommand>;
+  /** The pid of a process in the attempt's namespaces, or undefined if its command is not running. */
+  commandPid?(key: AttemptKey): Promise<number | undefined>;
+  /**
+   * Runs a command inside the attempt, as for `enter` but without a terminal. Resolves with null if
+   * it exits with status 0, otherwise with a human-readable reason. Never rejects.
+   */
+  check(key: AttemptKey, command: readonly string[], timeoutMs: number): Promise<string | null>;
+  /**
+   * The `HEALTHCHECK` of the attempt's image, or null if there is none. Rejects with NOT_FOUND if the
+   * attempt is not running.
+   */
+  imageCheck(key: AttemptKey): Promise<ImageCheck | null>;
+  /** Returns the attempt that a host process belongs to, if any. */
+  ownerOf(pid: number): Promise<AttemptKey | undefined>;
+  /** At least the topmost processes of the attempt with this name. Only volume jobs need it. */
+  pidsOf?(name: string): Promise<readonly number[]>;
+}
+
+/** The images of a node's runtimes. */
+export interface RuntimeImages {
+  /**
+   * Prepares an image for launch, which may take minutes. Resolves with the id for `Launch.image`,
+   * and rejects if the image is unusable.
+   *
+   * @param onProgress Receives human-readable progress messages.
+   */
+  pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string>;
+  /** Looks up an image in the container engine, and returns the digest of its config. */
+  findImage?(name: string): Promise<HeldImage | null>;
+  /** Streams that image in `docker save` format. Rejects with NOT_FOUND. */
+  packImage?(name: string): Promise<Readable>;
+}
+
+/** Manages the files that outlive attempts. */
+export interface Housekeeping {
+  /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
+  removeVolume(name: string): Promise<void>;
+  /** The level of the runtime that has the files of this `Launch.containerId`, or null if none has. */
+  containerLevel(id: string): Promise<IsolationLevel | null>;
+  /** Deletes the files of every other `Launch.containerId`. Resolves with false if some are still in use. */
+  pruneContainers(kept: readonly string[]): Promise<boolean>;
+  /** Like `removeVolume`, for a cache id from `Launch.caches`. */
+  removeCache(cache: string): Promise<void>;
+}
+
+/** Initialises a GPU's driver in an attempt. Resolves with null, or with the reason for the failure. */
+export type TestGpu = (request: GpuTestRequest) => Promise<string | null>;
+
+/** Updates the routers of this node's projects. */
+export type SetProjectRoutes = (routes: NodeRoutes) => Promise<void>;
+
+/**
+ * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
+ * privileges, so the daemon uses `Terminals` instead.
+ */
+export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole' | 'commandPid'>;
+
+export interface TerminalRequest {
+  /** The attempt to enter. Absent: the command runs on the node itself. */
+  readonly attempt?: AttemptKey;
+  /** If empty, a shell, or the attempt's own command (see `Launch.terminal`). */
+  readonly command: readonly string[];
+  /** Connect to the serial console of the attempt's microVM instead of running a command. */
+  readonly isConsole?: boolean;
+  /** See `TerminalCommand.hasPipes`. */
+  readonly hasPipes?: boolean;
+}
+
+/**
+ * Runs commands on pseudo-terminals. The methods reject like `Driver.enter`, or with PERMISSION_DENIED
+ * if the machine's owner forbids a shell on the node.
+ */
+export interface Terminals {
+  /** Whether the request would start the attempt's main command. See `Launch.terminal`. */
+  isMainCommand(request: TerminalRequest): Promise<boolean>;
+  /** Resolves when the command is running. Rejects with UNAVAILABLE if no terminal can be opened. */
+  open(request: TerminalRequest, size: TerminalSize): Promise<Pty>;
+  /**
+   * Connects to a loopback port of an attempt that has its own network namespace. Rejects with UNAVAILABLE
+   * if nothing is listening.
+   */
+  connect(attempt: AttemptKey, port: number): Promise<Duplex>;
+}
+
+/** Runs jobs on the files of this node's volumes. */
+export interface VolumeJobs {
+  /**
+   * Starts a job and returns its output in the format of volumes/model/jobs.ts, which includes any error.
+   * Destroying the output cancels the job.
+   * @param share The writable share around the job's repository, if that is a directory. The repository's
+   *   location must then contain no symbolic link.
+   */
+  run(job: VolumeJob, input: Readable, share?: string): Promise<Readable>;
+  /**
+   * Sets when the writers of each lease are stopped, even if Muster is dead or hangs by then. They continue
+   * when the lease is renewed, or is no longer listed.
+   */
+  setGuards(guards: readonly WriterGuard[]): Promise<void>;
+}

@@ -1,0 +1,168 @@
+/** Builds the bubblewrap command of an attempt, and recognises the errors with which it fails to start. */
+
+import { basename, join } from 'node:path';
+import { MusterError } from '../../../lib/errors.ts';
+import { Directory } from '../../../lib/linux/directory.ts';
+import { runProgram } from '../../../lib/system/programs.ts';
+import { deviceNumbers } from '../../exec-driver/host/device-numbers.ts';
+import type { ExecHost } from '../../exec-driver/host/host-types.ts';
+import {
+  renderLongCommand,
+  sandboxFds,
+  terminalPlaceholder,
+} from '../../exec-driver/launch/launch-script.ts';
+import { commandEnvironment, statDevice } from '../../exec-driver/launch/prepare-directory.ts';
+import { secretFiles, secretsMountPath } from '../../exec-driver/launch/secret-files.ts';
+import { execError, readError } from '../../exec-driver/launch/start-errors.ts';
+import { gpuDirectory, gpuVariables } from '../../gpu/model.ts';
+import type { Launch } from '../../ports.ts';
+import type { Exited, Invocation, Place } from '../runtime.ts';
+import { bubblewrapArguments, commandRan, type SandboxSettings } from './bubblewrap.ts';
+import type { PreparedImage } from './prepare-image.ts';
+import { sandboxUser } from './system-view.ts';
+
+/** What a sandbox contains besides the attempt's own directories. */
+export interface SandboxContents {
+  /** Undefined: the host's system directories. */
+  readonly image?: PreparedImage | undefined;
+  readonly binds: SandboxSettings['binds'];
+  readonly itemRunner?: SandboxSettings['itemRunner'];
+  /** The ids in a sandbox without an image. Undefined: `sandboxUid`. */
+  readonly user?: { readonly uid: number; readonly gid: number };
+}
+
+export async function invokeSandbox(
+  host: ExecHost,
+  { runner, group, visibleDirectory, secretsDirectory, workSource }: Place,
+  launch: Launch,
+  { image, binds, user, itemRunner }: SandboxContents,
+): Promise<Omit<Invocation, 'record'>> {
+  const { sandbox } = host;
+  if (!sandbox) throw new MusterError('UNSATISFIABLE', 'this node has no sandbox');
+  const work = launch.workdir ?? image?.directory ?? '/work';
+  const ownEnv = commandEnvironment(launch, {
+    user: image?.user.name ?? sandboxUser,
+    home: image?.home ?? '/work',
+    temporary: '/tmp',
+    work,
+    imageEnv: image?.env,
+  });
+  const env = { ...ownEnv, ...gpuVariables(launch.gpuBinds, ownEnv) };
+  // The image is read-only, and has no mount points at the files' usual paths.
+  const gpuBinds = (launch.gpuBinds ?? [])
+    .filter(({ target }) => target.startsWith(gpuDirectory))
+    .map((bind) => ({ ...bind, isReadOnly: true }));
+  const ownCommand = image?.command ?? launch.command;
+  const command = launch.terminal ? terminalPlaceholder(ownCommand) : ownCommand;
+  const options = bubblewrapArguments({
+    system: sandbox.system,
+    image,
+    user,
+    workDirectory: workSource ?? join(visibleDirectory, 'work'),
+    temporaryDirectory: join(visibleDirectory, 'tmp'),
+    groupDirectory: group?.exposedDirectory,
+    env,
+    network: launch.network !== 'none' || launch.joinedNetwork !== undefined,
+    isHostNetwork: launch.network === 'host',
+    resolverFile: launch.joinedNetwork
+      ? sandbox.projectResolverFile
+      : launch.network === 'outbound'
+        ? sandbox.resolverFile
+        : undefined,
+    hostsFile: launch.links && join(visibleDirectory, 'hosts'),
+    newNetwork: launch.network === 'none' && runner.network === 'host',
+    devices: await openDevices(host, launch, visibleDirectory),
+    readOnlyMounts: shownDirectories(secretsDirectory),
+    binds: visibleBinds(host, [...gpuBinds, ...binds]),
+    supportsTmpfsSize: sandbox.supportsTmpfsSize,
+    memoryBytes: launch.memoryBytes,
+    itemRunner,
+    workdir: work,
+    hiddenDirectories: sandbox.hiddenDirectories,
+    seccompFd: sandboxFds.seccomp,
+    statusFd: sandboxFds.status,
+  });
+  const longCommand = renderLongCommand(command);
+  return {
+    command,
+    env,
+    wrapper: [],
+    sandbox,
+    files: {
+      'sandbox-options': encodeOptions(options),
+      ...(longCommand !== undefined && { command: longCommand }),
+    },
+  };
+}
+
+/** bwrap fails with a status that the command could also return, so this looks for other evidence. */
+export async function sandboxStartProblem(exited: Exited): Promise<string | undefined> {
+  const { status, isOutputLost, notes, record } = exited;
+  // A shell executes the items of a shared sandbox.
+  if (record.sharedSandbox) return await execError(exited);
+  if (status !== 1 && !isOutputLost) return await execError(exited);
+  if (commandRan(notes)) return undefined;
+  const text = await readError(exited);
+  // If the command filled the disk, bwrap may have been unable to write the rest of its status.
+  return notes !== '' && !text.startsWith('bwrap: ') ? undefined : text;
+}
+
+/**
+ * Encodes options for `bwrap --args`. Rejects NUL bytes, with which an image's config could inject
+ * options.
+ */
+function encodeOptions(options: readonly string[]): string {
+  const invalid = options.find((option) => option.includes('\0'));
+  if (invalid === undefined) return options.map((option) => `${option}\0`).join('');
+  throw new MusterError('INVALID_ARGUMENT', 'a sandbox option cannot contain a NUL byte', {
+    details: JSON.stringify(invalid.slice(0, 200)),
+  });
+}
+
+/**
+ * Returns the attempt's devices as pairs of source and sandbox path. GPU devices are often
+ * restricted to a group that attempts are not in, so an attempt with its own uid gets private
+ * device nodes for them.
+ */
+async function openDevices(
+  host: ExecHost,
+  launch: Launch,
+  visibleDirectory: string,
+): Promise<readonly (readonly [string, string])[]> {
+  const { mknod } = host.programs;
+  using attempt = Directory.open(launch.directory);
+  const uid = host.uids && attempt.stat()?.gid;
+  const opened = (launch.devices ?? []).map(async (path): Promise<[string, string]> => {
+    const found = statDevice(path);
+    const isOpen = found === undefined || (found.mode & 0o006) === 0o006;
+    if (isOpen || !found.isCharacterDevice() || !mknod || !uid) return [path, path];
+    const name = `device-${basename(path)}`;
+    const own = join(launch.directory, name);
+    try {
+      const { major, minor } = deviceNumbers(found.rdev);
+      await runProgram(mknod, ['-m', '600', own, 'c', String(major), String(minor)]);
+      await attempt.chown(name, uid, uid);
+      return [join(visibleDirectory, name), path];
+    } catch {
+      // mknod may be forbidden in a container. Access then depends on the device's group.
+      return [path, path];
+    }
+  });
+  return await Promise.all(opened);
+}
+
+/** Returns the mounts with the paths at which the runner sees their sources. */
+function visibleBinds(host: ExecHost, binds: SandboxSettings['binds']): SandboxSettings['binds'] {
+  const { attemptsDirectory, visibleDirectory } = host;
+  return binds.map((bind) =>
+    bind.source.startsWith(`${attemptsDirectory}/`)
+      ? { ...bind, source: visibleDirectory + bind.source.slice(attemptsDirectory.length) }
+      : bind,
+  );
+}
+
+/** Returns additional directories to expose in the sandbox, keyed by sandbox path. */
+function shownDirectories(secretsDirectory: string | undefined): Readonly<Record<string, string>> {
+  if (secretsDirectory === undefined) return {};
+  return { [secretsMountPath]: join(secretsDirectory, secretFiles.files) };
+}

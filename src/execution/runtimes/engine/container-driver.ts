@@ -1,0 +1,673 @@
+/** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
+
+import { basename } from 'node:path';
+import type { Readable, Writable } from 'node:stream';
+import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
+import type { Usage } from '../../../domain/tasks/outcome.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { usageOfGroupOf } from '../../../lib/linux/cgroups.ts';
+import { Directory } from '../../../lib/linux/directory.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { pause } from '../../../lib/system/clock.ts';
+import { isAlive, readBootId, readProcessStat } from '../../../lib/system/process-table.ts';
+import type { HeldImage } from '../../../platform/link/ports.ts';
+import { readTerminalCommand } from '../../exec-driver/launch/launch-script.ts';
+import { giveWorkTo } from '../../exec-driver/launch/prepare-directory.ts';
+import { removeSecrets } from '../../exec-driver/launch/secret-files.ts';
+import { markLogs } from '../../exec-driver/output/mark-logs.ts';
+import {
+  discardOldestOutput,
+  largestLogBytes,
+  logBytes,
+} from '../../exec-driver/output/oldest-output.ts';
+import { leaseEnd, writeLease } from '../../exec-driver/runner/runner.ts';
+import { exitReport, outputReason } from '../../exec-driver/settle-attempt.ts';
+import { signalBelowWrapper } from '../../exec-driver/signal-attempt.ts';
+import { stdinDisconnected } from '../../exec-driver/stdin-stream.ts';
+import { gpuVariables } from '../../gpu/model.ts';
+import { environmentOf } from '../../images/model/documents.ts';
+import { redactHostPaths } from '../../images/model/image-errors.ts';
+import { checkMountPaths } from '../../mounts/check-mounts.ts';
+import { type AttemptNetworks, loopbackTarget } from '../../network/network-namespaces.ts';
+import type {
+  AttemptKey,
+  Driver,
+  DriverCapabilities,
+  DriverEvents,
+  DriverExit,
+  DriverLoad,
+  Launch,
+  RuntimeImages,
+} from '../../ports.ts';
+import type { EntryMode, TerminalCommand } from '../../pty/ports.ts';
+import { runCommand } from '../../pty/run-command.ts';
+import type { VolumeDirectories } from '../../volumes/volumes.ts';
+import { readClientStatus, startClient } from './container-client.ts';
+import {
+  type ContainerRecord,
+  persistentOptionsOf,
+  readRecord,
+  writeRecord,
+} from './container-record.ts';
+import { environmentFile, withSecretVariables } from './create-arguments.ts';
+import { ContainerCreator, keptInfix, nameOf } from './create-container.ts';
+import type { ContainerState, Engine } from './engine.ts';
+import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
+import { freeContainer, killContainers } from './kept-container.ts';
+import { assertContainerOptions } from './launch-options.ts';
+import leaseGuard from './lease-guard.sh' with { type: 'text' };
+import { engineTraits } from './model/traits.ts';
+import { bridgesOf, startNetworkContainer } from './network-container.ts';
+import { keepWorkdirChanges } from './workdir-changes.ts';
+
+/** Interval at which running attempts are polled. */
+const pollMs = 500;
+const firstStartPollMs = 200;
+const execPollMs = 50;
+const execPollsMax = 200;
+const firstLeaseMs = 30_000;
+/** How long `stop` waits for an engine that does not respond. */
+const stopKillMsMax = 5000;
+
+interface ContainerDriverOptions extends EngineHostDeps {
+  /**
+   * Shared with the sandbox driver, so a volume has the same contents at either isolation level.
+   */
+  readonly volumes: VolumeDirectories;
+  /** Forwards ports into containers and exposes linked services in their networks. */
+  readonly networks: AttemptNetworks;
+}
+
+interface Attempt {
+  readonly key: AttemptKey;
+  readonly directory: string;
+  record: ContainerRecord;
+  readonly stdin: Writable | null;
+  /** Resolves when the container is running or has failed to start. */
+  readonly launched: PromiseWithResolvers<void>;
+  /** Pid of the container's init process, or 0 if not yet known. */
+  pid: number;
+  /** The most recent measurement. */
+  usage: Usage;
+  /** Serialises lease renewals. */
+  leaseRenewal: Promise<void>;
+  /**
+   * Whether SIGKILL was requested. It is recorded because an unavailable engine misses the request.
+   */
+  isKilled?: boolean;
+  killReason?: string;
+  interruptReason?: string;
+}
+
+/**
+ * Runs images with the host's Docker or Podman. The engine owns the container, and an engine client
+ * copies its output into the attempt directory. Both keep running while the daemon is down.
+ */
+export class ContainerDriver implements Driver, RuntimeImages {
+  readonly name = 'container';
+  readonly #options: ContainerDriverOptions;
+  readonly #attempts = new Map<string, Attempt>();
+  readonly #host: EngineHost;
+  readonly #creator: ContainerCreator;
+  #events: DriverEvents | null = null;
+  #bootId = '';
+  #isStopped = false;
+
+  constructor(options: ContainerDriverOptions) {
+    this.#options = options;
+    this.#host = new EngineHost(options);
+    this.#creator = new ContainerCreator(this.#host, options.volumes);
+  }
+
+  async start(events: DriverEvents): Promise<DriverCapabilities> {
+    this.#events = events;
+    this.#isStopped = false;
+    this.#bootId = await readBootId();
+    // The driver requires root, because no other user can read and delete the files that a
+    // container leaves behind.
+    const describe = (status: EngineStatus) => capabilitiesOf(status, this.#host);
+    if (process.getuid?.() !== 0) return describe({ isUsable: false, problem: undefined });
+    return describe(await this.#host.start((now) => events.changed?.(describe(now))));
+  }
+
+  async stop(): Promise<void> {
+    await this.#killAwaitingStdin();
+    this.#isStopped = true;
+    this.#host.stop();
+    for (const { launched } of this.#attempts.values()) launched.resolve();
+    this.#attempts.clear();
+  }
+
+  /** Kills the containers that would take the exit of this process for the end of their input. */
+  async #killAwaitingStdin(): Promise<void> {
+    const fed = [...this.#attempts.values()].filter(
+      ({ stdin }) => stdin && !stdin.writableFinished,
+    );
+    for (const attempt of fed) attempt.interruptReason ??= stdinDisconnected;
+    const killed = new AbortController();
+    const kills = fed.map(({ key }) => this.signal(key, 'SIGKILL'));
+    void Promise.allSettled(kills).then(() => killed.abort());
+    await pause(this.#options.clock, stopKillMsMax, killed.signal);
+  }
+
+  async pullImage(...image: Parameters<RuntimeImages['pullImage']>): Promise<string> {
+    return await (this.#host.images ?? noEngine()).pullImage(...image);
+  }
+
+  /** Absent without an engine. */
+  get images() {
+    return this.#host.images;
+  }
+
+  async findImage(name: string): Promise<HeldImage | null> {
+    return (await this.#host.images?.find(name)) ?? null;
+  }
+
+  async packImage(name: string): Promise<Readable> {
+    return await (this.#host.images ?? noEngine()).pack(name);
+  }
+
+  async launch(launch: Launch): Promise<void> {
+    const { key, directory, image, env, outputBytes, memoryBytes, stdin } = launch;
+    const engine = this.#host.engine ?? noEngine();
+    if (image === undefined) {
+      throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
+    }
+    assertContainerOptions(launch);
+    checkMountPaths(launch);
+    this.#options.volumes.assertExist(launch.existingVolumes);
+    using attemptDirectory = Directory.open(directory);
+    const { Config: config = {} } =
+      (launch.gpuBinds && (await engine.inspect('image', image))) ?? {};
+    const added = gpuVariables(launch.gpuBinds, { ...environmentOf({ config }), ...env });
+    await attemptDirectory.writeFile('environment', environmentFile({ ...env, ...added }), 0o600);
+    // Any user in the container may write to work/. The private parent directory keeps host users
+    // out.
+    await attemptDirectory.chmod('', 0o700);
+    if (process.getuid?.() === 0) await giveWorkTo(attemptDirectory, 0);
+    await attemptDirectory.chmod('work', 0o777);
+    const created = await this.#creator.create(engine, {
+      ...launch,
+      image,
+      env: { ...env, ...added },
+    });
+    const { name } = created;
+    const place = { directory, name, bootId: this.#bootId };
+    const attach = ['start', '--attach', ...(stdin ? ['--interactive'] : [])];
+    const client = startClient(engine, place, attach, stdin);
+    const attempt: Attempt = {
+      key,
+      directory,
+      record: {
+        client: client.identity,
+        startedAt: this.#options.clock.wallNow(),
+        outputBytes,
+        ...persistentOptionsOf(launch),
+        ...(memoryBytes !== undefined && { memoryBytes }),
+        stdin,
+        ...created,
+      },
+      pid: 0,
+      usage: {},
+      leaseRenewal: Promise.resolve(),
+      stdin: client.stdin,
+      launched: Promise.withResolvers<void>(),
+    };
+    try {
+      await writeRecord(attempt);
+      if (launch.leased) {
+        await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
+        this.#guardLease(engine, attempt);
+      }
+    } catch (error) {
+      // The container is already starting, so a rejection would leave it running without supervision.
+      attempt.interruptReason = `the node could not record it: ${toMusterError(error).message}`;
+    }
+    this.#attempts.set(basename(directory), attempt);
+    void this.#watch(attempt, 0);
+  }
+
+  /**
+   * Starts a process that kills the container when its lease expires, even if the daemon is dead.
+   */
+  #guardLease(engine: Engine, { directory, record }: Attempt): void {
+    engine.detachShell(leaseGuard, [directory, engine.program, record.name]);
+  }
+
+  async adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
+    const record = await readRecord(directory);
+    if (record === undefined) {
+      const { engine } = this.#host;
+      await engine?.remove(nameOf(directory)).catch(() => undefined);
+      if (engine)
+        await killContainers(engine, nameOf(directory) + keptInfix).catch(() => undefined);
+      await this.#options.volumes.close([], directory);
+      return 'unknown';
+    }
+    const launched = Promise.withResolvers<void>();
+    const fresh = { pid: 0, usage: {}, leaseRenewal: Promise.resolve() };
+    const attempt: Attempt = { key, directory, record, stdin: null, launched, ...fresh };
+    this.#options.volumes.adopt(record.volumes ?? [], basename(directory), record.writable);
+    this.#options.volumes.layers.adopt(record.layer, basename(directory));
+    if (record.stdin) attempt.interruptReason = stdinDisconnected;
+    this.#attempts.set(basename(directory), attempt);
+    const ageMs = Math.max(0, this.#options.clock.wallNow() - record.startedAt);
+    setImmediate(() => void this.#watch(attempt, ageMs));
+    return 'running';
+  }
+
+  /** Monitors an attempt from the start of its client until it exits. Never rejects. */
+  async #watch(attempt: Attempt, ageMs: number): Promise<void> {
+    const { clock, log } = this.#options;
+    const { key } = attempt;
+    const isCopying = () => isAlive(attempt.record.client, this.#bootId);
+    try {
+      let state = await this.#inspectWithRetry(attempt);
+      // Back off, because frequent polling would delay the start on a busy machine.
+      for (
+        let delayMs = firstStartPollMs;
+        state?.Status === 'created' && isCopying();
+        delayMs *= 1.5
+      ) {
+        await pause(clock, delayMs);
+        state = await this.#inspectWithRetry(attempt);
+      }
+      if (this.#isReleased(attempt)) return;
+      const { startedAt } = attempt.record;
+      if (state?.Pid) this.#connect(attempt.record, state.Pid);
+      if (state && state.Status !== 'created') this.#events?.started(key, startedAt, ageMs);
+      attempt.pid = state?.Pid ?? 0;
+      attempt.launched.resolve();
+      if (attempt.interruptReason !== undefined) await this.signal(key, 'SIGKILL');
+      do {
+        while (isCopying()) {
+          await pause(clock, pollMs);
+          if (this.#isReleased(attempt)) return;
+          await this.#enforceOutputLimit(attempt);
+          measure(attempt);
+        }
+        state = await this.#inspectWithRetry(attempt);
+        if (this.#isReleased(attempt)) return;
+      } while (await this.#reattach(attempt, state));
+      const exit = withArchitectureHint(await this.#settle(attempt, state), attempt.record);
+      if (this.#isReleased(attempt)) return;
+      this.#attempts.delete(basename(attempt.directory));
+      this.#events?.exited(key, exit);
+    } catch (error) {
+      log.error('container monitoring failed', {
+        name: attempt.record.name,
+        problem: String(error),
+      });
+    }
+  }
+
+  /**
+   * Returns the container's state, retrying while the engine is unavailable. Null if the container
+   * does not exist, or if the engine is unavailable and the init process has exited.
+   */
+  async #inspectWithRetry(attempt: Attempt): Promise<ContainerState | null> {
+    const { name, client } = attempt.record;
+    for (;;) {
+      try {
+        const engine = this.#host.engine ?? noEngine();
+        return (await engine.inspect('container', name))?.State ?? null;
+      } catch {
+        const isGone = attempt.pid !== 0 && readProcessStat(attempt.pid) === undefined;
+        if (isGone || client.bootId !== this.#bootId || this.#isReleased(attempt)) return null;
+        await pause(this.#options.clock, pollMs);
+      }
+    }
+  }
+
+  /**
+   * Starts a new client if the container outlived the previous one, which can happen when the
+   * engine restarts. Output written in between is lost. Returns whether monitoring should continue.
+   */
+  async #reattach(attempt: Attempt, state: ContainerState | null): Promise<boolean> {
+    const { record, directory } = attempt;
+    if (state?.Status !== 'running' && state?.Status !== 'paused') return false;
+    if (record.stdin) attempt.interruptReason ??= stdinDisconnected;
+    // The output of a batch task is its result, and must not have a gap.
+    if (!record.isService) attempt.interruptReason ??= 'output was lost in a restart of the engine';
+    if (attempt.isKilled || attempt.interruptReason !== undefined) return false;
+    // Docker and Podman cannot attach to a paused container.
+    if (state.Status === 'running') {
+      const place = { directory, name: record.name, bootId: this.#bootId };
+      const attach = ['attach', '--no-stdin', '--sig-proxy=false'];
+      const { identity: client } = startClient(
+        this.#host.engine ?? noEngine(),
+        place,
+        attach,
+        false,
+      );
+      attempt.record = { ...record, client };
+      await writeRecord(attempt);
+    } else await pause(this.#options.clock, pollMs);
+    return !this.#isReleased(attempt);
+  }
+
+  /**
+   * Connects the container to its linked services and forwards its ports. Muster does not use the
+   * engine's port publishing, because published ports are open to every local process.
+   */
+  #connect({ links, ports = [], address = loopbackTarget }: ContainerRecord, pid: number): void {
+    const { networks } = this.#options;
+    if (links) networks.link(pid, links);
+    for (const { host, container } of ports) networks.mapPort(host, pid, container, address);
+  }
+
+  /** Whether the driver has stopped and left the attempt for the next daemon to adopt. */
+  #isReleased({ directory }: Attempt): boolean {
+    return !this.#attempts.has(basename(directory));
+  }
+
+  async #enforceOutputLimit(attempt: Attempt): Promise<void> {
+    const { outputBytes } = attempt.record;
+    await markLogs(attempt.directory);
+    const isTooLong = largestLogBytes(attempt.directory) > outputBytes;
+    if (!isTooLong || attempt.killReason !== undefined) return;
+    if (attempt.record.isService && (await discardOldestOutput(attempt.directory, outputBytes)))
+      return;
+    attempt.killReason = outputReason(outputBytes);
+    void this.signal(attempt.key, 'SIGKILL').catch(() => undefined);
+  }
+
+  async #settle(attempt: Attempt, state: ContainerState | null): Promise<DriverExit> {
+    const { directory, record } = attempt;
+    using files = Directory.open(directory);
+    const isLeaseExpired = files.stat('expired') !== undefined;
+    await files.remove('lease');
+    const { name, workdir } = record;
+    if (workdir && state && state.Status !== 'created' && this.#host.engine)
+      await keepWorkdirChanges(this.#host.engine, name, directory, workdir).catch(
+        (error: unknown) => {
+          attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
+        },
+      );
+    const removed = this.#removeWithRetry(record);
+    if (state !== null) await removed;
+    await removeSecrets(record.secretsDirectory);
+    await this.#options.volumes.close(record.volumes ?? [], directory);
+    // Give all work files to root, whichever user the container ran as. This is safe because no
+    // other user had files in this directory.
+    await files.chownTree('work', 0);
+    for (const stream of ['stdout', 'stderr'] as const) {
+      const isTooLong = logBytes(files, stream) > record.outputBytes && !record.isService;
+      if (isTooLong) await files.truncate(stream, record.outputBytes);
+    }
+    const isOver = state !== null && !['running', 'created', 'paused'].includes(state.Status);
+    const isKnown = isOver && (await this.#exitedByItself(attempt, state));
+    const neverRan = state?.Status === 'created' || (state?.Error ?? '') !== '';
+    const interruptReason =
+      attempt.interruptReason ?? (isKnown || neverRan ? undefined : 'the container was lost');
+    const { killReason } = attempt;
+    return exitReport({
+      record: {
+        isolationLevel: 'container',
+        ...(record.memoryBytes !== undefined && { memoryBytes: record.memoryBytes }),
+      },
+      report: {
+        status: state?.ExitCode ?? 0,
+        failed: neverRan,
+        leaseEnded: isLeaseExpired,
+        terminated: false,
+        childrenCpuMs: undefined,
+      },
+      ...(killReason !== undefined && { killReason }),
+      ...(interruptReason !== undefined && { interruptReason }),
+      ...(neverRan && { startError: state?.Error ?? '' }),
+      isOutputLost: false,
+      oomKills: state?.OOMKilled ? 1 : 0,
+      forksRefused: 0,
+      startedAt: record.startedAt,
+      endedAt: Math.max(record.startedAt, this.#options.clock.wallNow()),
+      usage: attempt.usage,
+    });
+  }
+
+  async #exitedByItself(
+    { directory, record }: Attempt,
+    { ExitCode }: ContainerState,
+  ): Promise<boolean> {
+    if ((await readClientStatus(directory)) !== ExitCode) return false;
+    const seen = this.#host.engine?.hasRecordedExit(record.name, this.#options.clock.wallNow());
+    return (await seen?.catch(() => false)) ?? false;
+  }
+
+  /**
+   * Removes the container, retrying while the engine is unavailable. If the driver stops first, the
+   * next start removes it. A container with a layer is only killed.
+   */
+  async #removeWithRetry({ name, layer }: ContainerRecord): Promise<void> {
+    while (!this.#isStopped) {
+      try {
+        const engine = this.#host.engine ?? noEngine();
+        await (layer ? killContainers(engine, name) : engine.remove(name));
+        return;
+      } catch {
+        await pause(this.#options.clock, pollMs);
+      }
+    }
+  }
+
+  stdin(key: AttemptKey): Promise<Writable> {
+    const stdin = this.#find(key)?.stdin;
+    if (stdin) return Promise.resolve(stdin);
+    return Promise.reject(
+      new MusterError('CONFLICT', 'the standard input of this attempt is not a stream'),
+    );
+  }
+
+  async signal(key: AttemptKey, signal: string): Promise<void> {
+    const attempt = this.#find(key);
+    if (attempt && signal === 'SIGKILL') attempt.isKilled = true;
+    await attempt?.launched.promise;
+    if (!attempt || this.#isStopped) return;
+    const { name, terminal, stopSignal = 'SIGTERM', isService } = attempt.record;
+    const signalName = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
+    const { clock } = this.#options;
+    if (
+      !terminal &&
+      !isService &&
+      (await signalBelowWrapper(clock, attempt.pid, `SIG${signalName}`))
+    )
+      return;
+    // For a terminal, signal every process in the container. The engine's `kill` signals only the
+    // init process, which would keep waiting for the terminal's command.
+    const kill =
+      terminal && signal !== 'SIGKILL'
+        ? ['exec', name, '/bin/sh', '-c', `kill -${signalName} -1`]
+        : ['kill', '--signal', signalName, name];
+    // The container may have just exited.
+    await this.#host.engine?.request(kill).catch(() => undefined);
+  }
+
+  async setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
+    const attempt = this.#find(key);
+    await attempt?.launched.promise;
+    if (!attempt || this.#isStopped) return;
+    await this.#host.engine?.request([isPaused ? 'pause' : 'unpause', attempt.record.name]);
+  }
+
+  async renewLease(key: AttemptKey, remainingMs: number): Promise<void> {
+    const attempt = this.#find(key);
+    if (!attempt) return;
+    const endsAt = leaseEnd(remainingMs);
+    const renewed = attempt.leaseRenewal.then(() => writeLease(attempt.directory, endsAt));
+    attempt.leaseRenewal = renewed.catch(() => undefined);
+    await renewed;
+  }
+
+  /** Removes the engine's container that holds the files of a `Launch.containerId`. */
+  freeLayer(layer: string) {
+    return freeContainer(this.#host.engine, layer);
+  }
+
+  usage(key: AttemptKey): Promise<Usage> {
+    const attempt = this.#find(key);
+    if (attempt) measure(attempt);
+    return Promise.resolve(attempt?.usage ?? {});
+  }
+
+  load(key: AttemptKey): Promise<DriverLoad> {
+    const { pid = 0 } = this.#find(key) ?? {};
+    const { cpuMs, memoryBytes } = pid === 0 ? {} : usageOfGroupOf(pid);
+    return Promise.resolve({
+      ...(cpuMs !== undefined && { cpuMs }),
+      ...(memoryBytes !== undefined && { memoryBytes }),
+    });
+  }
+
+  async imageCheck(key: AttemptKey): ReturnType<Driver['imageCheck']> {
+    const attempt = this.#find(key);
+    if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
+    return attempt.record.imageCheck ?? null;
+  }
+
+  async check(...requested: Parameters<Driver['check']>): Promise<string | null> {
+    const [key, command, timeoutMs] = requested;
+    try {
+      return await runCommand(await this.enter(key, command, 'check'), timeoutMs);
+    } catch (error) {
+      return toMusterError(error).message;
+    }
+  }
+
+  async enter(
+    key: AttemptKey,
+    command: readonly string[],
+    mode: EntryMode = 'terminal',
+  ): Promise<TerminalCommand> {
+    const attempt = this.#find(key);
+    if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
+    const { record, pid } = attempt;
+    const isMainCommand = command.length === 0 && record.terminal === true;
+    const requested = command.length === 0 ? ['sh'] : command;
+    const plain = isMainCommand
+      ? await commandBesideWithRetry(pid, this.#options.clock)
+      : requested;
+    const args = record.secretsDirectory === undefined ? plain : withSecretVariables(plain);
+    const { program } = this.#host.engine ?? noEngine();
+    const tty = mode === 'terminal' ? ['--tty'] : [];
+    return {
+      argv: ['/usr/bin/env', program, 'exec', '--interactive', ...tty, record.name, ...args],
+      env: Object.fromEntries(
+        Object.entries(this.#options.env).flatMap(([name, value]) =>
+          value === undefined ? [] : [[name, value]],
+        ),
+      ),
+      directory: '/',
+      ...(isMainCommand && { isMainCommand }),
+    };
+  }
+
+  async commandPid(key: AttemptKey): Promise<number | undefined> {
+    return this.#find(key)?.pid;
+  }
+
+  async pidsOf(name: string): Promise<readonly number[]> {
+    const found = this.#attempts
+      .values()
+      .find(({ key }) => `${key.taskId}.${key.attempt}` === name);
+    return found?.pid ? [found.pid] : [];
+  }
+
+  ownerOf(): Promise<undefined> {
+    return Promise.resolve(undefined);
+  }
+
+  /** See `NetworkContainers`. */
+  async startNetworkContainer(launch: Launch, address: string) {
+    const { engine } = this.#host;
+    if (!isAtLeast(launch.isolationLevel, 'container') || engine?.program !== 'docker')
+      return undefined;
+    const name = `${nameOf(launch.directory)}-network`;
+    const place = { name, node: this.#options.directory };
+    try {
+      return { name, ...(await startNetworkContainer(engine, place, launch, address)) };
+    } catch (error) {
+      await this.removeNetworkContainer(name, launch.project);
+      throw error;
+    }
+  }
+
+  /** If the engine is unavailable, its next start removes the container as an orphan. */
+  async removeNetworkContainer(name: string, network: Launch['project']): Promise<void> {
+    const { engine } = this.#host;
+    await engine?.remove(name).catch(() => undefined);
+    // Docker keeps a network that has other members.
+    for (const bridge of network ? bridgesOf(this.#options.directory, network) : [])
+      await engine?.request(['network', 'rm', bridge]).catch(() => undefined);
+  }
+
+  /** Whether this driver manages the attempt. */
+  has(key: AttemptKey): boolean {
+    return this.#find(key) !== undefined;
+  }
+
+  #find({ taskId, attempt }: AttemptKey): Attempt | undefined {
+    return [...this.#attempts.values()].find(
+      ({ key }) => key.taskId === taskId && key.attempt === attempt,
+    );
+  }
+}
+
+/**
+ * Retries `readTerminalCommand`, because the engine reports a container as running just before its init
+ * process has called exec.
+ */
+async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readonly string[]> {
+  for (let polls = 1; ; polls++) {
+    try {
+      return await readTerminalCommand(pid);
+    } catch (error) {
+      if (polls === execPollsMax || readProcessStat(pid) === undefined) throw error;
+    }
+    await pause(clock, execPollMs);
+  }
+}
+
+function capabilitiesOf(
+  { isUsable, hasFailed, problem }: EngineStatus,
+  { engine, kernel }: EngineHost,
+): DriverCapabilities {
+  const noQuota = 'cpu quota: Docker reports that the kernel has no CFS quota';
+  return {
+    driver: 'container',
+    isolationLevels: isUsable ? engineTraits.levels : [],
+    ownUid: true,
+    limits: 'cgroup-v1',
+    ...(hasFailed && { fault: `container: ${problem}` }),
+    ...(engine?.program === 'docker' && { hasEngineNetworks: true }),
+    notes: [
+      ...(problem === undefined ? [] : [`container: ${problem}`]),
+      ...(kernel.cpusWithoutQuota ? [noQuota] : []),
+    ],
+  };
+}
+
+function noEngine(): never {
+  throw new MusterError('UNAVAILABLE', 'no container engine is available on this node');
+}
+
+/**
+ * Adds a reason to a failed exit if the image is for another architecture, because the error that
+ * the container itself reports is obscure.
+ */
+function withArchitectureHint(exit: DriverExit, { madeFor }: ContainerRecord): DriverExit {
+  if (madeFor === undefined || exit.exitCode === 0 || exit.reason !== undefined) return exit;
+  return { ...exit, reason: `image is for ${madeFor}, but this node is ${process.arch}` };
+}
+
+/**
+ * Samples usage. The cgroup disappears when the container exits, so the last sample is the final
+ * value.
+ */
+function measure(attempt: Attempt): void {
+  if (attempt.pid === 0) return;
+  const { cpuMs, memoryPeakBytes } = usageOfGroupOf(attempt.pid);
+  if (cpuMs !== undefined) attempt.usage = { ...attempt.usage, cpu_ms: Math.round(cpuMs) };
+  if (memoryPeakBytes !== undefined) {
+    attempt.usage = { ...attempt.usage, memory_peak_bytes: memoryPeakBytes };
+  }
+}

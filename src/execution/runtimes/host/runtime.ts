@@ -1,0 +1,123 @@
+/** The runtime that runs a command as a host process, with or without resource limits. */
+
+import { basename, join } from 'node:path';
+import { isAtLeast } from '../../../domain/runtimes/isolation.ts';
+import type { Attempt } from '../../exec-driver/attempt.ts';
+import { hostProcesses } from '../../exec-driver/attempt-processes.ts';
+import { enterAttempt } from '../../exec-driver/enter-attempt.ts';
+import type { ExecHost } from '../../exec-driver/host/host-types.ts';
+import { explain, noSupport, runProbe, type Support } from '../../exec-driver/host/self-test.ts';
+import { shellVariable, terminalPlaceholder } from '../../exec-driver/launch/launch-script.ts';
+import { commandEnvironment } from '../../exec-driver/launch/prepare-directory.ts';
+import { secretFiles } from '../../exec-driver/launch/secret-files.ts';
+import { execError } from '../../exec-driver/launch/start-errors.ts';
+import { signalGracefully } from '../../exec-driver/signal-attempt.ts';
+import type { Launch } from '../../ports.ts';
+import { currentUnixAccount } from '../../unix-accounts.ts';
+import { sandboxUser } from '../bubblewrap/system-view.ts';
+import type { Runtime, RuntimeContext } from '../runtime.ts';
+import { hostProcessTraits } from './traits.ts';
+
+/**
+ * The probe's memory limit: several times what a shell needs, but low because a single-board
+ * computer fills memory slowly.
+ */
+const probeMemoryBytes = 4 << 20;
+
+/**
+ * A script that fills twice the memory limit, and exits with 0 if nothing enforces the limit. dd
+ * reads small blocks and copies them into one large buffer, because older kernels do not OOM-kill a
+ * process for memory that a system call fills. Without dd, the script grows a shell variable, which
+ * is ten times slower.
+ */
+const memoryEater = `
+whole=${2 * probeMemoryBytes}
+command -v dd && exec dd if=/dev/zero of=/dev/null ibs=4096 obs=$whole count=$((whole / 4096))
+x=0123456789abcdef; while [ \${#x} -lt $whole ]; do x=$x$x; done`;
+
+export function hostProcessRuntime(context: RuntimeContext): Runtime {
+  const { host, clock } = context;
+  const processes = (attempt: Attempt) => hostProcesses(host, attempt);
+  return {
+    traits: hostProcessTraits,
+    secretFormat: 'shell',
+    test: () => testCommands(context),
+    async prepare({ visibleDirectory, secretsDirectory }, launch) {
+      const work = join(visibleDirectory, 'work');
+      const user = host.uids ? sandboxUser : currentUnixAccount().username;
+      const wrappers = wrappersOf(host, launch);
+      const [innermost] = wrappers.at(-1) ?? [];
+      return {
+        command: launch.terminal ? terminalPlaceholder(launch.command) : launch.command,
+        env: commandEnvironment(launch, {
+          user,
+          home: work,
+          work,
+          temporary: join(visibleDirectory, 'tmp'),
+        }),
+        wrapper: wrappers.flat(),
+        secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
+        record: innermost === undefined ? {} : { wrapper: basename(innermost) },
+      };
+    },
+    processes,
+    signal: (attempt, signal) => signalGracefully(host, clock, attempt, signal, processes),
+    enter: (attempt, command, mode) => enterAttempt(host, attempt, command, mode, clock),
+    startProblem: execError,
+  };
+}
+
+async function testCommands(context: RuntimeContext): Promise<Support> {
+  const [{ exit, stdout, stderr }, limited] = await Promise.all([
+    runProbe(context, 'none', ['sh', '-c', 'echo muster; exit 7']),
+    isAtLeast(context.levelMax, 'limits') ? testLimits(context) : noSupport,
+  ]);
+  if (exit.exitCode === 7 && stdout === 'muster\n')
+    return { ...limited, levels: ['none', ...limited.levels] };
+  return { levels: [], notes: [`commands do not run: ${explain(exit, stderr)}`], hasFailed: true };
+}
+
+async function testLimits(context: RuntimeContext): Promise<Support> {
+  const { host } = context;
+  const options = { memoryBytes: probeMemoryBytes };
+  const { exit, stderr } = await runProbe(context, 'limits', ['sh', '-c', memoryEater], options);
+  // Without a cgroup, the rlimit makes allocation fail, so the probe exits with an error or
+  // crashes.
+  const isEnforced = exit.exitCode !== 0 && exit.reason === undefined && !exit.interrupted;
+  const lacks = (name: string) => host.cgroups?.controllers?.includes(name) === false;
+  const wasKilled = exit.usage.oom_kills !== undefined && !exit.interrupted;
+  if (host.cgroups && (lacks('memory') ? isEnforced : wasKilled)) {
+    const notes = Object.entries({
+      memory: 'memory is limited per process only',
+      cpu: 'CPU is not limited',
+    })
+      .filter(([name]) => lacks(name))
+      .map(([name, result]) => `limits: the ${name} controller is disabled, so ${result}`);
+    return { levels: ['limits'], notes, features: { limits: host.cgroups.kind } };
+  }
+  const cause = host.cgroups
+    ? `cgroups do not work (${explain(exit, stderr)})`
+    : host.uids
+      ? 'no cgroup controllers are available'
+      : 'this daemon is not permitted to create cgroups';
+  const effect = isEnforced
+    ? 'memory is limited per process only, and CPU is not limited'
+    : 'limits are not enforced';
+  return { levels: isEnforced ? ['limits'] : [], notes: [`limits: ${cause}; ${effect}`] };
+}
+
+/**
+ * Returns the chain of wrappers that execute an unsandboxed command:
+ * - `setsid`, to create a session, unless the runner kills all processes of the uid anyway.
+ * - `setpriv --pdeathsig`, so that the kernel kills a leased attempt if its runner dies.
+ * - `env`, for variables that the shell would not set as requested.
+ */
+function wrappersOf({ uids, programs }: ExecHost, launch: Launch): string[][] {
+  const { setsid, setpriv, env = 'env' } = programs;
+  const special = Object.entries(launch.env).filter(([name]) => shellVariable.test(name));
+  const wrappers: string[][] = [];
+  if (!uids && setsid) wrappers.push([setsid, '--']);
+  if (launch.leased && setpriv) wrappers.push([setpriv, '--pdeathsig', 'KILL', '--']);
+  if (special.length > 0) wrappers.push([env, ...special.map((entry) => entry.join('='))]);
+  return wrappers;
+}

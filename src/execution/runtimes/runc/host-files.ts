@@ -1,0 +1,71 @@
+/** Reads what a container takes from its host: devices, capabilities and network settings. */
+
+import { existsSync, lstatSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { MusterError } from '../../../lib/errors.ts';
+import { deviceNumbers } from '../../exec-driver/host/device-numbers.ts';
+import { renderHosts } from '../../exec-driver/launch/prepare-directory.ts';
+import { egressResolver } from '../../network/isolated-network.ts';
+import type { Launch } from '../../ports.ts';
+import { allCapabilities } from '../engine/model/privileges.ts';
+import type { ContainerDevice } from './runtime-config.ts';
+
+/** The entries of /dev that every container has its own version of. */
+const ownEntries = ['console', 'fd', 'mqueue', 'ptmx', 'pts', 'shm'].map((name) => `/dev/${name}`);
+
+/** Returns the device at `host`, or the devices below it if it is a directory. */
+function devicesAt(host: string, path: string, access: string, isTop = true): ContainerDevice[] {
+  const stats = (isTop ? statSync : lstatSync)(host, { throwIfNoEntry: false });
+  if (!stats || ownEntries.includes(host)) return [];
+  if (stats.isDirectory()) {
+    return readdirSync(host).flatMap((name) =>
+      devicesAt(join(host, name), join(path, name), access, false),
+    );
+  }
+  if (!stats.isCharacterDevice() && !stats.isBlockDevice()) return [];
+  const { uid, gid, mode, rdev } = stats;
+  const type = stats.isBlockDevice() ? 'b' : 'c';
+  return [{ path, type, ...deviceNumbers(rdev), fileMode: mode & 0o777, uid, gid, access }];
+}
+
+/** Throws NOT_FOUND if a requested device does not exist. */
+export function hostDevices({ container = {}, devices: gpus = [] }: Launch): ContainerDevice[] {
+  const requested = (container.devices ?? []).flatMap((device) => {
+    const found = devicesAt(device.host, device.container, device.permissions ?? 'rwm');
+    if (found.length > 0) return found;
+    throw new MusterError('NOT_FOUND', `the node has no device ${device.host}`, {
+      details: 'connect the device, or choose the node that has it with --on',
+    });
+  });
+  const others = container.privileged
+    ? devicesAt('/dev', '/dev', 'rwm')
+    : gpus.flatMap((gpu) => devicesAt(gpu, gpu, 'rwm').filter(({ path }) => path === gpu));
+  return [...new Map([...others, ...requested].map((it) => [it.path, it])).values()];
+}
+
+/** Returns the capabilities in this process's bounding set. */
+export function hostCapabilities(): string[] {
+  const [, bits = '0'] =
+    /^CapBnd:\s*(\w+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? [];
+  return allCapabilities.filter((_, index) => (BigInt(`0x${bits}`) >> BigInt(index)) & 1n);
+}
+
+/** Returns the content of /etc/hosts and /etc/resolv.conf, before container settings are applied. */
+export function networkFilesOf(launch: Launch) {
+  const ofHost = (path: string) => (existsSync(path) ? readFileSync(path, 'utf8') : '');
+  if (launch.network === 'host')
+    return { hosts: ofHost('/etc/hosts'), resolver: ofHost('/etc/resolv.conf') };
+  const resolver = launch.network === 'outbound' ? `nameserver ${egressResolver}\n` : '';
+  return { hosts: renderHosts(launch.links ?? {}), resolver };
+}
+
+/**
+ * The cgroup v1 hierarchies in which an attempt has no group of its own, and would see those of others. They
+ * are mounted and then hidden, because Java ignores all limits if `cpuset` or `cpuacct` is not mounted.
+ */
+export function foreignCgroups(joinFiles: readonly string[]): string[] {
+  return readdirSync('/sys/fs/cgroup', { withFileTypes: true })
+    .filter((entry) => entry.isDirectory())
+    .map(({ name }) => `/sys/fs/cgroup/${name}`)
+    .filter((path) => !joinFiles.some((file) => file.startsWith(`${path}/`)));
+}

@@ -1,0 +1,36 @@
+/** Applies container settings to /etc/hosts and /etc/resolv.conf. */
+import type { ContainerOptions } from '../../../../domain/runtimes/container-options.ts';
+
+/** Each of `dns`, `dns_search` and `dns_options` replaces the corresponding lines, as in Docker. */
+export function resolverText(
+  base: string,
+  { dns, dns_search, dns_options }: ContainerOptions,
+): string {
+  const replaced = [
+    ...(dns?.length ? ['nameserver'] : []),
+    ...(dns_search?.length ? ['search', 'domain'] : []),
+    ...(dns_options?.length ? ['options'] : []),
+  ];
+  const kept = base
+    .split('\n')
+    .filter((line) => line !== '' && !replaced.includes(line.trim().split(/\s/)[0] ?? ''));
+  const domains = dns_search?.filter((domain) => domain !== '.') ?? [];
+  return [
+    ...kept,
+    ...(dns ?? []).map((address) => `nameserver ${address}`),
+    ...(domains.length > 0 ? [`search ${domains.join(' ')}`] : []),
+    ...(dns_options?.length ? [`options ${dns_options.join(' ')}`] : []),
+    '',
+  ].join('\n');
+}
+
+/** Adds the extra hosts, and the container's own name, which many programs resolve at startup. */
+export function hostsText(
+  base: string,
+  hostname: string,
+  extraHosts: readonly (readonly [name: string, address: string])[],
+): string {
+  const extra = extraHosts.map(([name, address]) => `${address} ${name}`);
+  const own = extraHosts.some(([name]) => name === hostname) ? [] : [`127.0.0.1 ${hostname}`];
+  return [base.trimEnd(), ...extra, ...own, ''].join('\n');
+}

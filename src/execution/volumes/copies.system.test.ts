@@ -1,0 +1,219 @@
+/** Tests consistent copies with real rsync, busy writers and both kinds of freezer. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
+import { type TestContext, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { locateCgroup } from '../../lib/linux/cgroups.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { readProcessStat } from '../../lib/system/process-table.ts';
+import { thawListed, whileFrozen } from './freezer.ts';
+import { JobOutputDecoder } from './model/job-output.ts';
+import { type VolumeJob } from './model/jobs.ts';
+import { SandboxedVolumeJobs } from './volume-jobs.ts';
+import { VolumeDirectories } from './volumes.ts';
+
+const clock = createSystemClock();
+const shell = (script: string, cwd: string) => String(execFileSync('sh', ['-ec', script], { cwd }));
+const names = ['a', 'b'];
+const snapshot = { action: 'snapshot', id: 'c', names, paths: [], pause_ms_max: 60_000 } as const;
+const unified = locateCgroup(fs.readFileSync('/proc/self/mounts', 'utf8'), '', '')?.mountPoint;
+
+/** Each node has its own file system, so that a flush is quick and a test can fill it. */
+function newNode(t: TestContext) {
+  const root = fs.mkdtempSync(join(tmpdir(), 'copies-'));
+  shell(`mount -t tmpfs -o size=320m,mode=711 copies ${root}`, '/');
+  t.after(() => void shell(`umount -l ${root}; rmdir ${root}`, '/'));
+  const volumes = new VolumeDirectories(root);
+  const pids: number[] = [];
+  const driver = { check: async () => null, pidsOf: async () => pids };
+  const jobs = new SandboxedVolumeJobs({ volumes, driver, clock, hostNetwork: 'operators' });
+  const run = async (job: VolumeJob, input = new PassThrough().end(), output?: PassThrough) => {
+    const decoder = new JobOutputDecoder();
+    const frames: AsyncIterable<Buffer> = await jobs.run(job, input);
+    try {
+      for await (const frame of frames) for (const data of decoder.push(frame)) output?.write(data);
+    } finally {
+      output?.end();
+    }
+    decoder.end();
+  };
+  return { root, volumes, pids, run, copy: join(volumes.path, '.copies', 'c') };
+}
+
+async function setUp(t: TestContext) {
+  const [from, to] = [newNode(t), newNode(t)];
+  await from.volumes.open(names, 'w.1', undefined);
+  from.volumes.adopt(names, 'w.1', [from.volumes.filesOf('a')]);
+  let since = 0;
+  const transfer = async (isLast: boolean) => {
+    const [forward, back] = [new PassThrough(), new PassThrough()];
+    await Promise.all([
+      to.run({ action: 'receive', id: 'c', is_last: isLast }, forward, back),
+      from.run({ action: 'send', id: 'c', ...(isLast && { changed_since: since }) }, back, forward),
+    ]);
+  };
+  /** Returns the directory of the new generation. */
+  const round = async () => {
+    await from.run(snapshot);
+    const at = Date.now();
+    for (const isLast of [false, true]) await transfer(isLast);
+    since = at;
+    return join(to.copy, fs.readdirSync(to.copy).join());
+  };
+  return { from, to, round, transfer, files: from.volumes.filesOf('a') };
+}
+
+/** Starts a Python program, and waits for its first output. */
+async function startWriter(t: TestContext, program: string, cwd: string, group?: string) {
+  const child = spawn('python3', ['-uc', program], { cwd });
+  t.after(async () => {
+    child.kill('SIGKILL');
+    await once(child, 'exit');
+    if (group) fs.rmdirSync(group);
+  });
+  await once(child.stdout, 'data');
+  if (group) shell(`mkdir ${group}; echo ${child.pid} >${group}/cgroup.procs`, '/');
+  return child.pid ?? 0;
+}
+
+/** Stores a counter in a database, through a mapping, and in another volume. */
+const counterProgram = `
+import itertools, mmap, os, sqlite3
+db = sqlite3.connect('db')
+db.executescript('pragma journal_mode=wal; pragma wal_autocheckpoint=20; create table t(id integer primary key, n, pad)')
+db.executemany('insert into t values (?, 0, randomblob(900))', ((i,) for i in range(3000)))
+open('mapped', 'w').write(' ' * 9)
+mapped, plain = mmap.mmap(os.open('mapped', os.O_RDWR), 0), os.open('../../b/files/plain', os.O_RDWR | os.O_CREAT)
+for n in itertools.count(1):
+    db.execute('update t set n = n + 1 where id = ?', (n * 37 % 3000,)); db.commit()
+    mapped[:] = b'%9d' % n; os.pwrite(plain, b'%9d' % n, 0)
+    if n == 1: print()`;
+
+test('each copy shows a database, a mapped file and a second volume at one instant', async (t) => {
+  const { from, to, round, files } = await setUp(t);
+  const pid = await startWriter(t, counterProgram, files);
+  await assert.rejects(round(), /rsync failed/, 'a copy of a writer that is not frozen must fail');
+  from.pids.push(pid);
+  const query = `import sqlite3; print(*sqlite3.connect('a/db').execute('select (select * from pragma_integrity_check), sum(n) from t').fetchone())`;
+  for (let count = 0; count < 6; count++) {
+    const script = `rm -rf check; cp -a ${await round()} check; cd check; python3 -c "${query}"; cat a/mapped b/plain`;
+    const [integrity, ...counters] = shell(script, to.root).split(/\s+/);
+    assert.equal(integrity, 'ok');
+    assert.ok(
+      Math.max(...counters.map(Number)) - Math.min(...counters.map(Number)) <= 1,
+      counters.join(),
+    );
+  }
+});
+
+test('a copy keeps metadata, follows hidden changes, and reuses unchanged files', async (t) => {
+  const { to, round, files } = await setUp(t);
+  const listing = (directory: string) =>
+    shell(
+      `find . -printf '%p %y %U:%G %m %n %l\\n' | sort; find . -type f -printf '%p %T@ ' -exec cksum {} \\; | sort; getfattr -dm- tool db`,
+      directory,
+    );
+  shell(
+    `mkdir -m 700 db kind; touch kind/x; echo 1 >db/secret; chmod 0 db/secret; chown -R 999:70 db; echo x >tool; chmod 4755 tool
+    setfattr -n user.a -v b tool; setfacl -m u:7:r db; ln -s /etc/shadow link; mkfifo pipe; truncate -s 30M sparse
+    setfattr -n security.capability -v 0sAQAAAgAgAAAAAAAAAAAAAAAAAAA= tool
+    echo 1 >one; ln one two; ln one three; seq 9000 >zeroed; echo 1 >'#odd name'; chown 5:6 .; chmod 750 .`,
+    files,
+  );
+  const first = await round();
+  assert.equal(listing(join(first, 'a')), listing(files));
+  const { ino, blocks } = fs.statSync(join(first, 'a/sparse'));
+  assert.ok(blocks < 100, `a sparse file has ${blocks} blocks`);
+  shell(
+    `for file in db/secret '#odd name'; do touch -r "$file" time; echo 2 >"$file"; touch -r time "$file"; done
+    rm -r time two kind link; echo 2 >two; touch kind; mkdir link; touch link/x; head -c 50000 /dev/zero >zeroed`,
+    files,
+  );
+  assert.equal(fs.statSync(join(await round(), 'a/sparse')).ino, ino);
+  for (let count = 0; count < 2; count++)
+    await to.run({ action: 'activate', id: 'c', names, is_check: false });
+  assert.equal(listing(to.volumes.filesOf('a')), listing(files));
+  assert.equal(fs.statSync(join(to.volumes.path, 'a')).mode & 0o777, 0o700);
+});
+
+test('a partial transfer, a full disk and a missing source leave the last copy as it is', async (t) => {
+  const { from, to, round, transfer, files } = await setUp(t);
+  shell('echo 1 >file', files);
+  await round();
+  shell('echo 22 >file', files);
+  await from.run(snapshot);
+  await transfer(false);
+  shell('fallocate -l 70M full', to.root);
+  await assert.rejects(round(), /no disk space/);
+  fs.rmSync(files, { recursive: true });
+  await assert.rejects(round(), /the volume a is missing/);
+  await to.run({ action: 'activate', id: 'c', names, is_check: false });
+  assert.equal(shell('cat file', to.volumes.filesOf('a')), '1\n');
+});
+
+test('a hostile sender can neither write outside its copy nor make a volume of a link', async (t) => {
+  const { from, to, transfer } = await setUp(t);
+  await from.run(snapshot);
+  const stage = join(from.copy, 'stage');
+  shell(`rmdir a; ln -s ${to.root} a; mknod b/disk b 8 0`, stage);
+  for (const isLast of [false, true]) await transfer(isLast);
+  assert.deepEqual(fs.readdirSync(join(to.copy, '1', 'b')), []);
+  for (const isCheck of [true, false])
+    await assert.rejects(
+      to.run({ action: 'activate', id: 'c', names, is_check: isCheck }),
+      /missing/,
+    );
+  // A sender that has taken over rsync can leave a link in place of the destination.
+  fs.symlinkSync(to.root, join(to.copy, 'incoming'));
+  shell('touch escaped', stage);
+  await transfer(true).catch(() => undefined);
+  assert.deepEqual(fs.readdirSync(to.root), ['volumes']);
+  assert.equal(fs.statSync(join(to.copy, '..')).mode & 0o777, 0o700);
+});
+
+for (const kind of ['signal', 'cgroup']) {
+  const skip = kind === 'cgroup' && unified === undefined && 'needs cgroup v2';
+  test(`a workload frozen by ${kind} thaws at the limit, and if the daemon hangs or dies`, {
+    skip,
+  }, async (t) => {
+    const name = `muster-freeze.${process.pid}`;
+    const group = kind === 'cgroup' ? join(unified ?? '', name) : undefined;
+    const pid = await startWriter(t, 'import time; print(); time.sleep(999)', '/', group);
+    const [writers, listFile] = [[{ name, pids: [pid] }], join(newNode(t).root, 'frozen')];
+    const isFrozen = () =>
+      group
+        ? shell('cat cgroup.events', group).includes('frozen 1')
+        : readProcessStat(pid)?.isStopped;
+    const slow = async (expired: AbortSignal) =>
+      void (expired.aborted || (await once(expired, 'abort')));
+    await assert.rejects(
+      whileFrozen(writers, { listFile, limitMs: 300, clock }, slow),
+      /a pause of over/,
+    );
+    await until('the workload runs', async () => !isFrozen());
+
+    for (const failure of ['dies', 'dies with its guard', 'hangs']) {
+      const limits = JSON.stringify({ listFile, limitMs: failure === 'hangs' ? 4000 : 600_000 });
+      const script = `import { whileFrozen } from './freezer.ts';
+        import { createSystemClock } from '../../lib/system/clock.ts';
+        await whileFrozen(${JSON.stringify(writers)}, { ...${limits}, clock: createSystemClock() },
+          () => new Promise(() => console.log()));`;
+      const daemon = spawn(process.execPath, ['-e', script], { cwd: import.meta.dirname });
+      t.after(() => void daemon.kill('SIGKILL'));
+      await once(daemon.stdout, 'data');
+      daemon.kill('SIGSTOP');
+      assert.ok(isFrozen());
+      if (failure === 'dies with its guard') shell(`kill -9 $(pgrep -P ${daemon.pid})`, '/');
+      if (failure !== 'hangs') daemon.kill('SIGKILL');
+      if (failure === 'dies with its guard') await thawListed(listFile);
+      await until(`the workload runs after the daemon ${failure}`, async () => !isFrozen());
+      daemon.kill('SIGKILL');
+      await until('the guard has ended', async () => !fs.existsSync(listFile));
+    }
+  });
+}

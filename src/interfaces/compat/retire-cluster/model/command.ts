@@ -1,0 +1,59 @@
+/** Translates a command of Retire-Cluster's terminal into arguments for `muster`. */
+import { splitWords } from '../../../../lib/command-text.ts';
+import { MusterError } from '../../../../lib/errors.ts';
+
+/** The first words of a command and their replacements. The first match applies. */
+const prefixes: readonly (readonly [from: string, to: string])[] = [
+  ['cluster status', 'status'],
+  ['cluster health', 'status'],
+  ['cluster metrics', 'status'],
+  ['cluster', 'status'],
+  ['devices ping', 'nodes show'],
+  ['devices', 'nodes'],
+  ['device', 'nodes'],
+  ['task', 'tasks'],
+  ['export devices', 'nodes list'],
+  ['export tasks', 'tasks list'],
+  ['export logs', 'events'],
+  ['monitor devices', 'nodes list'],
+  ['monitor tasks', 'tasks list'],
+  ['monitor logs', 'events'],
+  ['monitor events', 'events'],
+  ['monitor alerts', 'alerts list'],
+  ['muster', ''],
+];
+
+/**
+ * Returns the arguments for a command line. Muster's own commands pass unchanged. Throws
+ * INVALID_ARGUMENT for an unclosed quote or a pipeline.
+ * @param format The output format, unless the command has its own `--format`.
+ */
+export function argumentsOf(line: string, format: string): readonly string[] {
+  const words = splitWords(line);
+  if (words === null) throw invalidCommand('it has an unclosed quote');
+  const end = words.includes('--') ? words.indexOf('--') : words.length;
+  if (words.slice(0, end).includes('|')) throw invalidCommand('pipelines are not supported');
+  const [from = '', to = ''] =
+    prefixes.find(([start]) => start.split(' ').every((word, at) => words[at] === word)) ?? [];
+  const own = [...wordsOf(to), ...words.slice(wordsOf(from).length, end).map(renameOption)];
+  const hasFormat = own.some((word) => /^--format(=|$)/.test(word));
+  const isDefault = hasFormat || format === 'text';
+  return [...(isDefault ? [] : ['--format', format]), ...own, ...words.slice(end)];
+}
+
+function wordsOf(text: string): readonly string[] {
+  return text === '' ? [] : text.split(' ');
+}
+
+function renameOption(word: string): string {
+  return word
+    .replace(/^--status(?==|$)/, '--state')
+    .replace(/^--state=success$/, '--state=completed');
+}
+
+function invalidCommand(details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the command is not valid', {
+    details,
+    suggestion: 'send one command, such as: devices list --status=online',
+  });
+}

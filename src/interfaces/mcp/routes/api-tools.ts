@@ -1,0 +1,122 @@
+/** The MCP tools that reach the rest of the API, which has too many endpoints for a tool each. */
+import { apiResources, type Route } from '../../../client/api.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { Type } from '../../../lib/schema.ts';
+import { type ApiEndpoint, closed } from '../../../platform/http/api/endpoint.ts';
+import { json, lines, readOnlyTool, type ToolContext, tool } from './tool.ts';
+
+/** An allow list, because an assistant must not create or receive credentials. */
+const resources = [
+  ...([
+    'alerts',
+    'arrays',
+    'certificates',
+    'cluster',
+    'controllers',
+    'disks',
+    'events',
+    'failurePlans',
+  ] as const),
+  ...([
+    'files',
+    'grants',
+    'imageUpdates',
+    'memory',
+    'nodes',
+    'orphans',
+    'policies',
+    'pools',
+    'projects',
+    'receipts',
+    'schedules',
+  ] as const),
+  ...(['secrets', 'services', 'taskInsights', 'tasks', 'timeouts', 'usage', 'volumes'] as const),
+];
+/** These return credentials or the values of variables, give others access, or have a narrower tool. */
+const excluded =
+  /\/(source|history)$|\/receipts|^POST \/(memory\/access|grants|arrays)$|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
+
+const endpoints = resources
+  .flatMap((name) => Object.values<ApiEndpoint>(apiResources[name]))
+  .filter(
+    ({ role, route }) =>
+      ['viewer', 'submitter', 'owner', 'operator'].includes(role) && !excluded.test(route),
+  );
+
+const routeField = Type.String({
+  maxLength: 128,
+  description: 'As `list_endpoints` shows it: `GET /nodes/:id/disk`',
+});
+const Call = Type.Object(
+  {
+    route: routeField,
+    input: Type.Optional(
+      Type.Record(Type.String(), Type.Unknown(), {
+        description: 'Path, query and body parameters: `{"id":"nas"}`',
+      }),
+    ),
+  },
+  closed,
+);
+
+function find(route: string, among = endpoints): ApiEndpoint {
+  const found = among.find((endpoint) => endpoint.route === route);
+  if (found) return found;
+  throw new MusterError('NOT_FOUND', `this tool does not offer ${route}`, {
+    suggestion:
+      'see list_endpoints; use read_endpoint for GET, and call_endpoint for other methods',
+  });
+}
+
+async function call(context: ToolContext, isRead: boolean, route: string, input: object = {}) {
+  find(
+    route,
+    endpoints.filter((endpoint) => endpoint.route.startsWith('GET ') === isRead),
+  );
+  const client = await context.connect();
+  // The route exists, and the API server validates the input.
+  const result = await client.request(route as Route, input);
+  const withoutValues = JSON.stringify(result, (key, value: unknown) =>
+    (key === 'env' || key === 'args') && value && !Array.isArray(value)
+      ? Object.keys(value)
+      : value,
+  );
+  return [json(JSON.parse(withoutValues))];
+}
+
+const listEndpoints = readOnlyTool({
+  name: 'list_endpoints',
+  title: 'List API endpoints',
+  description:
+    'Lists the operations for which no other tool exists: volumes, backups, replication, projects, secrets, alerts, ' +
+    'disk space, usage and more. With `route`, returns the parameters of one.',
+  input: Type.Object({ route: Type.Optional(routeField) }, closed),
+  async run(_context, { route }) {
+    if (route === undefined)
+      return [lines(endpoints.map((one) => `${one.route}: ${one.summary}`).join('\n'))];
+    const { summary, description, role, input } = find(route);
+    return [json({ summary, description, role, input: Type.Object(input) })];
+  },
+});
+
+const readEndpoint = readOnlyTool({
+  name: 'read_endpoint',
+  title: 'Read from the API',
+  description:
+    'Calls a GET endpoint from `list_endpoints`, such as `GET /volumes` or `GET /alerts`.',
+  input: Call,
+  run: (context, { route, input }) => call(context, true, route, input),
+});
+
+const callEndpoint = tool({
+  name: 'call_endpoint',
+  title: 'Change the cluster through the API',
+  description:
+    'Calls a POST or DELETE endpoint from `list_endpoints`. Some of them delete data, so confirm with the user first.',
+  role: 'submitter',
+  effect: 'destroys',
+  input: Call,
+  run: (context, { route, input }) => call(context, false, route, input),
+});
+
+export const apiTools = [listEndpoints, readEndpoint, callEndpoint];

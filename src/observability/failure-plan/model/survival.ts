@@ -1,0 +1,74 @@
+/** Decides whether an application would survive the loss of its machine, and what would make it so. */
+import {
+  type ReplicationState,
+  roundedDuration,
+} from '../../../apps/volumes/model/replication-text.ts';
+
+export const survivalAnswers = ['yes', 'manual', 'no'] as const;
+
+export interface Survival {
+  readonly survives: (typeof survivalAnswers)[number];
+  readonly reason: string;
+  readonly command: string | null;
+}
+
+export interface SurvivalFacts {
+  readonly name: string;
+  readonly hasOtherWorker: boolean;
+  /** Whether a controller would be left after the loss of the application's machine, and of any machine. */
+  readonly keepsController: boolean;
+  readonly hasRedundantControllers: boolean;
+  /** The nodes that could become the missing controllers. */
+  readonly spareNodes: readonly string[];
+  /** Why the application could not run elsewhere, even with its data. */
+  readonly obstacle: string | null;
+  /** Null if the application has no data on its node. `standby` is a node that could take over. */
+  readonly data: { readonly node: string; readonly standby: string } | null;
+  readonly replication?:
+    | {
+        readonly state: ReplicationState;
+        readonly failover: string;
+        readonly every_ms: number;
+        readonly error?: string | null;
+      }
+    | undefined;
+}
+
+/** Reports the first thing that is missing. */
+export function survivalOf(facts: SurvivalFacts): Survival {
+  const { name, obstacle, data, replication, spareNodes, hasRedundantControllers } = facts;
+  const no = (reason: string, command: string | null): Survival => ({
+    survives: 'no',
+    reason,
+    command,
+  });
+  const addControllers =
+    spareNodes.length > 0
+      ? `muster controllers add ${spareNodes.join(' ')}`
+      : 'muster nodes invite';
+  const replicate = `muster volumes replicate ${name}`;
+  if (replication?.state === 'held') return no(replication.error ?? 'its copy is held', null);
+  if (!facts.hasOtherWorker) return no('the cluster has no other worker', 'muster nodes invite');
+  if (obstacle !== null) return no(obstacle, null);
+  if (data && !replication)
+    return no(
+      `its data is only on ${data.node}`,
+      `${replicate} --to ${data.standby}${hasRedundantControllers ? ' --failover auto' : ''}`,
+    );
+  if (replication && replication.state !== 'ok')
+    return no(
+      `its copy ${replication.state === 'failed' ? 'has' : 'is'} ${replication.state}`,
+      replicate,
+    );
+  if (!facts.keepsController) return no('no controller would be left to move it', addControllers);
+  if (!data || !replication)
+    return { survives: 'yes', reason: 'it can run on another node', command: null };
+  const loss = `on ${data.standby}, and loses about ${roundedDuration(replication.every_ms)} of writes`;
+  if (replication.failover === 'auto')
+    return { survives: 'yes', reason: `it starts ${loss}`, command: null };
+  return {
+    survives: 'manual',
+    reason: `muster volumes promote starts it ${loss}`,
+    command: hasRedundantControllers ? `${replicate} --failover auto` : addControllers,
+  };
+}

@@ -1,0 +1,74 @@
+/** Tests whose work Docker and Podman run, on a node that also has runc. */
+import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, describe, test } from 'node:test';
+import { makeImage } from '../../support/images.ts';
+import { until } from '../../support/until.ts';
+import { createProject, image } from '../support/compose-suite.ts';
+import { serveImage } from '../support/image-registry.ts';
+import type { MusterNode } from '../support/muster-node.ts';
+import { runtimeSkipReason, runtimes } from '../support/runtimes.ts';
+import { untilOnline, useTestBed } from '../support/test-bed.ts';
+
+const probe = '-- cat /proc/self/uid_map';
+const hostRoot = /^ +0 +0 /m;
+const mappedRoot = /^ +0 +[1-9]\d* /m;
+
+for (const runtime of ['dockerd', 'podman']) {
+  describe(`access to ${runtime}`, { skip: runtimeSkipReason(runtime) }, () => {
+    let node: MusterNode;
+    let cwd: string;
+    const keys = new Map<string, string>();
+    const cleanups: (() => Promise<void>)[] = [];
+    after(() => Promise.all(cleanups.map((clean) => clean())));
+
+    useTestBed(async (bed) => {
+      node = await bed.node(runtime);
+      await node.up({ env: (await runtimes[runtime]?.(node.machine)) ?? {} });
+      await untilOnline(node, 1);
+      await serveImage(node.machine, await makeImage({ after: (clean) => cleanups.push(clean) }));
+      const client = await node.client();
+      for (const role of ['submitter', 'operator', 'admin'] as const)
+        keys.set(role, (await client.request('POST /keys', { name: role, role })).key);
+      cwd = await createProject({ node }, 'shop');
+    });
+
+    async function as(role: string, line: string): Promise<string> {
+      const env = { MUSTER_SERVER: 'https://127.0.0.1:7443', MUSTER_API_KEY: keys.get(role) ?? '' };
+      const { stdout, stderr } = await node.muster(line.split(' '), { env, cwd });
+      return stdout + stderr;
+    }
+
+    test('only the work of admins runs as the root of the host', async () => {
+      const run = `run --image ${image}`;
+      assert.match(await as('admin', `${run} ${probe}`), hostRoot);
+      for (const role of ['submitter', 'operator']) {
+        assert.match(await as(role, `${run} ${probe}`), mappedRoot);
+        assert.match(
+          await as(role, `${run} --isolation container ${probe}`),
+          /only the work of admins/,
+        );
+      }
+      const db = { image, command: ['sleep', '600'], stop_signal: 'SIGKILL' };
+      await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services: { db } }));
+      const deployed = await as('submitter', 'deploy --yes');
+      assert.match(deployed + (await as('submitter', `exec shop-db ${probe}`)), mappedRoot);
+    });
+
+    test('an operator gets no code into the engine through the service of an admin', async () => {
+      const deployed = await as('admin', `deploy web --image ${image} --grace 0s -- sleep 600`);
+      assert.match(deployed + (await as('admin', `exec web ${probe}`)), hostRoot);
+      assert.match(await as('operator', `exec web ${probe}`), /requires the admin role/);
+      const update = 'services update web --env LD_PRELOAD=';
+      assert.match(
+        await as('operator', `${update} --isolation container`),
+        /only the work of admins/,
+      );
+      await as('operator', update);
+      await until('the changed service runs in runc', async () =>
+        mappedRoot.test(await as('operator', `exec web ${probe}`)),
+      );
+    });
+  });
+}

@@ -1,0 +1,272 @@
+/** End-to-end tests of writable shared directories, and of failover on a shared file system. */
+
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { chown, mkdir, readFile, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import type { ServiceView } from '../../../src/apps/services/api.ts';
+import { findProgram } from '../../../src/lib/system/programs.ts';
+import { until } from '../../support/until.ts';
+import type { MusterNode } from '../support/muster-node.ts';
+import { type TestBed, useTestBed } from '../support/test-bed.ts';
+
+const owner = 12_345;
+
+describe('shared directories', () => {
+  let bed: TestBed;
+  let controller: MusterNode;
+  let first: MusterNode;
+  let second: MusterNode;
+  let photos: string;
+
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [controller, first, second] = await bed.cluster(['controller', 'first', 'second']);
+    photos = await privateDirectory('photos');
+  });
+
+  async function privateDirectory(name: string): Promise<string> {
+    const path = join(bed.directory, name);
+    await mkdir(path, 0o755);
+    await chown(path, owner, owner);
+    return path;
+  }
+  const run = (mount: string, script: string) =>
+    controller.muster(['run', '--mount', mount, '--', 'sh', '-ec', script]);
+  const untilRuns = (mount: string, script: string) =>
+    until('the share is known', async () => (await run(mount, script)).exitCode === 0);
+
+  test('a task writes only to a directory that is shared with --write, as its owner', async () => {
+    await first.expect('share', photos);
+    const refused = await run(`${photos}:/photos:rw`, 'true');
+    assert.ok(refused.stderr.includes(`muster shares create ${photos} --write`), refused.stderr);
+    assert.match(await first.expect('share', photos, '--write'), /write/);
+    await untilRuns(`${photos}:/photos:rw`, 'echo 1 >/photos/a; ! chmod u+s /photos/a');
+    const { uid, gid, mode } = await stat(join(photos, 'a'));
+    assert.deepEqual([uid, gid, mode & 0o7777], [owner, owner, 0o644]);
+    const { stdout, stderr } = await run(`${photos}/a:/file:ro`, 'cat /file; echo 2 >/file');
+    assert.equal(stdout, '1\n');
+    assert.match(stderr, /Read-only file system/);
+    const unknown = await run(`${photos}:/photos:rw,z`, 'true');
+    assert.deepEqual(
+      [unknown.exitCode, /unknown mount option "z"/.test(unknown.stderr)],
+      [2, true],
+    );
+  });
+
+  test('the daemon cannot make a directory writable without the approval of root', async () => {
+    const models = await privateDirectory('models');
+    await first.expect('share', models);
+    const change = { writable_directories: [photos, models] };
+    await assert.rejects((await first.client()).request('POST /node/lending', change), {
+      code: 'PERMISSION_DENIED',
+    });
+  });
+
+  test('sharing a directory again warns of the name that it loses', async () => {
+    const music = await privateDirectory('music');
+    await first.expect('share', music, '--as', 'music');
+    assert.match((await first.muster(['share', music])).stderr, /no longer has --as music/);
+  });
+
+  test('a service stays on the node whose directory it has written to', async () => {
+    const deploy = (text: string) => {
+      const script = `echo ${text} $MUSTER_NODE >>/p/log; exec sleep 1000`;
+      return controller.expect(
+        'deploy',
+        'album',
+        '--mount',
+        `${photos}:/p:rw`,
+        '--',
+        'sh',
+        '-c',
+        script,
+      );
+    };
+    await deploy('one');
+    await second.expect('share', photos, '--write');
+    await deploy('two');
+    const [task] = await (await controller.client()).all('GET /tasks', { state: 'running' });
+    assert.ok((await controller.task(task?.id ?? '')).spec?.requirements?.node);
+    assert.equal(await readFile(join(photos, 'log'), 'utf8'), 'one first\ntwo first\n');
+    await controller.expect('services', 'remove', 'album', '--yes');
+  });
+
+  test('two services use one volume at the same time', async () => {
+    const deploy = (name: string, other: string) => {
+      const script = `umask 077; echo ${name} >/v/${name}; until cat /v/${other}; do sleep 0.1; done; touch /v/${name}.done; exec sleep 1000`;
+      return controller.expect('deploy', name, '--volume', 'both:/v', '--', 'sh', '-c', script);
+    };
+    await deploy('a', 'b');
+    await deploy('b', 'a');
+    const check = ['run', '--volume', 'both:/v:ro', '--', 'cat', '/v/a.done', '/v/b.done'];
+    await until(
+      'each has read the other',
+      async () => (await controller.muster(check)).exitCode === 0,
+    );
+    for (const name of ['a', 'b']) await controller.expect('services', 'remove', name, '--yes');
+  });
+
+  describe('through bindfs', { skip: !findProgram('bindfs') && 'needs bindfs' }, () => {
+    const mount = ['--cpus', '0.1', '--mount', 'fuse:/data:rw'];
+    const insertRows = (file: string) => `cd /data
+      sql() { /usr/bin/python3 -c 'import sqlite3, sys
+db = sqlite3.connect("${file}.db", timeout=60, isolation_level=None)
+for _ in range(int(sys.argv[1])): rows = db.execute(sys.argv[2]).fetchall()
+print(rows)' "$@"; }
+      sql 1 'pragma journal_mode=wal'; sql 1 'create table if not exists t(a)'
+      for writer in 1 2 3; do sql 150 'insert into t values(1)' & done; wait
+      sql 1 'select count(*) from t' >${file} 2>&1`;
+
+    async function shareFuse(name: string, ...flags: string[]) {
+      const [disk, path] = [await privateDirectory(`${name}-disk`), await privateDirectory(name)];
+      await first.machine.expect('bindfs', disk, path);
+      const { stderr } = await first.muster(['share', path, '--as', 'fuse', '--write', ...flags]);
+      await untilRuns(`${path}:/data:rw`, 'true');
+      const read = (file: string) =>
+        until(
+          `${file} is written`,
+          async () => (await readFile(join(disk, file), 'utf8').catch(() => '')) || false,
+        );
+      return { note: stderr, read };
+    }
+
+    test('tasks with several processes keep all their SQLite rows', async () => {
+      const { note, read } = await shareFuse('single');
+      assert.match(note, /only one at a time/);
+      const insert = () =>
+        controller.expect('run', ...mount, '--', 'sh', '-c', insertRows('tasks'));
+      await Promise.all([insert(), insert(), insert()]);
+      assert.equal(await read('tasks'), '[(1350,)]\n');
+      await controller.expect('run', ...mount, '--', 'ln', '-s', '.', '/data/link');
+      const linked = await controller.muster([
+        'run',
+        '--mount',
+        'fuse/link:/data:rw',
+        '--',
+        'true',
+      ]);
+      assert.match(linked.stderr, /symbolic link.*allows one writer/);
+    });
+
+    test('overlapping mounts of one task share their locks', async () => {
+      const { read } = await shareFuse('overlapping');
+      const script = `import fcntl, os
+fcntl.lockf(os.open("/data/db/file", os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
+if os.fork() == 0:
+  try: fcntl.lockf(os.open("/db/file", os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB); result = "not excluded"
+  except BlockingIOError: result = "excluded"
+  open("/db/result", "w").write(result)
+else: os.wait()`;
+      await controller.expect('run', ...mount, '--', 'mkdir', '/data/db');
+      const inner = ['--mount', 'fuse/db:/db:rw', '--mount', 'fuse/db:/ro'];
+      const check = `/usr/bin/python3 -c '${script}'; cat /ro/result; ! touch /ro/other`;
+      await controller.expect('run', ...inner, ...mount, '--', 'sh', '-ec', check);
+      assert.equal(await read('db/result'), 'excluded');
+    });
+
+    test('a file system that is mounted in a share later admits no task and only one service', async (t) => {
+      const [disk, share] = [await privateDirectory('late-disk'), await privateDirectory('late')];
+      const below = await privateDirectory('late/nfs');
+      await first.expect('share', share, '--write');
+      await untilRuns(`${below}:/data:rw`, 'true');
+      await first.machine.expect('bindfs', disk, below);
+      const { stderr } = await run(`${below}:/data:rw`, 'true');
+      assert.ok(stderr.includes(`muster shares create ${share} --write`), stderr);
+
+      const service = ['--cpus', '0.1', '--mount', `${below}:/data:rw`, '--', 'sleep', '1000'];
+      await controller.expect('deploy', 'alone', ...service);
+      await controller.expect('deploy', 'other', '--detach', ...service);
+      t.after(() => controller.expect('services', 'remove', 'other', '--yes'));
+      await until('the second service is refused', async () =>
+        /writes to \S+, where file locks are unreliable/.test(
+          await controller.expect('services', 'show', 'other'),
+        ),
+      );
+      await controller.expect('services', 'remove', 'alone', '--yes');
+
+      assert.match(await first.expect('share', share, '--write'), /late +single writer/);
+      await untilRuns(`${share}/local:/data:rw,create`, 'true');
+    });
+
+    test('a service cannot have more replicas than the share has writers', async () => {
+      const deploy = ['deploy', 'pair', '--replicas', '2', ...mount, '--', 'sleep', '1000'];
+      assert.match((await controller.muster(deploy)).stderr, /only one replica of pair could run/);
+    });
+
+    test('sbatch warns that jobs run in turn, and squeue shows why one waits', async () => {
+      await shareFuse('slurm');
+      const bin = join(bed.directory, 'bin');
+      await first.expect('slurm', 'install', bin);
+      const script = `exec 2>&1; sbatch --wrap 'sleep 1000'; sbatch --wrap true
+        squeue -h -j 2 -o %r; scancel 1 2`;
+      const { stdout } = await first.machine.execute('sh', ['-c', script], {
+        cwd: join(bed.directory, 'slurm'),
+        env: { PATH: `${bin}:/usr/bin:/bin`, USER: 'ann', MUSTER_HOME: first.home },
+      });
+      assert.match(stdout, /warning: jobs that write to fuse run one at a time.*^ShareInUse$/ms);
+    });
+
+    test('with --no-locks, a service keeps its rows, and locks exclude other tasks', async (t) => {
+      const { note, read } = await shareFuse('several', '--no-locks');
+      assert.match(note, /through bindfs: SQLite/);
+      const script = `${insertRows('service')}; exec sleep 1000`;
+      await controller.expect('deploy', 'rows', ...mount, '--', 'sh', '-c', script);
+      t.after(() => controller.expect('services', 'remove', 'rows', '--yes'));
+      assert.equal(await read('service'), '[(450,)]\n');
+      for (const call of ['flock', 'lockf']) {
+        const lock = (seconds: number) => [
+          ...['/usr/bin/python3', '-c'],
+          `import fcntl, time; file = open("/data/${call}", "a")
+fcntl.${call}(file, fcntl.LOCK_EX | fcntl.LOCK_NB); print("held", file=file, flush=True); time.sleep(${seconds})`,
+        ];
+        const holder = await controller.submit(mount, ...lock(1000));
+        await read(call);
+        const other = await controller.muster(['run', ...mount, '--', ...lock(0)]);
+        await controller.expect('cancel', holder);
+        assert.match(other.stderr, /BlockingIOError/, `${call} did not exclude the second task`);
+      }
+    });
+  });
+
+  test('a service that writes to a shared file system fails over, and never runs twice', async (t) => {
+    if (spawnSync('bindfs', ['--version']).error) return t.skip('needs bindfs');
+    const server = await privateDirectory('server');
+    for (const node of [first, second]) {
+      const mountPoint = await privateDirectory(`mount-${node.name}`);
+      await node.machine.expect('bindfs', server, mountPoint);
+      await node.expect('share', mountPoint, '--as', 'apps', '--write');
+    }
+    await untilRuns('apps/db:/data:rw,create', 'true');
+    const script = 'umask 077; while echo $MUSTER_NODE >>/data/log; do sleep 0.1; done';
+    await controller.expect(
+      'deploy',
+      'db',
+      '--mount',
+      'apps/db:/data:rw',
+      '--',
+      'sh',
+      '-c',
+      script,
+    );
+    const writers = async () => {
+      const lines = (await readFile(join(server, 'db', 'log'), 'utf8').catch(() => '')).split('\n');
+      return lines.filter((line, index) => line !== '' && line !== lines[index - 1]);
+    };
+    const [before] = await until(
+      'the service writes',
+      async () => (await writers()).length > 0 && writers(),
+    );
+    const [old, other] = before === 'first' ? [first, second] : [second, first];
+    await bed.lan.cut(old.machine);
+    await until('the other node writes', async () => (await writers()).length > 1);
+    assert.deepEqual(old.machine.busyRunners(), []);
+    await bed.lan.heal(old.machine);
+    await until('the service is ready', async () => {
+      return (await controller.json<ServiceView>('services', 'show', 'db')).ready === 1;
+    });
+    assert.deepEqual(await writers(), [old.name, other.name]);
+    assert.equal((await stat(join(server, 'db', 'log'))).uid, owner);
+  });
+});

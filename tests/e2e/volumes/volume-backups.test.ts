@@ -1,0 +1,238 @@
+/** End-to-end tests of exporting, importing, moving, backing up and restoring volumes. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { chown, mkdir, readFile, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import type { ServiceView } from '../../../src/apps/services/api.ts';
+import type { SnapshotView, VolumeView } from '../../../src/apps/volumes/api.ts';
+import { until } from '../../support/until.ts';
+import type { MusterNode } from '../support/muster-node.ts';
+import { type TestBed, useTestBed } from '../support/test-bed.ts';
+
+const skip = spawnSync('restic', ['version']).error !== undefined && 'restic is not installed';
+const shell = (script: string, cwd: string) => String(execFileSync('sh', ['-ec', script], { cwd }));
+const listing = (directory: string) =>
+  shell("find . -printf '%p %y %U:%G %m %l\\n' | sort; cat db/big db/secret | cksum", directory);
+const filesOf = (node: MusterNode, name: string) =>
+  join(node.home, 'attempts', 'volumes', name, 'files');
+
+describe('volume transfers and backups', () => {
+  let bed: TestBed;
+  let controller: MusterNode;
+  let nas: MusterNode;
+  let expected: string;
+  let archive: string;
+
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [controller, nas] = await bed.cluster(['controller', 'nas']);
+    const source = await bed.sharedDirectory('source');
+    shell(
+      `mkdir -m 700 db; head -c 3000000 /dev/urandom >db/big; echo s >db/secret; chmod 0 db/secret
+      chown -R 999:70 db; touch tool; chmod 4755 tool; ln -s /etc/shadow link; chown 5:6 .; chmod 750 .`,
+      source,
+    );
+    expected = listing(source);
+    archive = join(bed.directory, 'data.tar');
+    shell(`tar -cf ${archive} .`, source);
+    await (await controller.client()).request('POST /secrets', {
+      name: 'RESTIC_PASSWORD',
+      value: 'pw',
+    });
+  });
+
+  const volumes = (...args: readonly string[]) => controller.expect('volumes', ...args);
+  const failure = async (...args: readonly string[]) => {
+    const { exitCode, stderr } = await controller.muster(['volumes', ...args]);
+    assert.notEqual(exitCode, 0);
+    return stderr;
+  };
+  const show = async (name: string) =>
+    (await controller.json<VolumeView[]>('volumes', 'list')).find((it) => it.name === name);
+  const untilReady = () =>
+    until(
+      'db is ready',
+      async () => (await controller.json<ServiceView>('services', 'show', 'db')).ready === 1,
+    );
+
+  test('owners and modes survive an import, an export and a move', async () => {
+    await volumes('import', 'data', archive, '--on', 'nas');
+    assert.equal(listing(filesOf(nas, 'data')), expected);
+    assert.equal((await stat(join(filesOf(nas, 'data'), '..'))).mode & 0o777, 0o700);
+    await until(
+      'the size is known',
+      async () => ((await show('data'))?.size_bytes ?? 0) > 3_000_000,
+    );
+    await volumes('export', 'data', `${archive}.gz`);
+    await volumes('import', 'copy', `${archive}.gz`, '--on', 'nas');
+    await volumes('move', 'copy', 'controller');
+    assert.equal(listing(filesOf(controller, 'copy')), expected);
+    assert.deepEqual(
+      [(await show('copy'))?.node, existsSync(filesOf(nas, 'copy'))],
+      ['controller', false],
+    );
+  });
+
+  test('a truncated or hostile archive changes nothing, inside or outside the volume', async () => {
+    assert.match(await failure('import', 'data', archive), /already exists/);
+    const bad = join(bed.directory, 'bad.tar');
+    for (const length of [0, 512, 1_000_000]) {
+      await writeFile(bad, (await readFile(archive)).subarray(0, length));
+      assert.match(await failure('import', 'data', bad, '--replace'), /not a complete tar archive/);
+    }
+    const outside = await bed.sharedDirectory('outside');
+    const script = `ln -s ${outside} out; touch x; tar -cf ${bad} out
+      tar -rPf ${bad} --transform s,x,out/x, x; tar -rPf ${bad} --transform s,x,../../x, x`;
+    shell(script, await bed.sharedDirectory('hostile'));
+    assert.match(await failure('import', 'data', bad, '--replace'), /tar failed/);
+    assert.equal(shell('ls', outside), '');
+    assert.equal(listing(filesOf(nas, 'data')), expected);
+  });
+
+  test('restic keeps owners and modes, in a directory and on another node', { skip }, async () => {
+    const usb = join(bed.directory, 'usb');
+    await mkdir(usb, 0o700);
+    await chown(usb, 12_345, 12_345);
+    assert.match(
+      await failure('backup', 'data', '--to', usb),
+      /on nas: muster shares create \S+ --write/,
+    );
+    await nas.expect('share', usb, '--write');
+    await until('the backup succeeds', () => volumes('backup', 'data', '--to', `${usb}/restic`));
+    assert.equal((await stat(join(usb, 'restic', 'config'))).uid, 12_345);
+    await volumes('restore', 'data', '--into', 'first', '--on', 'controller');
+    assert.equal(listing(filesOf(controller, 'first')), expected);
+    await volumes('restore', 'data', '--into', 'beside');
+    assert.equal(listing(filesOf(nas, 'beside')), expected);
+    await volumes('remove', 'beside', '--yes');
+
+    await volumes('backup', 'copy', '--to', 'nas');
+    await volumes('remove', 'copy', '--yes');
+    await volumes('restore', 'copy', '--on', 'nas');
+    assert.equal(listing(filesOf(nas, 'copy')), expected);
+  });
+
+  test('only the users of a restricted share reach it with backups and replication', {
+    skip,
+  }, async () => {
+    const own = await bed.sharedDirectory('own');
+    await chown(own, 12_345, 12_345);
+    const key = await controller.expect(
+      'keys',
+      'create',
+      '--name',
+      'ann',
+      '--role',
+      'operator',
+      '-q',
+    );
+    const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: '127.0.0.1' };
+    const asAnn = async (...args: readonly string[]) => {
+      const { exitCode, stderr } = await controller.muster(args, { env });
+      if (exitCode !== 0) throw new Error(stderr);
+    };
+    const admit = (user: string) =>
+      nas.expect('shares', 'create', own, '--as', 'own', '--serve', '--write', '--user', user);
+    await admit('key:ann');
+    await asAnn(
+      'deploy',
+      'notes',
+      '--mount',
+      `${own}:/own:rw`,
+      '--volume',
+      'notes:/v',
+      '--',
+      'sleep',
+      '1000',
+    );
+    const to = ['--password-secret', 'ANN', '--to', `${own}/restic`];
+    await controller.muster(['secrets', 'set', 'ANN'], { env, stdin: 'pw' });
+    await asAnn('volumes', 'backup', 'notes', ...to);
+    await asAnn('volumes', 'snapshots', 'notes');
+
+    const refusal = /only key:\w+ may mount/;
+    const restore = ['restore', 'notes', '--into', 'stolen', '--on', 'nas'];
+    assert.match(await failure('backup', 'data', '--to', `${own}/other`), refusal);
+    assert.match(await failure(...restore, '--from', `${own}/restic`), refusal);
+    assert.match(await failure(...restore), refusal);
+
+    await admit('key:bob');
+    await assert.rejects(asAnn('volumes', 'backup', 'notes'), refusal);
+    await assert.rejects(asAnn('volumes', 'replicate', 'notes', '--to', 'controller'), refusal);
+    await admit('key:ann');
+    await asAnn('volumes', 'replicate', 'notes', '--to', 'controller');
+    await volumes('replicate', 'notes', '--off');
+    await controller.expect('services', 'remove', 'notes', '--yes');
+    await volumes('backup', 'notes', '--off');
+  });
+
+  test('a service is stopped for a move, and starts again on the new node', async () => {
+    const script = 'echo start $MUSTER_NODE >>/v/log; exec sleep 1000';
+    await controller.expect('deploy', 'db', '--volume', 'live:/v', '--', 'sh', '-c', script);
+    const [from, to] = (await show('live'))?.node === 'nas' ? [nas, controller] : [controller, nas];
+    assert.match(await failure('move', 'live', to.name), /pass --stop/);
+    const moved = await controller.muster(['volumes', 'move', 'live', to.name, '--stop']);
+    assert.equal(moved.exitCode, 0, moved.stderr);
+    assert.doesNotMatch(moved.stderr, /warning/);
+    await untilReady();
+    const log = await readFile(join(filesOf(to, 'live'), 'log'), 'utf8');
+    assert.equal(log, `start ${from.name}\nstart ${to.name}\n`);
+  });
+
+  test('a backup runs its command and stops the service, and a failure raises an alert', {
+    skip,
+  }, async () => {
+    const command = 'test ! -e /v/broken && echo dump >>/v/log';
+    const settings = ['--to', 'nas', '--pre-command', command, '--stop', '--keep', '1'];
+    await volumes('backup', 'live', ...settings, '--schedule', '* * * * *');
+    await untilReady();
+    const files = filesOf((await show('live'))?.node === 'nas' ? nas : controller, 'live');
+    assert.match(await readFile(join(files, 'log'), 'utf8'), /\ndump\nstart \w+\n/);
+    await writeFile(join(files, 'broken'), '');
+    const isFiring = async () =>
+      /firing +volume_backup/.test(await controller.expect('alerts', 'list'));
+    await until('the scheduled backup fails', isFiring);
+    assert.match((await show('live'))?.backup?.error ?? '', /the pre-backup command failed/);
+    await volumes('backup', 'live', '--off');
+    await until('the alert ends', async () => !(await isFiring()));
+    const snapshots = await controller.json<SnapshotView[]>(
+      'volumes',
+      'snapshots',
+      'live',
+      '--from',
+      'nas',
+    );
+    assert.equal(snapshots.length, 1);
+    await volumes('restore', 'live', '--from', 'nas', '--replace', '--stop');
+    await untilReady();
+    assert.equal(existsSync(join(files, 'broken')), false);
+  });
+
+  test('a node that was offline sets aside its copy of a replaced volume before the name is reused', async () => {
+    await volumes('import', 'left', archive, '--on', 'nas');
+    await nas.expect('down');
+    await volumes('import', 'left', archive, '--on', 'controller', '--replace');
+    await volumes('remove', 'left', '--yes');
+    await controller.expect('down');
+    await controller.up();
+    await nas.up();
+    const list = ['run', '--node', 'nas', '--volume', 'left:/v', '--', 'ls', '/v'];
+    assert.equal(await controller.expect(...list), '');
+    const aside = (await controller.json<VolumeView[]>('volumes', 'list')).filter(
+      (it) => it.set_aside_from,
+    );
+    assert.deepEqual(
+      aside.map((it) => [it.set_aside_from, it.node]),
+      [['left', 'nas']],
+    );
+    assert.equal(listing(filesOf(nas, aside[0]?.name ?? '')), expected);
+  });
+
+  test('uninstall names every volume that it would delete', async () => {
+    const { stderr } = await nas.start(['uninstall', '--data', '--force']).ended;
+    assert.match(stderr, /will be deleted permanently:\n(.*\n)* {2}volume data\n/);
+    assert.ok(existsSync(filesOf(nas, 'data')));
+  });
+});
