@@ -10,12 +10,15 @@ interface CommandModule {
 /** The modules that define commands, each with the names that it defines. */
 export const files: readonly (readonly [commands: string, load: () => Promise<CommandModule>])[] = [
   ['run plan', () => import('./tasks/run-commands.ts')],
-  ['map schedules arrays', () => import('./arrays/commands.ts')],
+  ['schedules', () => import('./schedules/commands.ts')],
+  ['map arrays', () => import('./arrays/commands.ts')],
   ['tasks ps show why wait stop fetch', () => import('./tasks/commands.ts')],
   ['rerun receipt', () => import('./receipts/commands.ts')],
   ['deploy projects services', () => import('./services/commands.ts')],
   ['apply export', () => import('./apply/commands.ts')],
-  ['secrets volumes certificates', () => import('./volumes/commands.ts')],
+  ['secrets', () => import('./secrets/commands.ts')],
+  ['certificates', () => import('./certificates/commands.ts')],
+  ['volumes', () => import('./volumes/commands.ts')],
   ['mem', () => import('./memory/commands.ts')],
   ['exec cp forward ssh shell', () => import('./terminals/commands.ts')],
   [
@@ -38,7 +41,8 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
     'setup up join down restart leave upgrade signing-key uninstall lab daemon',
     () => import('./daemon/commands.ts'),
   ],
-  ['lend shares', () => import('./lending/commands.ts')],
+  ['shares', () => import('./shares/commands.ts')],
+  ['lend', () => import('./lending/commands.ts')],
   ['slurm', () => import('./slurm/commands.ts')],
   ['completion mcp version', () => import('./help-commands.ts')],
   ['admin system', async () => ({ define: defineGroups })],

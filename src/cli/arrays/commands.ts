@@ -1,4 +1,4 @@
-/** Command definitions for job arrays and schedules. */
+/** Command definitions for job arrays. */
 import { Option } from 'commander';
 import { shells } from '../../core/tasks/arrays/model/placeholders.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -12,34 +12,7 @@ import {
   defineResources,
 } from '../tasks/run-commands.ts';
 
-function defineSchedules(program: MusterCommand, run: Run): void {
-  const schedules = group(program, 'schedules', 'manage recurring tasks');
-  const actions = () => import('../schedules/actions.ts');
-  const examples = [['muster schedules list', 'next run and last result']] as const;
-  leaf(schedules, 'list', 'list schedules', examples, { isDefault: true }).remoteAction(
-    run(async () => (await actions()).listSchedules),
-  );
-  leaf(schedules, 'show <schedule>', 'show the definition of a schedule', [
-    ['muster schedules show nightly', 'to change it, repeat run --every with its --name'],
-  ]).remoteAction(run(async () => (await actions()).showSchedule));
-  const changes = [
-    ['pause', 'pause a schedule', 'undo with: muster schedules resume s3'],
-    ['resume', 'resume a paused schedule', 'missed runs are skipped'],
-  ] as const;
-  for (const [action, summary, explanation] of changes) {
-    leaf(schedules, `${action} <schedule>`, summary, [
-      [`muster schedules ${action} s3`, explanation],
-    ]).remoteAction(run(async () => (await actions()).changeSchedule(action)));
-  }
-  leaf(schedules, 'run <schedule>', 'run a schedule now and print the task ID', [
-    ['muster logs --follow $(muster schedules run s3)', 'the next run is unaffected'],
-  ]).remoteAction(run(async () => (await actions()).runSchedule));
-  leaf(schedules, 'remove <schedule...>', 'remove schedules; running tasks continue', [
-    ['muster schedules remove s3', 'create one with: muster run --every …'],
-  ]).remoteAction(run(async () => (await actions()).removeSchedule));
-}
-
-/** Defines `map`, `submit`, `schedules` and `arrays`. */
+/** Defines `map` and `arrays`. */
 export function define(program: MusterCommand, run: Run): void {
   const map = leaf(
     program,
@@ -113,7 +86,6 @@ export function define(program: MusterCommand, run: Run): void {
     '--output-dir',
   );
 
-  defineSchedules(program, run);
   const arrays = group(
     program,
     'arrays',

@@ -1,0 +1,57 @@
+/** Handlers for `muster secrets`. */
+
+import type { SecretView } from '../../apps/secrets/api.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { type Cli, listing, showing } from '../cli.ts';
+import { readSecret } from '../prompt.ts';
+import { viewOf } from '../render/column.ts';
+
+type Arguments = readonly string[];
+
+const secretView = viewOf<SecretView>('name', {
+  name: {},
+  owner: {},
+  changed_at: { title: 'changed' },
+  used_by: { title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
+});
+
+export const listSecrets = listing(
+  secretView,
+  (cli) => cli.request('GET /secrets'),
+  'no secrets; create one with: muster secrets set NAME',
+);
+export const removeSecret = showing(secretView, (cli, id) =>
+  cli.request('DELETE /secrets/:id', { id }),
+);
+
+/** Throws CONFLICT if the name is taken, so that `create` does not overwrite an existing value. */
+export async function requireUnusedName(
+  cli: Cli,
+  noun: 'secrets' | 'certificates',
+  name: string,
+): Promise<void> {
+  const existing = await cli.request(`GET /${noun}`);
+  if (!existing.some((item) => item.name === name)) return;
+  throw new MusterError('CONFLICT', `'${name}' already exists`, {
+    suggestion: `to replace it, run: muster ${noun} set ${name}`,
+  });
+}
+
+export async function createSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
+  await requireUnusedName(cli, 'secrets', name);
+  await setSecret(cli, [name]);
+}
+
+export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void> {
+  const client = await cli.client();
+  const value = await readSecret(cli, name, `muster secrets set ${name}`);
+  const secret = await client.request('POST /secrets', { name, value });
+  await cli.showOne(secretView, secret);
+  const services = await client.all('GET /services');
+  const users = services.filter((service) => secret.used_by.includes(service.name));
+  if (users.length === 0) return;
+  const commands = users.map((service) => `muster services restart ${service.name}`);
+  await cli.note(
+    `muster: running replicas keep the old value until restarted: ${commands.join('; ')}`,
+  );
+}
