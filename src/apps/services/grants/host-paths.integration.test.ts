@@ -55,7 +55,8 @@ const share = { source: '/srv/a', target: '/x', writable: true };
 
 /** Creates a volume of bob, and returns the request for a service that has it and no replicas. */
 async function idleService(name: string, mounts: readonly object[]) {
-  const volume = { name, owner: 'user:bob', nodeId: main.nodeId, createdAt: Date.now() };
+  const ownerId = cluster.modules.accounts.identities.principalIdOf('user:bob');
+  const volume = { name, owner: 'user:bob', ownerId, nodeId: main.nodeId, createdAt: Date.now() };
   await cluster.modules.volumes.volumes.place(volume);
   const spec = {
     command: ['true'],
