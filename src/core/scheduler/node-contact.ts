@@ -18,7 +18,7 @@ const stableDoublingsMax = 6;
 /** Gossip normally corrects a false failure report within fewer heartbeats than this. */
 const contactsToOverruleGossip = 4;
 
-/** The control link, lease and gossip state of a node. Times are monotonic unless their name says otherwise. */
+/** A node's link, lease and gossip state. All times but `lastContactWallMs` are monotonic. */
 export class NodeContact implements LivenessFacts {
   /**
    * The number that identifies the node's open control link, or null if the node is not connected.

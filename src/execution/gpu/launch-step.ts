@@ -28,7 +28,7 @@ const testScript = `try {
   process.exit(1);
 }`;
 
-/** Must be the last launch step, because its tests use `driver` directly and other steps must not see them. */
+/** Must be the last step, because its tests use `driver` directly and other steps must not see them. */
 export function gpuStep(
   driver: Pick<Driver, 'launch' | 'signal'>,
   attemptsDirectory: string,
