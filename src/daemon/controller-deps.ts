@@ -41,7 +41,7 @@ import { type Config, gossipKeys, isKeyPinned, textOf } from '../platform/config
 import { isNodeAt } from '../platform/link/tls/connection.ts';
 import { TlsListener } from '../platform/link/tls/listener.ts';
 import type { NodeContext } from '../platform/node/context.ts';
-import type { ControllerStore } from '../platform/store/data-directory.ts';
+import type { ControllerStore } from '../platform/store/open-store.ts';
 import type { ControllerDeps } from './controller/controller.ts';
 import type { Host } from './host.ts';
 

@@ -36,7 +36,7 @@ import { version } from '../lib/version.ts';
 import { leaderLeaseMs, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions, ServedApp } from '../platform/http/server.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
-import type { ControllerStore } from '../platform/store/data-directory.ts';
+import type { ControllerStore } from '../platform/store/open-store.ts';
 import type { Controller } from './controller/controller.ts';
 import type { OpenControllerDeps } from './controller-deps.ts';
 import type { Host } from './host.ts';

@@ -34,13 +34,12 @@ import {
 } from '../platform/config/model/config.ts';
 import type { DaemonArguments } from '../platform/config/read-config.ts';
 import {
-  type ControllerStore,
   freeSpaceForStartup,
   keepStartupBallast,
-  openStore,
   storePath,
 } from '../platform/store/data-directory.ts';
 import { isPostgresUrl } from '../platform/store/model.ts';
+import { type ControllerStore, openStore } from '../platform/store/open-store.ts';
 import type { Host } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { createNodeDeps } from './node-deps.ts';
