@@ -12,11 +12,8 @@ import { type ServiceRoutes, tunnelRoutes, workerRoutes } from '../gateway/model
 import { replicaAccessOn } from '../gateway/model/tunnel-access.ts';
 import { isWebPort } from '../gateway/model/web-ports.ts';
 import { services as serviceEndpoints } from './api.ts';
-import {
-  type ImageByDigest,
-  ServiceOperations,
-  type ServiceOperationsDeps,
-} from './controller/operations.ts';
+import { ServiceOperations } from './controller/operations.ts';
+import type { ImageByDigest, ServiceOperationsDeps } from './controller/operations-deps.ts';
 import { Services } from './controller/services.ts';
 import type { ServiceSecrets, ServiceVolumes } from './controller/storage.ts';
 import { imageUpdates as imageEndpoints } from './image-updates/api.ts';

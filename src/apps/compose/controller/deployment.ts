@@ -27,7 +27,7 @@ import {
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
 import { isWebPort } from '../../gateway/model/web-ports.ts';
-import type { ProjectBatch } from '../../services/controller/operations.ts';
+import type { ProjectBatch } from '../../services/controller/validation.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { comparedServices, serviceLosses, signInLoss } from '../../services/model/changes.ts';
 import { inheritImageVolumes } from '../../services/model/image-volumes.ts';
@@ -677,7 +677,7 @@ export class Deployment {
       });
   }
 
-  /** Validates the services. See `ServiceOperations.prepare` for the two phases. */
+  /** Validates the services. See `ServiceValidation.prepare` for the two phases. */
   async #prepare(isPlanOnly: boolean) {
     const { operations, services, secrets } = this.#deps;
     const { drafts, externalVolumes } = this.#scope;
@@ -712,7 +712,7 @@ export class Deployment {
           allow_storage_change: this.#request.allow_storage_change ?? false,
           per_replica_volumes: draft.hasPerReplicaVolumes ?? false,
         };
-        return operations
+        return operations.validation
           .prepare(request, this.#caller, batch)
           .catch((error: unknown) => this.#report(draft.at, error));
       }),
@@ -826,7 +826,11 @@ export class Deployment {
         after: hiddenValue,
       })),
     ];
-    const showsValues = operations.showsValues(this.#caller, [next], this.#request.show_values);
+    const showsValues = operations.views.showsValues(
+      this.#caller,
+      [next],
+      this.#request.show_values,
+    );
     return showsValues ? changes : withoutValues(changes);
   }
 
@@ -933,7 +937,7 @@ export class Deployment {
         is_colocated: isColocated,
         replicas: replicas === 'each' ? null : replicas,
         ...summaryOf(spec),
-        url: operations.expectedUrlOf({ name, spec, gateway }),
+        url: operations.views.expectedUrlOf({ name, spec, gateway }),
         ...gateway,
       };
     });

@@ -5,7 +5,7 @@
 import { parseImageName, withDigest } from '../../../domain/runtimes/image-reference.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
-import { checkPulled } from '../../services/controller/operations.ts';
+import { checkPulled } from '../../services/controller/validation.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
 import type { PullPolicy } from '../model/translate/draft.ts';
 

@@ -9,7 +9,7 @@ import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
-import { historyView } from '../../services/controller/operations.ts';
+import { historyView } from '../../services/controller/views.ts';
 import {
   type ServiceRecord,
   type ServiceState,
@@ -65,7 +65,7 @@ export class ProjectOperations {
       const project = this.#findAuthorised(caller, id);
       return historyView(
         services.historyOf({ name: id, project }),
-        operations.showsValues(caller, [project, ...services.inProject(id)], wantsValues),
+        operations.views.showsValues(caller, [project, ...services.inProject(id)], wantsValues),
       );
     },
     // The YAML parser is loaded on first use, because most controllers never need it.
@@ -104,14 +104,14 @@ export class ProjectOperations {
       this.#change(id, call, (service) => ({ ...service, isStopped: true, isAsleep: false })),
     start: ({ id }, call) =>
       this.#change(id, call, (service) => {
-        this.#deps.operations.checkStart(call.caller, service);
+        this.#deps.operations.validation.checkStart(call.caller, service);
         this.#checkVolumesAreLocal(this.#find(id), service);
         return { ...service, isStopped: false, exits: [] };
       }),
     restart: ({ id }, call) =>
       this.#change(id, call, (service) => {
         const next = withNewVersion(service, service.spec, service.image ?? null);
-        this.#deps.operations.checkStart(call.caller, next);
+        this.#deps.operations.validation.checkStart(call.caller, next);
         this.#checkVolumesAreLocal(this.#find(id), next);
         return { ...next, isAsleep: false };
       }),
@@ -196,7 +196,7 @@ export class ProjectOperations {
   ): Promise<ProjectView> {
     const { operations, volumes, secrets, queue } = this.#deps;
     const { name, owner, nodeId, copies } = project;
-    const views = await operations.detailedViews(caller, records);
+    const views = await operations.views.detailedViews(caller, records);
     const ofImages = records.flatMap((service) =>
       volumeNamesOf(service).filter((volume) =>
         service.imageVolumes?.some((one) => volume.startsWith(one)),

@@ -1,178 +1,59 @@
-/** Handlers for the service endpoints: validation, authorisation and API views. */
+/** Handlers for the service endpoints. */
 
 import { randomUUID } from 'node:crypto';
-import { isDeepStrictEqual } from 'node:util';
-import type { Authoriser } from '../../../cluster/access/controller.ts';
-import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
-import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
-import type { DispatcherView } from '../../../core/scheduler/view.ts';
-import {
-  type Admission,
-  type AdmissionRequest,
-  type OptionalStage,
-  placementStages,
-} from '../../../core/tasks/admission/admission.ts';
-import type { BlobAccess } from '../../../core/tasks/controller/blob-access.ts';
 import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
-import { withoutValues } from '../../../domain/changes/field-diff.ts';
-import { type ChangePlan, checkPlan, planChange } from '../../../domain/changes/plan.ts';
-import { droppedVolumes, volumeLoss } from '../../../domain/changes/spec-changes.ts';
-import { type AdmittedSpec, derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import { withoutTimes } from '../../../domain/tasks/file-tree.ts';
-import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
-import { registrySecretOf } from '../../../domain/tasks/registry-secret.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import {
-  mountedVolumesOf,
-  volumesOf,
-  writtenVolumesOf,
-} from '../../../domain/tasks/storage-spec.ts';
+import { checkPlan } from '../../../domain/changes/plan.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
-import { MusterError } from '../../../lib/errors.ts';
-import type { Clock } from '../../../lib/ports/clock.ts';
-import { type Owned, ownedBy } from '../../../lib/principals.ts';
-import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import { isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
-import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
-import { type Input, type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
-import {
-  checkOwnerQuota,
-  noSuch,
-  type Step,
-} from '../../../platform/store/controller/collection.ts';
-import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
-import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
-import type { Gateways } from '../../gateway/controller/reports.ts';
-import { gatewayLimits } from '../../gateway/limits.ts';
-import { modelEndpointName } from '../../gateway/model/model-routing.ts';
-import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
+import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { settingsOtherThan } from '../../gateway/model/settings.ts';
-import type { services as endpoints, HistoryView, ServiceView } from '../api.ts';
-import { type GrantedAccess, withoutRevokedVersions } from '../grants/controller.ts';
-import { comparedServices, type HistoryEntry, serviceLosses } from '../model/changes.ts';
-import { inheritImageVolumes } from '../model/image-volumes.ts';
-import { checkProjectAddress } from '../model/project-routes.ts';
-import {
-  checkPublishAddresses,
-  checkPublishedPorts,
-  firewallWarnings,
-  publishedPortsOf,
-} from '../model/published-ports.ts';
-import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
+import type { services as endpoints, ServiceView } from '../api.ts';
+import { withoutRevokedVersions } from '../grants/controller.ts';
 import {
   earlierVersions,
   gatewaySettingsOf,
-  replicaSpec,
-  replicaSpecs,
-  rolledBack,
   type ServiceRecord,
-  type ServiceVersion,
-  stateOf,
   withNewVersion,
 } from '../model/service.ts';
-import {
-  checkDataNotSplit,
-  checkSingleWriter,
-  checkStorageKept,
-  swappedVolumes,
-} from '../model/storage-changes.ts';
-import { withoutFields } from '../model/unset-fields.ts';
 import { checkServiceRemoval } from '../projects/admission.ts';
-import { checkServiceProject, checkVolumeProjects, volumeNamesOf } from '../projects/controller.ts';
+import { checkVolumeProjects } from '../projects/controller.ts';
 import { debugSpec } from '../projects/model/one-off.ts';
-import { type ComposeProject, inProject, isSameProject } from '../projects/model/project.ts';
-import {
-  checkAdmittedUsers,
-  checkGatewaySettings,
-  checkModels,
-  checkSignInHolds,
-  withGatewaySettings,
-} from './gateway-settings.ts';
-import type { Services } from './services.ts';
-import { servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
-import type { ServiceVolume, ServiceVolumes } from './storage.ts';
-import { serviceSummary } from './summary.ts';
-
-/**
- * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
- * is no image, or if the registry does not respond within a few seconds.
- */
-export type ImageByDigest = (name: string | undefined, login?: string) => Promise<string | null>;
-
-interface Planned {
-  /** The request is for the plan of a single service, which lists a dropped volume instead of refusing. */
-  readonly isPlan?: boolean;
-}
-
-export type DeployRequest = Input<typeof endpoints.deploy> & Planned;
-
-/** The deployment of a Compose project, whose services and secrets are stored in one transaction. */
-export interface ProjectBatch {
-  readonly project: ComposeProject;
-  /** Nothing will be stored, so files need not be uploaded. */
-  readonly isPlanOnly: boolean;
-  /** Resolves with the value for `ServiceRecord.image`. */
-  imageOf(spec: TaskSpec, fromRegistry: () => Promise<string | null>): Promise<string | null>;
-  readonly externalVolumes: ReadonlySet<string>;
-  /** Whether the transaction creates the secret. */
-  isNewSecret(name: string): boolean;
-  /** The services that stay as they are, and those of the batch that are already validated. */
-  otherServices(): readonly ServiceRecord[];
-}
-
-export interface ServiceOperationsDeps extends TaskCreators {
-  readonly access: Authoriser;
-  readonly gateways: Gateways;
-  readonly hosts: ServiceHosts;
-  readonly acme: Pick<AcmeCertificates, 'problemOf'>;
-  readonly services: Services;
-  readonly volumes: Pick<ServiceVolumes, 'find' | 'findUsed' | 'assign'>;
-  readonly admission: Admission;
-  readonly granted: GrantedAccess;
-  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
-  readonly identities: Pick<Identities, 'hasUser'>;
-  readonly clock: Clock;
-  imageByDigest: ImageByDigest;
-  isVolumeEmpty(volume: ServiceVolume): Promise<boolean>;
-  openSecret(name: string): string;
-  /** See `Secrets.digestOf`. */
-  digestOf(this: void, text: string): string;
-  stableName(): string | null;
-  readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
-  readonly queue: {
-    readonly dispatcher: DispatcherView;
-    checkPolicies(spec: TaskSpec, owner: string): void;
-    policyWarnings(specs: readonly TaskSpec[], owner: string): Pick<ServiceView, 'policy_warnings'>;
-  };
-}
+import type { ServiceOperationsDeps } from './operations-deps.ts';
+import { ServiceValidation, scaled } from './validation.ts';
+import { historyView, ServiceViews } from './views.ts';
 
 /**
  * Implements the service endpoints. Handlers store the desired state, and `Services` reconciles it.
  */
 export class ServiceOperations {
   readonly #deps: ServiceOperationsDeps;
+  readonly validation: ServiceValidation;
+  readonly views: ServiceViews;
 
   constructor(deps: ServiceOperationsDeps) {
     this.#deps = deps;
+    this.validation = new ServiceValidation(deps);
+    this.views = new ServiceViews(deps);
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
     list: async (page, { caller }) => {
       const byName = this.#deps.services.all.toSorted((a, b) => compareNames(a.name, b.name));
-      const views = await this.#viewsWithPorts(byName);
+      const views = await this.views.viewsWithPorts(byName);
       const visible = byName.map((one, at) =>
-        this.#visible(caller, one, views[at] ?? this.#view(one)),
+        this.views.visible(caller, one, views[at] ?? this.views.view(one)),
       );
       return pageOf(visible, page);
     },
     visits: async ({ service, limit = 100 }, { caller }) => {
       if (service === undefined) this.#deps.access.require(caller, 'service.readAllVisits');
-      else this.#findAuthorised(caller, service);
+      else this.validation.findAuthorised(caller, service);
       return [...(await this.#deps.gateways.accessLog(limit, service))];
     },
     show: async ({ id }, { caller }) => {
-      const service = this.#find(id);
-      const [view] = await this.#viewsWithPorts([service]);
+      const service = this.validation.find(id);
+      const [view] = await this.views.viewsWithPorts([service]);
       const seesAll = this.#deps.access.may(caller, 'service.readSpec', service);
       const spec = seesAll ? service.spec : specWithoutSecrets(service.spec);
       const versions = earlierVersions(service).map((version) => ({
@@ -181,12 +62,15 @@ export class ServiceOperations {
         command: version.spec.command,
         ready_at: isoTimeOrNull(version.provenAt ?? null),
       }));
-      const more = { spec, tasks: this.#replicas(service), previous_versions: versions };
-      return this.#visible(caller, service, { ...(view ?? this.#view(service)), ...more });
+      const more = { spec, tasks: this.views.replicas(service), previous_versions: versions };
+      return this.views.visible(caller, service, {
+        ...(view ?? this.views.view(service)),
+        ...more,
+      });
     },
     debug: ({ id }, { caller }) => {
       const { access, services, queue } = this.#deps;
-      const service = this.#findAuthorised(caller, id);
+      const service = this.validation.findAuthorised(caller, id);
       access.require(caller, 'service.readSpec', service);
       const project =
         service.member?.isColocated && services.findProject(service.project?.name ?? '');
@@ -196,7 +80,7 @@ export class ServiceOperations {
       return debugSpec(service, node ?? undefined, randomUUID().slice(0, 8));
     },
     definition: ({ id }, { caller }) => {
-      const service = this.#findAuthorised(caller, id);
+      const service = this.validation.findAuthorised(caller, id);
       const { access } = this.#deps;
       access.require(caller, 'service.readSpec', service);
       access.requireEntrust(caller, service, `the service ${id}`, 'sign in as its owner');
@@ -211,63 +95,73 @@ export class ServiceOperations {
       };
     },
     history: ({ id, show_values: wantsValues }, { caller }) => {
-      const service = this.#findAuthorised(caller, id);
+      const service = this.validation.findAuthorised(caller, id);
       const entries = this.#deps.services
         .historyOf(service)
         .filter((entry) => entry.service === service.name && entry.at >= service.createdAt);
-      return historyView(entries, this.showsValues(caller, [service], wantsValues));
+      return historyView(entries, this.views.showsValues(caller, [service], wantsValues));
     },
     plan: async (request, { caller }) => {
-      const { service } = (await this.prepare({ ...request, isPlan: true }, caller))();
-      return this.#planOf(caller, service, request);
+      const { service } = (await this.validation.prepare({ ...request, isPlan: true }, caller))();
+      return this.views.planOf(caller, service, request);
     },
     deploy: async (request, { caller, commit }) => {
-      const { service, related } = (await this.prepare(request, caller))();
-      checkPlan(service.name, this.#planOf(caller, service, request), request);
+      const { service, related } = (await this.validation.prepare(request, caller))();
+      checkPlan(service.name, this.views.planOf(caller, service, request), request);
       if (!request.dry_run) await this.#deps.services.save(service, commit, related);
       const warnings = this.#deps.queue.policyWarnings([service.spec], service.owner);
-      return { ...this.#view(service), ...warnings, ...this.#firewallWarnings(service.spec) };
+      return {
+        ...this.views.view(service),
+        ...warnings,
+        ...this.views.firewallWarnings(service.spec),
+      };
     },
     planUpdate: async (request, { caller }) => {
-      const service = (await this.#prepareUpdate({ ...request, isPlan: true }, caller))();
-      return this.#planOf(caller, service, request);
+      const service = (await this.validation.prepareUpdate({ ...request, isPlan: true }, caller))();
+      return this.views.planOf(caller, service, request);
     },
     update: async (request, { caller, commit }) => {
-      const service = (await this.#prepareUpdate(request, caller))();
-      checkPlan(service.name, this.#planOf(caller, service, request), request);
+      const service = (await this.validation.prepareUpdate(request, caller))();
+      checkPlan(service.name, this.views.planOf(caller, service, request), request);
       const view = await this.#save(service, { caller, commit });
-      return { ...view, ...this.#firewallWarnings(service.spec) };
+      return { ...view, ...this.views.firewallWarnings(service.spec) };
     },
     scale: async ({ id, replicas, each_node: isEach, ...consent }, { caller, commit }) =>
       await this.#save(
-        this.#withStorageChecked(scaled(this.#findOperable(caller, id), replicas, isEach), consent),
+        this.validation.withStorageChecked(
+          scaled(this.validation.findOperable(caller, id), replicas, isEach),
+          consent,
+        ),
         {
           caller,
           commit,
         },
       ),
     restart: async ({ id }, { caller, commit }) => {
-      const service = this.#findOperable(caller, id);
+      const service = this.validation.findOperable(caller, id);
       return await this.#save(withNewVersion(service, service.spec, service.image ?? null), {
         caller,
         commit,
       });
     },
     planRollback: async (request, { caller }) =>
-      this.#planOf(
+      this.views.planOf(
         caller,
-        (await this.#prepareRollback({ ...request, isPlan: true }, caller))(),
+        (await this.validation.prepareRollback({ ...request, isPlan: true }, caller))(),
         request,
       ),
     rollback: async (request, { caller, commit }) => {
-      const service = (await this.#prepareRollback(request, caller))();
-      checkPlan(service.name, this.#planOf(caller, service, request), request);
+      const service = (await this.validation.prepareRollback(request, caller))();
+      checkPlan(service.name, this.views.planOf(caller, service, request), request);
       return await this.#save(service, { caller, commit });
     },
     stop: async ({ id }, { caller, commit }) =>
-      await this.#save({ ...this.#findOperable(caller, id), isStopped: true }, { caller, commit }),
+      await this.#save(
+        { ...this.validation.findOperable(caller, id), isStopped: true },
+        { caller, commit },
+      ),
     start: async ({ id }, { caller, commit }) => {
-      const service = this.#findOperable(caller, id);
+      const service = this.validation.findOperable(caller, id);
       // Start at least one replica, because the service may have been stopped by scaling it to 0.
       const replicas = Math.max(1, service.replicas);
       return await this.#save(
@@ -276,436 +170,13 @@ export class ServiceOperations {
       );
     },
     remove: async ({ id }, { caller, commit }) => {
-      const service = this.#findAuthorised(caller, id);
+      const service = this.validation.findAuthorised(caller, id);
       const { services, queue } = this.#deps;
       checkServiceRemoval({ services, tasks: queue.dispatcher }, service.name, { caller });
       await services.remove(service, commit);
-      return this.#view({ ...service, isStopped: true, isAsleep: false });
+      return this.views.view({ ...service, isStopped: true, isAsleep: false });
     },
   };
-
-  /**
-   * Does the asynchronous part of a deploy. The returned function completes the validation and returns the
-   * record to store, so the caller must commit its result without awaiting anything first.
-   */
-  async prepare(request: DeployRequest, caller: AuthenticatedCaller, batch?: ProjectBatch) {
-    const { name, replicas, each_node: isEach, spec: requested, adopt = false } = request;
-    const project = batch?.project;
-    const find = () => {
-      const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
-      const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
-      if (found) this.#deps.access.requireEntrust(caller, found, `the service ${name}`, other);
-      if (!adopt) checkServiceProject(found, project);
-      return found;
-    };
-    // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
-    const own = structuredClone(requested as TaskSpec);
-    const owner = find()?.owner ?? caller.principal.actor;
-    const spec = await this.#admit(caller, name, own, find(), batch);
-    const isLookedUp = spec.image === find()?.spec.image ? (request.pull ?? true) : !request.isPlan;
-    const fromRegistry = () =>
-      this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()));
-    const image = await (batch?.imageOf(spec, fromRegistry) ??
-      (isLookedUp ? fromRegistry() : null));
-    const emptyVolumes = request.allow_storage_change
-      ? []
-      : await this.#emptySwappedVolumes(find(), spec);
-    return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
-      const known = find();
-      checkSameOwner(name, owner, known?.owner ?? caller.principal.actor);
-      if (request.pull) checkPulled(known, spec.image, image);
-      // Check the references again, because a secret may have changed owner during the registry
-      // request.
-      this.#checkReferences(caller, spec, known, batch);
-      if (!known) this.#checkLinksToName(caller, name);
-      const next = known
-        ? this.#relaunched(this.#withSpec(caller, known, spec, image, batch))
-        : this.#newRecord(caller, name, { spec, image, isEach: isEach ?? false }, batch);
-      const routed = {
-        ...withGatewaySettings(withoutRevokedVersions(this.#deps.granted, next), request),
-        isAsleep: false,
-      };
-      const {
-        member: _,
-        createdPaths: _created,
-        ...service
-      } = this.#withStorageChecked(
-        inProject(scaled(routed, replicas, isEach), project),
-        request,
-        emptyVolumes,
-      );
-      if (!adopt) checkVolumeProjects(this.#deps, service, project, batch?.externalVolumes);
-      this.#checkRecord(caller, service, batch);
-      const { volumes } = this.#deps;
-      const owned = volumeNamesOf(service).filter(
-        (volume) =>
-          !batch?.externalVolumes.has(volume) &&
-          this.#mayManageVolume(caller, volume) &&
-          (adopt || isSameProject(project, volumes.find(volume)?.project)),
-      );
-      return {
-        service: { ...service, isStopped: request.stopped ?? false },
-        related: volumes.assign(owned, project),
-      };
-    };
-  }
-
-  /** A deployment creates missing directories, so a replica that failed to launch skips its backoff. */
-  #relaunched(service: ServiceRecord): ServiceRecord {
-    const { id, generation, spec, image = null, createdPaths } = service;
-    const isUnlaunched = this.#deps.queue.dispatcher
-      .tasksInGroup(id)
-      .some(
-        ({ record: { group, state, retries, outcome } }) =>
-          group?.generation === generation &&
-          state !== 'running' &&
-          retries > 0 &&
-          outcome?.isolation_level === undefined,
-      );
-    return createdPaths && isUnlaunched ? withNewVersion(service, spec, image) : service;
-  }
-
-  /** Like `prepare`, for a partial update. */
-  async #prepareUpdate(
-    request: Input<typeof endpoints.update> & Planned,
-    caller: AuthenticatedCaller,
-  ) {
-    const { id, change = {}, unset = [], pull = change.image !== undefined } = request;
-    const service = this.#findAuthorised(caller, id);
-    // The request type is read-only, so a deep copy is safe to treat as mutable.
-    const own = structuredClone(change as Partial<TaskSpec>);
-    const merged = mergedSpec(withoutFields(service.spec, unset), own);
-    const spec = await this.#admit(caller, service.name, merged, service);
-    const isLookedUp = spec.image === service.spec.image ? pull : !request.isPlan;
-    const image = isLookedUp
-      ? await this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, service))
-      : null;
-    return (): ServiceRecord => {
-      const known = this.#findAuthorised(caller, id);
-      checkSameOwner(id, service.owner, known.owner);
-      if (request.pull) checkPulled(known, spec.image, image);
-      // A secret can change owner during the registry request.
-      this.#checkReferences(caller, spec, known);
-      const routed = withGatewaySettings(this.#withSpec(caller, known, spec, image), request);
-      const next = this.#withStorageChecked(routed, request);
-      checkVolumeProjects(this.#deps, next, next.project);
-      this.#checkRecord(caller, next);
-      return next;
-    };
-  }
-
-  /** Like `prepare`, for a rollback. */
-  async #prepareRollback(
-    request: Input<typeof endpoints.rollback> & Planned,
-    caller: AuthenticatedCaller,
-  ): Promise<() => ServiceRecord> {
-    const { id, version } = request;
-    const { services, queue, volumes, clock } = this.#deps;
-    const known = this.#findAuthorised(caller, id);
-    const [last] = known.earlier;
-    const isLast = version === undefined || version === last?.generation;
-    if (!known.isProven && last !== undefined && isLast) {
-      checkServiceRemoval({ services, tasks: queue.dispatcher }, known.name, { caller });
-      return () => rolledBack(known, `rolled back by ${caller.principal.actor}`, clock.wallNow());
-    }
-    const { spec, image = null } = versionOf(known, version);
-    // Validate the old version again, because its input files or secrets may have been deleted.
-    await this.#admit(caller, known.name, spec, known);
-    return () => {
-      const removed = writtenVolumesOf(spec).find((name) => !volumes.find(name));
-      if (removed !== undefined && !request.allow_storage_change)
-        throw new MusterError(
-          'CONFLICT',
-          `that version uses the volume ${removed}, which has been removed`,
-          {
-            suggestion:
-              'restore the volume, or pass --allow-storage-change to start with an empty one',
-          },
-        );
-      const current = this.#findAuthorised(caller, id);
-      checkSameOwner(id, known.owner, current.owner);
-      const next = withNewVersion(
-        current,
-        derivedSpec(spec, inheritImageVolumes(spec, known)),
-        image,
-      );
-      return this.#withStorageChecked(next, request);
-    };
-  }
-
-  #planOf(
-    caller: AuthenticatedCaller,
-    next: ServiceRecord,
-    request: Pick<DeployRequest, 'allow_storage_change' | 'show_values'>,
-  ): ChangePlan {
-    const stored = this.#deps.services.find(next.name);
-    return planChange(...comparedServices(stored, next), {
-      losses: serviceLosses(stored, next, request.allow_storage_change),
-      showsValues: this.showsValues(caller, [next], request.show_values),
-      digestOf: this.#deps.digestOf,
-    });
-  }
-
-  /** Whether a plan or history of these objects includes the values of environment variables. */
-  showsValues(caller: AuthenticatedCaller, objects: readonly Owned[], isWanted = false): boolean {
-    return isWanted && objects.every((it) => this.#deps.access.may(caller, 'service.readSpec', it));
-  }
-
-  /** Throws unless the caller may start the service, whose checks were skipped while it was stopped. */
-  checkStart(caller: AuthenticatedCaller, service: ServiceRecord): void {
-    this.#checkRecord(caller, { ...service, isStopped: false });
-  }
-
-  /** The URL that a planned service will have, or null if it has no public port. */
-  expectedUrlOf({
-    name,
-    spec,
-    gateway,
-  }: Pick<ServiceRecord, 'name' | 'gateway'> & { readonly spec: TaskSpec }): string | null {
-    if (publicPortNames(spec).length === 0) return null;
-    return this.#deps.hosts.expectedUrlOf({ name, domains: gateway?.domains ?? [] });
-  }
-
-  /** Builds the views of services, each with its replicas. */
-  async detailedViews(
-    caller: AuthenticatedCaller,
-    services: readonly ServiceRecord[],
-  ): Promise<ServiceView[]> {
-    const views = await this.#viewsWithPorts(services);
-    return services.map((service, at) =>
-      this.#visible(caller, service, {
-        ...(views[at] ?? this.#view(service)),
-        tasks: this.#replicas(service),
-      }),
-    );
-  }
-
-  /** Reduces a view to its summary unless the caller may read the service. */
-  #visible(caller: AuthenticatedCaller, service: ServiceRecord, view: ServiceView): ServiceView {
-    const { access, granted } = this.#deps;
-    const isGranted = granted.coversService(caller, service.name);
-    return access.mayRead(caller, service, isGranted) ? view : serviceSummary(view);
-  }
-
-  /**
-   * Admits a spec as the spec of a service. `#withSpec` and `#newRecord` run the placement stages, once
-   * it is known whether the spec makes a new version.
-   * @param known The existing service, if any.
-   */
-  async #admit(
-    caller: AuthenticatedCaller,
-    name: string,
-    requested: TaskSpec,
-    known: ServiceRecord | undefined,
-    batch?: ProjectBatch,
-  ): Promise<AdmittedSpec> {
-    const named = inheritImageVolumes({ ...requested, name, lifetime: 'service' }, known);
-    const skipped: OptionalStage[] = [...placementStages];
-    // An unchanged spec must not become a new version, whichever key or node sends it.
-    if (known && isDeepStrictEqual(withoutTimes(named), withoutTimes(known.spec)))
-      skipped.push('defaults');
-    if (batch?.isPlanOnly) skipped.push('validation');
-    const stored = known ? [known, ...known.earlier].map((version) => version.spec) : [];
-    const fileSizes = await this.#deps.blobAccess.sizesOf(
-      caller,
-      batch?.isPlanOnly ? [] : [named],
-      { stored },
-    );
-    const request = { ...this.#requestFor(caller, known, batch), fileSizes };
-    const spec = this.#deps.admission.admit(named, request, skipped);
-    const alreadyPublished =
-      known === undefined ? [] : publishedPortsOf(known.spec).map(publishedPortKey);
-    const privileged = publishedPortsOf(spec).find(
-      (one) =>
-        one.port < firstUnprivilegedPort && !alreadyPublished.includes(publishedPortKey(one)),
-    );
-    if (
-      privileged !== undefined &&
-      !this.#deps.access.may(caller, 'service.publishPrivilegedPort')
-    ) {
-      throw privilegedPort(privileged.port);
-    }
-    return spec;
-  }
-
-  /** The value goes to a registry of the caller's choice, so access is checked at the moment it is read. */
-  #loginFor(caller: AuthenticatedCaller, spec: TaskSpec, known: ServiceRecord | undefined) {
-    const name = registrySecretOf(spec);
-    if (name === undefined) return undefined;
-    this.#checkReferences(caller, { command: [], secrets: { [name]: 'login' } }, known);
-    return this.#deps.openSecret(name);
-  }
-
-  /**
-   * Throws if the spec refers to secrets, volumes or links that the caller or the service's owner
-   * may not use. The owner's access is not checked again for those that the service already uses.
-   * An operator can therefore change a service even if its owner has lost access to them.
-   */
-  #checkReferences(
-    caller: AuthenticatedCaller,
-    spec: TaskSpec,
-    service: ServiceRecord | undefined,
-    batch?: ProjectBatch,
-  ): void {
-    this.#deps.admission.check(['access'], spec, this.#requestFor(caller, service, batch));
-  }
-
-  #requestFor(
-    caller: AuthenticatedCaller,
-    service: ServiceRecord | undefined,
-    batch: ProjectBatch | undefined,
-  ): AdmissionRequest {
-    const stored = service && this.#deps.services.find(service.name);
-    return {
-      caller,
-      project: batch?.project.name,
-      work: service,
-      alreadyUses: (field, name) => stored !== undefined && servicesUse[field](stored, name),
-      creates: (field, name) => field === 'secrets' && batch?.isNewSecret(name) === true,
-    };
-  }
-
-  /** Links are resolved by name, so a new service would receive the connections of all links to its name. */
-  #checkLinksToName(caller: AuthenticatedCaller, name: string): void {
-    const { access, queue } = this.#deps;
-    for (const user of specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'links', name)) {
-      if (access.may(caller, 'service.claimName', user)) continue;
-      throw new MusterError('CONFLICT', `the service name ${name} is reserved by a link`, {
-        details: `${user.id}, which belongs to ${user.owner}, links to ${name}`,
-        suggestion: `choose another name, or have ${user.id} or its link removed first`,
-      });
-    }
-  }
-
-  /**
-   * Returns the service with a new version, or unchanged if the spec and image are the same. Throws
-   * UNSATISFIABLE if no node can run the spec.
-   */
-  #withSpec(
-    caller: AuthenticatedCaller,
-    service: ServiceRecord,
-    spec: AdmittedSpec,
-    resolvedImage: string | null,
-    batch?: ProjectBatch,
-  ): ServiceRecord {
-    const known = (spec.image === service.spec.image && service.image) || null;
-    const image = batch ? resolvedImage : (resolvedImage ?? known);
-    if (image === known && isDeepStrictEqual(withoutTimes(service.spec), withoutTimes(spec)))
-      return service;
-    this.#deps.admission.check(placementStages, forPlacement(spec, batch), {
-      caller,
-      work: service,
-    });
-    return withNewVersion(service, spec, image);
-  }
-
-  #find(name: string): ServiceRecord {
-    const { services } = this.#deps;
-    const service = services.find(name);
-    if (service !== undefined) return service;
-    const names = services.all.map((each) => each.name);
-    throw noSuch('service', name, names);
-  }
-
-  #findAuthorised(caller: AuthenticatedCaller, name: string): ServiceRecord {
-    const service = this.#find(name);
-    this.#deps.access.require(caller, 'service.manage', service);
-    return service;
-  }
-
-  /**
-   * Like `#findAuthorised`, but also admits a grantee with write access. Use it only for changes that leave
-   * the spec as it is: a new spec would run the grantee's code as the owner.
-   */
-  #findOperable(caller: AuthenticatedCaller, name: string): ServiceRecord {
-    const isGranted = this.#deps.granted.isGranted(
-      { kind: 'service', name, access: 'write' },
-      { caller },
-    );
-    const service = this.#find(name);
-    this.#deps.access.require(caller, 'service.operate', { ...service, isGranted });
-    return service;
-  }
-
-  #mayManageVolume(caller: AuthenticatedCaller, name: string): boolean {
-    const volume = this.#deps.volumes.find(name);
-    return volume === undefined || this.#deps.access.may(caller, 'volume.manage', volume);
-  }
-
-  /** Whether a replica writes only to existing volumes that the service's owner created after the service. */
-  #hasOwnVolumes({ owner, createdAt }: ServiceRecord, replica: TaskSpec): boolean {
-    return writtenVolumesOf(replica).every((name) => {
-      const volume = this.#deps.volumes.find(name);
-      return volume?.owner === owner && volume.createdAt >= createdAt;
-    });
-  }
-
-  #newRecord(
-    caller: AuthenticatedCaller,
-    name: string,
-    version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
-    batch: ProjectBatch | undefined,
-  ): ServiceRecord {
-    const { admission, services, nodeDirectory, clock } = this.#deps;
-    const owner = caller.principal.actor;
-    checkOwnerQuota('services', services.all, owner, gatewayLimits.servicesMax);
-    if (nodeDirectory.list().some((node) => node.name === name)) throw namedLikeNode(name);
-    const why =
-      name === this.#deps.stableName()
-        ? `${name}.local resolves to the cluster's leader`
-        : reservedNames.get(name);
-    if (why !== undefined) throw reservedName(name, why);
-    const { hosts } = this.#deps;
-    if (hosts.isConsoleName(name))
-      throw reservedName(name, `the console has the host name ${hosts.consoleHost} (console.url)`);
-    admission.check(placementStages, forPlacement(version.spec, batch), { caller });
-    const about = {
-      id: services.newId(),
-      name,
-      ...ownedBy(caller.principal),
-      createdAt: clock.wallNow(),
-      replicas: 1,
-    };
-    const state = { isStopped: false, isProven: false, earlier: [], failure: null };
-    return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
-  }
-
-  /** Replacing an empty volume needs no migration. Only the first replica's volumes can be checked. */
-  async #emptySwappedVolumes(stored: ServiceRecord | undefined, spec: TaskSpec): Promise<string[]> {
-    if (!stored || stored.replicas > 1 || stored.hasPerReplicaVolumes) return [];
-    const empty: string[] = [];
-    for (const name of swappedVolumes(stored.spec, spec)) {
-      const volume = this.#deps.volumes.findUsed(name);
-      if (volume && (await this.#deps.isVolumeEmpty(volume))) empty.push(name);
-    }
-    return empty;
-  }
-
-  /** Applies the storage options of a request. Throws if the service would lose storage without consent. */
-  #withStorageChecked(
-    service: ServiceRecord,
-    request: Pick<
-      DeployRequest,
-      'allow_storage_change' | 'per_replica_volumes' | 'confirmed_losses' | 'isPlan'
-    >,
-    emptyVolumes: readonly string[] = [],
-  ): ServiceRecord {
-    const { services, volumes } = this.#deps;
-    const stored = services.find(service.name);
-    const confirmed = (stored ? droppedVolumes(stored.spec, service.spec) : []).filter(
-      (name) =>
-        request.isPlan ?? request.confirmed_losses?.includes(volumeLoss(name, service.name)),
-    );
-    if (stored && !request.allow_storage_change)
-      checkStorageKept(
-        stored,
-        service.spec,
-        (name) =>
-          volumes.findUsed(name) !== undefined && ![...emptyVolumes, ...confirmed].includes(name),
-      );
-    const { per_replica_volumes: hasPerReplicaVolumes } = request;
-    return hasPerReplicaVolumes === undefined ? service : { ...service, hasPerReplicaVolumes };
-  }
 
   /** Stores a change that leaves the service in its current Compose project. */
   async #save(
@@ -713,363 +184,9 @@ export class ServiceOperations {
     { caller, commit }: Pick<Call, 'caller' | 'commit'>,
   ): Promise<ServiceView> {
     checkVolumeProjects(this.#deps, service, service.project);
-    this.#checkRecord(caller, service);
+    this.validation.checkRecord(caller, service);
     const awake = { ...withoutRevokedVersions(this.#deps.granted, service), isAsleep: false };
     await this.#deps.services.save(awake, commit);
-    return this.#view(awake);
+    return this.views.view(awake);
   }
-
-  /** The checks that every change to a service must pass. */
-  #checkRecord(caller: AuthenticatedCaller, service: ServiceRecord, batch?: ProjectBatch): void {
-    rejectEachNodeVolumes(service);
-    checkDataNotSplit(service, this.#deps.services.find(service.name));
-    checkSingleWriter(service, this.#deps.queue.dispatcher);
-    if (!service.isStopped && service.replicas > 0) {
-      for (const spec of replicaSpecs(service))
-        this.#deps.admission.check(['restart'], spec, { caller, work: service });
-    }
-    if (service.spec.volumes !== undefined && !service.isStopped) {
-      const isGrantee = !this.#deps.access.may(caller, 'service.manage', service);
-      for (const spec of replicaSpecs(service).slice(1)) {
-        if (isGrantee && this.#hasOwnVolumes(service, spec)) continue;
-        this.#checkReferences(caller, spec, service, batch);
-      }
-    }
-    const others = batch?.otherServices() ?? this.#deps.services.all;
-    this.#checkPublishedPorts(service, others);
-    const stored = this.#deps.services.find(service.name);
-    checkAdmittedUsers(service, stored, (name) => this.#deps.identities.hasUser(name));
-    const isModelHostTaken =
-      this.#deps.hosts.isConsoleName(modelEndpointName) ||
-      this.#deps.stableName() === modelEndpointName ||
-      this.#deps.nodeDirectory.list().some(({ name }) => name === modelEndpointName);
-    checkModels(service, others, isModelHostTaken);
-    checkGatewaySettings(
-      this.#deps.access.may(caller, 'service.claimDomain'),
-      service,
-      batch && stored ? [stored, ...others] : others,
-      this.#deps.hosts.consoleHost,
-    );
-    checkSignInHolds(service, stored, (spec) =>
-      this.#deps.admission.check(placementStages, forPlacement(spec, batch), {
-        caller,
-        work: service,
-      }),
-    );
-    // Check the policies now. Otherwise a restart could stop a replica whose replacement they do not
-    // allow to start.
-    if (startsReplicas(service, stored))
-      this.#deps.queue.checkPolicies(forPlacement(replicaSpec(service), batch), service.owner);
-  }
-
-  /** Throws if the service's published ports or project address conflict with those of another service. */
-  #checkPublishedPorts(service: ServiceRecord, all: readonly ServiceRecord[]): void {
-    const { services, queue } = this.#deps;
-    const others = all.filter((other) => other.name !== service.name);
-    checkPublishedPorts(service.spec, others);
-    checkProjectAddress(service, others);
-    const known = services.find(service.name);
-    if (known?.spec === service.spec) return;
-    const interfaces = [...queue.dispatcher.nodes()].flatMap(
-      ({ registration }) => registration?.hardware_specs.network_interfaces ?? [],
-    );
-    checkPublishAddresses(
-      service.spec,
-      interfaces.map(({ address }) => address),
-    );
-  }
-
-  /**
-   * Builds service views. If a gateway could not bind a published port, that becomes the view's
-   * `reason`, because clients cannot reach the service there even if it is healthy.
-   */
-  async #viewsWithPorts(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
-    const isPublished = services.some(({ spec }) => publishedPortsOf(spec).length > 0);
-    const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<string, string>();
-    return services.map((service) => {
-      const view = this.#view(service);
-      const [problem = null] = publishedPortsOf(service.spec).flatMap(
-        (port) => taken.get(portText(port)) ?? [],
-      );
-      // For a running service, a port conflict takes precedence over other reasons, such as a pending
-      // certificate.
-      const isFirst = problem !== null && view.state === 'running';
-      return { ...view, reason: isFirst ? problem : (view.reason ?? problem) };
-    });
-  }
-
-  #firewallWarnings(spec: TaskSpec): Pick<ServiceView, 'firewall_warnings'> {
-    const warnings = firewallWarnings(spec, [...this.#deps.queue.dispatcher.nodes()]);
-    return warnings.length > 0 ? { firewall_warnings: warnings } : {};
-  }
-
-  #view(service: ServiceRecord): ServiceView {
-    const { dispatcher } = this.#deps.queue;
-    const { failure, spec } = service;
-    const replicas = desiredReplicaCount(service, dispatcher);
-    const { hosts, acme } = this.#deps;
-    const settings = gatewaySettingsOf(service);
-    const named = publicPortNames(spec).length > 0 ? { name: service.name, ...settings } : null;
-    const problems = named
-      ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
-      : [];
-    const states = this.#replicaStates(service);
-    const isIsolating = states.some((one) => !one.isUnreachable && isExposed(service, one));
-    const status = stateOf({ ...service, replicas }, states, isIsolating);
-    const isPending = status.state === 'starting' || status.state === 'updating';
-    const wait = isPending
-      ? this.#deps.services.waitReason(service, dispatcher, this.#now())
-      : null;
-    return {
-      name: service.name,
-      ...status,
-      reason: wait?.reason ?? status.reason ?? problems[0] ?? null,
-      ...(service.isStopped &&
-        service.outdatedGeneration === service.generation && {
-          reason:
-            'it changed after the restored backup; check where its volumes are, and deploy it again',
-        }),
-      ...(wait?.isBlocked && { reason_code: 'dependency_blocked' as const }),
-      replicas,
-      each_node: service.isEach ?? false,
-      ...settings,
-      url: named && hosts.urlOf(named),
-      ...(settings.models.length > 0 && {
-        models_url: `${hosts.expectedUrlOf({ name: modelEndpointName, domains: [] })}/v1`,
-      }),
-      private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
-        port.private ? String(port.number ?? name) : [],
-      ),
-      ...usageOf(dispatcher, service),
-      version: service.generation,
-      owner: service.owner,
-      project: service.project?.name ?? null,
-      image: spec.image ?? null,
-      command: spec.command,
-      created_at: isoTime(service.createdAt),
-      failure: failure && {
-        version: failure.generation,
-        reason: failure.reason,
-        at: isoTime(failure.at),
-        task_id: failure.taskId ?? null,
-      },
-    };
-  }
-
-  #replicas(service: ServiceRecord): NonNullable<ServiceView['tasks']> {
-    const { dispatcher } = this.#deps.queue;
-    const exited = (service.exits ?? []).map(({ taskId, nodeId, problem }) => ({
-      id: taskId,
-      version: service.generation,
-      state: problem === null ? ('completed' as const) : ('failed' as const),
-      is_ready: false,
-      node: dispatcher.node(nodeId ?? '')?.name ?? null,
-      restarts: 0,
-      reason: problem,
-    }));
-    const active = this.#replicaStates(service).map((replica) => ({
-      id: replica.taskId,
-      version: replica.generation,
-      state: replica.state,
-      is_ready: replica.isReady,
-      node: dispatcher.node(dispatcher.task(replica.taskId)?.nodeId ?? '')?.name ?? null,
-      restarts: replica.failures,
-      reason: replica.reason,
-    }));
-    return [...active, ...exited];
-  }
-
-  #now() {
-    const { clock } = this.#deps;
-    return { nowMs: clock.now(), wallMs: clock.wallNow() };
-  }
-
-  /**
-   * The service's replicas. For a queued replica, `reason` explains why it has not been scheduled.
-   */
-  #replicaStates({ id }: ServiceRecord): readonly Replica[] {
-    const { dispatcher } = this.#deps.queue;
-    const moment = this.#now();
-    return replicasOf(dispatcher, id, moment).map((replica) => {
-      const task = replica.state === 'queued' ? dispatcher.task(replica.taskId) : undefined;
-      return task === undefined
-        ? replica
-        : { ...replica, reason: dispatcher.explain(moment.wallMs, task.spec, task).summary };
-    });
-  }
-}
-
-/** The plan of a project skips the scheduler's rejection, because it explains better why no node fits. */
-function forPlacement(spec: TaskSpec, batch: ProjectBatch | undefined): TaskSpec {
-  return batch?.isPlanOnly ? { ...spec, queue_if_unsatisfiable: true } : spec;
-}
-
-/** A spec that was admitted for one owner must not run with the role of another. */
-function checkSameOwner(name: string, admitted: string, current: string): void {
-  if (admitted === current) return;
-  throw new MusterError('CONFLICT', `the owner of the service ${name} changed during the request`, {
-    suggestion: 'run the command again',
-  });
-}
-
-/** Throws if a requested pull would leave the service with its current digest, because the lookup failed. */
-export function checkPulled(
-  known: ServiceRecord | undefined,
-  name: string | undefined,
-  image: string | null,
-): void {
-  if (image !== null || !known?.image || known.spec.image !== name) return;
-  throw new MusterError('UNAVAILABLE', `cannot look up ${name} in its registry`, {
-    suggestion: 'try again, or deploy without --pull and pull_policy to keep the current image',
-  });
-}
-
-export function historyView(entries: readonly HistoryEntry[], showsValues: boolean): HistoryView {
-  return entries.map((entry) => ({
-    ...entry,
-    at: isoTime(entry.at),
-    changes: showsValues ? entry.changes : withoutValues(entry.changes),
-  }));
-}
-
-/** Sums the latest measurements of a service's replicas, each from the node that runs it. */
-function usageOf(dispatcher: DispatcherView, { id }: ServiceRecord): Pick<ServiceView, 'usage'> {
-  const loads = dispatcher.tasksInGroup(id).flatMap(({ record, isUnreachable }) => {
-    if (record.state !== 'running' || isUnreachable) return [];
-    const reported = dispatcher.node(record.nodeId ?? '')?.loads;
-    return reported?.find((it) => it.task_id === record.id && it.attempt === record.attempt) ?? [];
-  });
-  if (loads.length === 0) return {};
-  const sum = (field: 'cpu_percent' | 'memory_bytes') =>
-    loads.reduce((total, load) => total + (load[field] ?? 0), 0);
-  return { usage: { cpu_percent: sum('cpu_percent'), memory_bytes: sum('memory_bytes') } };
-}
-
-/**
- * Applies a partial spec. Fields are replaced, except maps such as `env`, which are merged by key.
- */
-function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
-  const tables = [
-    ...(['env', 'secrets', 'resources', 'requirements', 'limits', 'health', 'container'] as const),
-  ];
-  // HTTP and command health checks are mutually exclusive, so setting either one clears the other.
-  const replacesProbe = change.health?.http !== undefined || change.health?.command !== undefined;
-  const health = { ...spec.health };
-  if (replacesProbe) {
-    delete health.http;
-    delete health.command;
-    delete health.disable;
-    delete health.from_image;
-  }
-  const known = { ...spec, health };
-  const merged = tables.flatMap((name) => {
-    const value = change[name];
-    return value === undefined ? [] : [[name, { ...known[name], ...value }] as const];
-  });
-  const kept = volumesOf(spec).filter(
-    ({ name, target }) => !volumesOf(change).some((it) => it.name === name || it.target === target),
-  );
-  const volumes = change.volumes && { volumes: [...kept, ...volumesOf(change)] };
-  return { ...spec, ...change, ...Object.fromEntries(merged), ...volumes };
-}
-
-/**
- * Sets how many replicas run, either a fixed count or one on each node (`eachNode`), and starts the
- * service. Omitted values are kept, except that setting a count turns `eachNode` off.
- */
-function scaled(service: ServiceRecord, replicas?: number, eachNode?: boolean): ServiceRecord {
-  const wasEach = service.isEach ?? false;
-  const isEach = eachNode ?? (wasEach && replicas === undefined);
-  // Switching between a fixed count and one replica per node creates a new version. Per-node
-  // replicas are pinned to their nodes, so the existing replicas must be replaced.
-  const { spec, image = null } = service;
-  const next = isEach === wasEach ? service : withNewVersion(service, spec, image);
-  const count = isEach ? Math.max(1, service.replicas) : (replicas ?? service.replicas);
-  return { ...next, replicas: count, isEach, isStopped: false, exits: [] };
-}
-
-function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {
-  const [name] = mountedVolumesOf(spec);
-  if (name === undefined || !isEach) return;
-  throw new MusterError('INVALID_ARGUMENT', 'a service that runs on each node cannot use volumes', {
-    details: `the volume ${name} is stored on a single node`,
-    suggestion: 'set a replica count instead, with --per-replica-volumes',
-  });
-}
-
-/**
- * Ports below this number are privileged, as on Unix. A user who published one while a system
- * daemon starts or restarts could take over the daemon's port and collect its users' passwords.
- */
-const firstUnprivilegedPort = 1024;
-
-function privilegedPort(port: number): MusterError {
-  return new MusterError('PERMISSION_DENIED', `port ${port} is a privileged port`, {
-    details: `only operators and admins can publish ports below ${firstUnprivilegedPort}`,
-    suggestion: 'publish a higher port, such as 8080, or ask an admin',
-  });
-}
-
-/**
- * Why `wpad` and `isatap` are reserved: hosts look up these names automatically and route their
- * traffic through whichever host responds.
- */
-const autoDiscoveryReason =
-  'hosts on the network use this name to discover their proxy or IPv6 router';
-/** Reserved service names, each with the reason. */
-const reservedNames = new Map([
-  [modelEndpointName, 'this is the host name of the OpenAI-compatible model endpoint'],
-  ['wpad', autoDiscoveryReason],
-  ['isatap', autoDiscoveryReason],
-  // A service with this name could sign users in to the local console as someone else.
-  ['localhost', 'this name refers to the local machine, where the console is served'],
-]);
-
-function reservedName(name: string, why: string): MusterError {
-  return new MusterError(
-    'INVALID_ARGUMENT',
-    `the name ${name} is reserved and cannot be used for a service`,
-    {
-      details: why,
-      suggestion: 'choose another name for the service',
-    },
-  );
-}
-
-function namedLikeNode(name: string): MusterError {
-  return new MusterError('CONFLICT', 'a node already has this name', {
-    details: `${name}.local resolves to that node`,
-    suggestion: 'choose another name for the service',
-  });
-}
-
-/**
- * The rollback target: the requested version, or else the newest one that differs from the current
- * one.
- */
-function versionOf(service: ServiceRecord, requested: number | undefined): ServiceVersion {
-  const { name, failure } = service;
-  const versions = earlierVersions(service);
-  const found = versions.find(({ generation }) => generation === (requested ?? generation));
-  if (found !== undefined) return found;
-  if (versions.length > 0) {
-    throw new MusterError('NOT_FOUND', `${name} has no earlier version ${requested}`, {
-      details: `available versions: ${versions.map(({ generation }) => generation).join(', ')}`,
-      suggestion: `list the versions with \`muster services show ${name}\``,
-    });
-  }
-  throw new MusterError('CONFLICT', 'no earlier version to roll back to', {
-    details:
-      failure === null
-        ? `${name} has no earlier version that became ready`
-        : `${name} was already rolled back after version ${failure.generation} failed`,
-    suggestion: `deploy a new version with \`muster deploy ${name} -- COMMAND\``,
-  });
-}
-
-/** Whether saving the service starts new replicas. `stored` is its current record. */
-function startsReplicas(service: ServiceRecord, stored: ServiceRecord | undefined): boolean {
-  if (service.isStopped || service.replicas === 0) return false;
-  if (stored === undefined || stored.isStopped) return true;
-  return service.generation !== stored.generation || service.replicas > stored.replicas;
 }

@@ -13,7 +13,7 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { Collection, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import type { ImageByDigest } from '../controller/operations.ts';
+import type { ImageByDigest } from '../controller/operations-deps.ts';
 import type { ServiceRecord } from '../model/service.ts';
 import type { imageUpdates as endpoints, ImageUpdatesView } from './api.ts';
 

@@ -1,0 +1,50 @@
+/** The parts of the controller that the service endpoints use. */
+
+import type { Authoriser } from '../../../cluster/access/controller.ts';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
+import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
+import type { DispatcherView } from '../../../core/scheduler/view.ts';
+import type { Admission } from '../../../core/tasks/admission/admission.ts';
+import type { BlobAccess } from '../../../core/tasks/controller/blob-access.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
+import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
+import type { Gateways } from '../../gateway/controller/reports.ts';
+import type { ServiceView } from '../api.ts';
+import type { GrantedAccess } from '../grants/controller.ts';
+import type { Services } from './services.ts';
+import type { TaskCreators } from './spec-references.ts';
+import type { ServiceVolume, ServiceVolumes } from './storage.ts';
+
+/**
+ * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
+ * is no image, or if the registry does not respond within a few seconds.
+ */
+export type ImageByDigest = (name: string | undefined, login?: string) => Promise<string | null>;
+
+export interface ServiceOperationsDeps extends TaskCreators {
+  readonly access: Authoriser;
+  readonly gateways: Gateways;
+  readonly hosts: ServiceHosts;
+  readonly acme: Pick<AcmeCertificates, 'problemOf'>;
+  readonly services: Services;
+  readonly volumes: Pick<ServiceVolumes, 'find' | 'findUsed' | 'assign'>;
+  readonly admission: Admission;
+  readonly granted: GrantedAccess;
+  readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
+  readonly identities: Pick<Identities, 'hasUser'>;
+  readonly clock: Clock;
+  imageByDigest: ImageByDigest;
+  isVolumeEmpty(volume: ServiceVolume): Promise<boolean>;
+  openSecret(name: string): string;
+  /** See `Secrets.digestOf`. */
+  digestOf(this: void, text: string): string;
+  stableName(): string | null;
+  readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
+  readonly queue: {
+    readonly dispatcher: DispatcherView;
+    checkPolicies(spec: TaskSpec, owner: string): void;
+    policyWarnings(specs: readonly TaskSpec[], owner: string): Pick<ServiceView, 'policy_warnings'>;
+  };
+}
