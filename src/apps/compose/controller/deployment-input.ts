@@ -1,0 +1,131 @@
+/** Translates a request to deploy a project into the input of all later steps. */
+
+import { createHash } from 'node:crypto';
+import { withoutTime } from '../../../domain/tasks/file-tree.ts';
+import { canonicalJson } from '../../../lib/canonical-json.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Input } from '../../../platform/http/api/endpoint.ts';
+import type { ComposeProject } from '../../services/projects/model/project.ts';
+import type { projects as endpoints } from '../api.ts';
+import type { ProjectVersion } from '../model/confirmation.ts';
+import { resolvePath } from '../model/loader/paths.ts';
+import type { Placement } from '../model/placement.ts';
+import { shareNetworks } from '../model/shared-networks.ts';
+import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
+import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
+import { translateProject } from '../model/translate/translate.ts';
+import type { ProjectDeps } from './project-deps.ts';
+import { type StoredSource, withStoredValues } from './source.ts';
+
+export type Request = Input<typeof endpoints.deploy>;
+
+export interface DeploymentInput {
+  readonly deps: ProjectDeps;
+  readonly request: Request;
+  readonly caller: AuthenticatedCaller;
+  readonly scope: Scope;
+  readonly project: ComposeProject;
+  readonly owner: string;
+  readonly version: ProjectVersion;
+  /** See `shareNetworks`. */
+  readonly joinedNetworks: readonly string[];
+  readonly declared: StoredSource['declared'];
+}
+
+export interface PlacedDeployment extends DeploymentInput {
+  readonly placement: Placement;
+}
+
+/** The project directory of a pasted file. No project name can be derived from it. */
+const unnamedDirectory = '/_';
+
+export const hash = (text: string) => createHash('sha256').update(text).digest('hex');
+
+export function translateDeployment(
+  deps: ProjectDeps,
+  received: Request,
+  caller: AuthenticatedCaller,
+): DeploymentInput {
+  const request = withStoredValues(deps, received, caller);
+  const directory = resolvePath('/', request.directory ?? unnamedDirectory);
+  const byPath = <Entry>(entries: Readonly<Record<string, Entry>> = {}) =>
+    new Map(Object.entries(entries).map(([path, entry]) => [resolvePath(directory, path), entry]));
+  const [files, paths] = [byPath(request.files), byPath(request.paths)];
+  const variables = new Map(Object.entries(request.environment ?? {}));
+  const source = {
+    directory,
+    read: (path: string) => files.get(path),
+    describe: (path: string) => paths.get(path),
+    variable: (name: string) => variables.get(name),
+    withheldSecrets: request.withheld?.secrets,
+  };
+  const {
+    name,
+    compose_files = ['compose.yaml'],
+    env_files: envFiles,
+    profiles,
+    services,
+  } = request;
+  const scope = translateProject(source, {
+    files: compose_files,
+    name,
+    envFiles,
+    profiles,
+    services,
+  });
+  const { project } = scope;
+  // After an edit of the stored source, the project can still be deployed from its directory.
+  const isEdit =
+    request.withheld !== undefined &&
+    deps.services.findProject(project.name)?.directory === directory;
+  const identity = { name: project.name, ...((project.isNameDerived || isEdit) && { directory }) };
+  const drafts = [...scope.drafts.values()];
+  const declared: StoredSource['declared'] = Object.fromEntries(
+    drafts.map(({ key, options }) => [key, { ...options }]),
+  );
+  for (const { key, options } of drafts) {
+    const { stopped: _, ...settings } = request.service_settings?.[key] ?? {};
+    Object.assign(options, structuredClone(settings));
+  }
+  // The request type is read-only, so a deep copy is safe to treat as mutable.
+  applyGatewayOptions(scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
+  reportGatewayGaps(scope, (service) => deps.services.find(service)?.gateway);
+  const owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
+  const joinedNetworks = shareNetworks(scope, owner, deps.services.all);
+  // Without the caller, anyone who knows the files could repeat the request and use its confirmation.
+  const digest = deps.secrets.digestOf(`${caller.principal.id}\n${contentOf(request)}`);
+  const version = { project: project.name, digest };
+  return {
+    deps,
+    request,
+    caller,
+    scope,
+    project: identity,
+    owner,
+    version,
+    joinedNetworks,
+    declared,
+  };
+}
+
+/** The text of everything in a request that determines what the project runs. */
+function contentOf(request: Request): string {
+  const {
+    confirmed_access: _access,
+    allow_privileged: _privileged,
+    allow_storage_change: _storage,
+    adopt: _adopt,
+    force_recreate: _recreate,
+    ignore_edits: _edits,
+    node: _node,
+    plan_id: _plan,
+    confirmed_losses: _losses,
+    show_values: _values,
+    ...content
+  } = request;
+  const paths = Object.entries(content.paths ?? {}).map(
+    ([path, { files, ...rest }]) =>
+      [path, { ...rest, ...(files && { files: files.map(withoutTime) }) }] as const,
+  );
+  return canonicalJson({ ...content, ...(content.paths && { paths: Object.fromEntries(paths) }) });
+}
