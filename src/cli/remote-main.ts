@@ -49,5 +49,5 @@ const channel: RpcChannel<typeof daemonProtocol> = new RpcChannel({
   peer: 'the daemon',
   dispatch,
 });
-// oxlint-disable-next-line eslint/no-restricted-properties -- the command must end with the daemon
+// The command must end with the daemon.
 void channel.closed.then(() => process.exit(0));

@@ -43,11 +43,7 @@ export async function setup(
   { yes = false, dryRun = false, start: wantsStart = true }: SetupOptions,
 ): Promise<number> {
   const { assertDataFormat, readConfig } = await cli.daemonCode.config();
-  if (portableSystem !== null) throw needsLinux('muster setup');
-  if (process.getuid?.() !== 0)
-    throw new MusterError('PERMISSION_DENIED', 'setting up this machine requires root', {
-      suggestion: `run: sudo ${commandName()} setup`,
-    });
+  assertRootOnLinux();
   const user = await invokingUser(cli);
   const isMember = existsSync(membershipPath(cli.home));
   const interrupted = isMember ? undefined : await interruptedAdoption(cli.home);
@@ -139,4 +135,12 @@ async function startChange(
       if (isActive && earlier.some((change) => change.needsRestart?.())) await restartService(cli);
     },
   };
+}
+
+function assertRootOnLinux(): void {
+  if (portableSystem !== null) throw needsLinux('muster setup');
+  if (process.getuid?.() !== 0)
+    throw new MusterError('PERMISSION_DENIED', 'setting up this machine requires root', {
+      suggestion: `run: sudo ${commandName()} setup`,
+    });
 }

@@ -108,11 +108,7 @@ function evaluate(
     const adjusted = cluster.adjust({ ...completed.spec, ...onEngine }, node);
     if (network && !engine && cluster.keptNetworks.some((it) => it.engine))
       obstacles.push({ draft, text: 'the other services use Docker’s networks: deploy them too' });
-    const where = `${adjusted.requirements?.node ?? ''} ${selector}`.trim();
-    const spec =
-      where === ''
-        ? adjusted
-        : { ...adjusted, requirements: { ...adjusted.requirements, node: where } };
+    const spec = withSelector(adjusted, selector);
     const demand = cluster.demandFor(draft.name, spec);
     preference += demand.policy?.preference(node) ?? 0;
     isHeld ||= Boolean(demand.policy?.refusal(node));
@@ -286,4 +282,9 @@ export function placeProject(scope: Scope, cluster: Cluster): Placement {
     }),
     permissions: groups.flatMap(({ permissions }) => permissions),
   };
+}
+
+function withSelector(spec: TaskSpec, selector: string): TaskSpec {
+  const node = `${spec.requirements?.node ?? ''} ${selector}`.trim();
+  return node === '' ? spec : { ...spec, requirements: { ...spec.requirements, node } };
 }
