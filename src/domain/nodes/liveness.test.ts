@@ -19,7 +19,9 @@ function connected(): SchedulerNode {
 }
 
 function closed(atMs = 1000): SchedulerNode {
-  return Object.assign(connected(), { session: null, disconnectedMs: atMs });
+  const node = connected();
+  Object.assign(node.contact, { session: null, disconnectedMs: atMs });
+  return node;
 }
 
 function state(node: SchedulerNode, nowMs: number): string {
