@@ -390,7 +390,7 @@ boot() {
     load_modules network
     ip address add 10.0.2.15/24 dev eth0
     ip link set eth0 up
-    # Clients of the ports have this address; see client-address.ts.
+    # Clients of the ports have this address; see network/model.ts.
     ip route add 192.0.0.8 via 10.0.2.2
     [ "$has_route" ] && ip route add default via 10.0.2.2
   fi
