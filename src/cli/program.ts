@@ -37,10 +37,8 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
   ['keys signin-link audit users sessions', () => import('./accounts/commands.ts')],
   ['ca', () => import('./ca/commands.ts')],
   ['login logout clusters', () => import('./accounts/login-commands.ts')],
-  [
-    'setup up join down restart leave upgrade signing-key uninstall lab daemon',
-    () => import('./daemon/commands.ts'),
-  ],
+  ['setup upgrade signing-key uninstall daemon', () => import('./install/commands.ts')],
+  ['up join down restart leave lab', () => import('./daemon/commands.ts')],
   ['shares', () => import('./shares/commands.ts')],
   ['lend', () => import('./lending/commands.ts')],
   ['slurm', () => import('./slurm/commands.ts')],

@@ -1,9 +1,8 @@
-/** Command definitions for starting, stopping, installing and upgrading the local node. */
+/** Command definitions for starting and stopping the local node. */
 
 import { Option } from 'commander';
 import { poolLimits } from '../../core/pools/limits.ts';
-import { portableSystem } from '../../lib/operating-system.ts';
-import { group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { leaf, type MusterCommand, type Run } from '../command.ts';
 
 /**
  * Adds the daemon's flags to a command that starts one. The values are passed through unparsed; the
@@ -36,16 +35,6 @@ const unisolatedHelp =
 
 /** Defines `up`, `join`, `down`, `restart` and the other commands for the local node. */
 export function define(program: MusterCommand, run: Run): void {
-  leaf(program, 'setup', 'install what this machine needs, and run its node at boot', [
-    ['sudo muster setup', 'show the changes, prompt once, and run the self-test'],
-    ['sudo muster setup --dry-run', 'only show the changes'],
-    ['sudo muster setup --no-start', 'prepare a machine that will join a cluster'],
-  ])
-    .option('-y, --yes', 'skip the confirmation prompt')
-    .option('--dry-run', 'show the changes without making them')
-    .option('--no-start', 'only install packages, the AppArmor profile and firewall rules')
-    .action(run(async () => (await import('../install/setup.ts')).setup));
-
   addDaemonOptions(
     leaf(program, 'up', 'start the local node; the first start creates a cluster', [
       ['muster up', 'in the foreground, until Ctrl-C'],
@@ -121,8 +110,6 @@ export function define(program: MusterCommand, run: Run): void {
     .option('-y, --yes', 'skip the confirmation prompt')
     .action(run(async () => (await import('./up-down.ts')).leave));
 
-  defineProgram(program, run);
-
   leaf(program, 'lab', 'run a multi-node test cluster on this machine', [
     ['muster lab', 'three nodes on 127.0.0.1 to .3, until Ctrl-C; works beside a real node'],
     ['muster lab --nodes 5', 'five nodes'],
@@ -134,88 +121,4 @@ export function define(program: MusterCommand, run: Run): void {
       'directory for the state (default: a temporary directory, removed on exit)',
     )
     .action(run(async () => (await import('./lab.ts')).lab));
-
-  defineDaemon(program, run);
-}
-
-/** Defines the commands that manage the installed executable. */
-function defineProgram(program: MusterCommand, run: Run): void {
-  leaf(program, 'upgrade [file]', 'upgrade this node to the cluster’s version', [
-    ['sudo muster upgrade', 'for a single-binary installation; tasks keep running'],
-    ['sudo muster upgrade ./muster-linux-x64', 'upgrade from a file, as on the controller'],
-    ['muster upgrade --all', 'upgrade the other nodes to the controller’s version'],
-  ])
-    .option('--all', 'upgrade all other nodes, one at a time; stop at the first failure')
-    .addOption(
-      new Option(
-        '--allow-remote',
-        'only allow cluster admins to upgrade this node with executables that the controller signs',
-      ).conflicts(['all', 'older']),
-    )
-    .option('--older', 'allow a downgrade')
-    .option('--no-restart', 'do not restart the systemd service')
-    .action(run(async () => (await import('../install/upgrade.ts')).upgrade));
-
-  const keys = group(program, 'signing-key', 'show or change the key that verifies upgrades');
-  const keyActions = () => import('../install/signing-key.ts');
-  leaf(
-    keys,
-    'show',
-    'show this machine’s pinned key and local build key',
-    [['sudo muster signing-key show', 'only a controller has a local build key']],
-    { isDefault: true },
-  ).action(run(async () => (await keyActions()).showSigningKey));
-  leaf(keys, 'pin <key>', 'accept only upgrades that are signed with this public key', [
-    ['sudo muster signing-key pin ed25519:…', 'replace the pinned key'],
-  ]).action(run(async () => (await keyActions()).pinSigningKey));
-
-  leaf(program, 'uninstall', 'remove Muster from this machine', [
-    ['sudo muster uninstall', 'keep the keys and data for a later reinstall'],
-    ['sudo muster uninstall --data', 'leave the cluster and delete everything'],
-  ])
-    .option('--data', 'also delete the data directory, including keys, results and settings')
-    .option('--force', 'uninstall even if tasks are running or other nodes need this controller')
-    .option('-y, --yes', 'skip the confirmation prompt')
-    .action(run(async () => (await import('../install/uninstall.ts')).uninstall));
-}
-
-/** Defines `daemon`, which manages the node's systemd unit. */
-function defineDaemon(program: MusterCommand, run: Run): void {
-  const daemon = group(
-    program,
-    'daemon',
-    'run the local node at boot, with systemd (experimental: launchd, Windows Task Scheduler)',
-  );
-  const actions = () =>
-    portableSystem === null
-      ? import('../install/system-service.ts')
-      : import('../install/portable-service.ts');
-
-  addScopeOptions(
-    leaf(daemon, 'install', 'install, enable and start the systemd unit', [
-      ['sudo muster daemon install', 'system service, with data in /var/lib/muster'],
-      ['muster daemon install', 'user service, without root'],
-      ['muster daemon install --print', 'preview the unit'],
-    ]),
-  )
-    .option('--print', 'print the unit instead of installing it')
-    .action(run(async () => (await actions()).installService));
-
-  addScopeOptions(
-    leaf(daemon, 'uninstall', 'stop the node and remove its unit; data and tasks are kept', [
-      ['muster daemon uninstall', 'removes only a unit that `muster daemon install` wrote'],
-    ]),
-  ).action(run(async () => (await actions()).uninstallService));
-
-  addScopeOptions(
-    leaf(daemon, 'status', 'show the systemd service’s status; exit with 1 if it is not active', [
-      ['muster daemon status', 'state, PID and restart count'],
-    ]),
-  ).action(run(async () => (await actions()).showService));
-}
-
-function addScopeOptions(command: MusterCommand): MusterCommand {
-  return command
-    .addOption(new Option('--system', 'use a system service (default for root)').conflicts('user'))
-    .option('--user', 'use a user service (default for other users)');
 }
