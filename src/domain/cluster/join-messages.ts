@@ -27,6 +27,13 @@ const ServerAddress = Type.String({ maxLength: 262, description: 'host:port' });
 const Outbound = Type.Enum([...outboundCauses], { description: 'why the node is outbound-only' });
 
 const application = {
+  // Optional, so that its absence is reported as a version mismatch instead of a malformed request.
+  link_version: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      description: 'version of the control link; must equal that of the controller',
+    }),
+  ),
   outbound: Type.Optional(Outbound),
   ephemeral: Type.Optional(
     Type.Boolean({ description: 'whether the cluster forgets the node when it stops' }),

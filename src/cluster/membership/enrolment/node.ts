@@ -27,6 +27,7 @@ import { errorsOf, raceStaggered } from '../../../lib/race.ts';
 import type { Static, TSchema } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
 import { configuredReach, isEphemeral, textOf } from '../../../platform/config/model/config.ts';
+import { linkVersion } from '../../../platform/link/model/messages.ts';
 import type { JoinClient } from '../../../platform/link/ports.ts';
 import type { NodeDeps } from '../../../platform/node/context.ts';
 import { validityOf } from '../identity/node/membership.ts';
@@ -246,6 +247,7 @@ async function buildApplication(
   const signature = identity.sign(joinStatement(digest, name, addresses));
   const application = {
     ...applicant.reach,
+    link_version: linkVersion,
     name,
     identity_public_key: Buffer.from(identity.publicKey).toString('base64'),
     certificate_request: pem,

@@ -30,6 +30,7 @@ import type { Endpoint, LanProbe } from '../../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../../lib/ports/random.ts';
 import { dialBackPlan, type OutboundCause, outboundCauseTexts } from '../../../../lib/reach.ts';
 import type { DataOf } from '../../../../platform/link/model/messages.ts';
+import { linkVersion } from '../../../../platform/link/model/messages.ts';
 import {
   type AuditedCommit,
   commitWith,
@@ -156,6 +157,16 @@ export class Admission {
    * @param source Source address of the request.
    */
   async check(application: JoinApplication, source: string): Promise<CheckedApplication> {
+    if (application.link_version !== linkVersion) {
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        'the node and the cluster run incompatible versions of Muster',
+        {
+          suggestion:
+            'install the version of the cluster with the command that `muster nodes invite` prints',
+        },
+      );
+    }
     const publicKey = Buffer.from(application.identity_public_key, 'base64');
     const key = ed25519Key(publicKey);
     const requestDigest = await this.#deps.authority.checkRequest(application.certificate_request);

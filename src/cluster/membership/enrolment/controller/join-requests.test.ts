@@ -182,6 +182,16 @@ test('an application with a tampered name, address, key or certificate request i
   await controller.enrolment.openRequest(application, 'x');
 });
 
+test('a node that could not open a control link is rejected before it joins', async () => {
+  const controller = await testController();
+  const { link_version: _, ...application } = await applicationOf(
+    testApplicant('pi', ['10.0.0.3']),
+    controller,
+  );
+  for (const other of [application, { ...application, link_version: 1 }])
+    await assert.rejects(controller.enrolment.openRequest(other, 'x'), /incompatible versions/);
+});
+
 test('a request can be approved only when its digits are known, and decided only once', async () => {
   const controller = await testController();
   const { enrolment } = controller;
