@@ -20,6 +20,7 @@ const commands = [
   '__daemon',
   'join 127.0.0.1:1 --new-identity',
   'restart',
+  'lend off',
   'restore /usr',
   'store migrate sqlite',
   ...(process.getuid?.() === 0 ? ['setup --dry-run'] : []),
@@ -36,6 +37,7 @@ for (const command of commands) {
     assert.notEqual(code, 0);
     assert.match(stderr, /the data directory is from an incompatible version of Muster/);
     assert.ok(stderr.includes(`${home}/attempts/volumes/NAME/files`), stderr);
+    assert.ok(stderr.includes(`mv ${home} ${home}.old`), stderr);
     assert.deepEqual(changeTimes(home), before);
   });
 }

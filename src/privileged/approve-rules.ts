@@ -11,6 +11,7 @@ import { changedRules } from '../domain/nodes/lending-change.ts';
 import { type LendingRules, unrestrictedLending } from '../domain/nodes/lending-rules.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
+import { assertDataFormat } from '../lib/system/data-format.ts';
 import { findProgram, runProgram } from '../lib/system/programs.ts';
 import { isDivided } from '../lib/system/service-users.ts';
 import { approvedRulesFile } from './approved-rules.ts';
@@ -37,6 +38,7 @@ export async function withApproval<Result>(
   change: OwnerChange,
   apply: () => Promise<Result>,
 ): Promise<Result> {
+  await assertDataFormat(home);
   const hasRecord = process.getuid?.() === 0 && (await isDivided(home));
   const isProject = 'project' in change && process.platform === 'linux';
   if (!hasRecord && !(isProject && Directory.exists(home))) return await apply();

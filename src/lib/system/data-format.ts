@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { shellWords } from '../command-text.ts';
 import { MusterError } from '../errors.ts';
 import { externalAttemptsDirectory } from './task-paths.ts';
 
@@ -19,7 +20,12 @@ export const formatFileName = 'format-1';
 export async function assertDataFormat(home: string): Promise<void> {
   const names = await readdir(join(home, 'identity')).catch((): string[] => []);
   if (!names.includes('identity.key') || names.includes(formatFileName)) return;
-  const volumes = [resolve(home, 'attempts'), externalAttemptsDirectory(resolve(home))]
+  const external = externalAttemptsDirectory(resolve(home));
+  // A new node with the same path would use both directories.
+  const moves = [resolve(home), ...(existsSync(external) ? [external] : [])].map((directory) =>
+    shellWords(['mv', directory, `${directory}.old`]),
+  );
+  const volumes = [resolve(home, 'attempts'), external]
     .map((attempts) => join(attempts, 'volumes'))
     .filter((directory) => existsSync(directory))
     .map((directory) => join(directory, 'NAME', 'files'));
@@ -30,8 +36,7 @@ export async function assertDataFormat(home: string): Promise<void> {
     'the data directory is from an incompatible version of Muster',
     {
       details: `${home} is unchanged; ${location}`,
-      suggestion:
-        'use the version that created it; or stop its workloads with that version (muster down --stop-tasks), and set MUSTER_HOME to a new directory',
+      suggestion: `use the version that created it; or stop its workloads with that version (muster down --stop-tasks), and move its files aside: ${moves.join(' && ')}`,
     },
   );
 }
