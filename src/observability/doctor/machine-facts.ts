@@ -3,8 +3,7 @@
 import { constants } from 'node:fs';
 import { access, open, readFile, statfs } from 'node:fs/promises';
 import { connect } from 'node:net';
-import { arch, homedir, platform, release } from 'node:os';
-import { join } from 'node:path';
+import { arch, platform, release } from 'node:os';
 import { hasTaskUids } from '../../cluster/install/model/uid-map.ts';
 import type { ServerFacts } from '../../cluster/membership/gossip/model/doctor-query.ts';
 import { MachineGpus } from '../../core/nodes/inventory/probes/machine-gpus.ts';
@@ -41,17 +40,12 @@ export async function readMachineFacts(
 ): Promise<
   Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts' | 'hostSignin'>
 > {
-  const [disk, driver, gpuProblems, chains, uidMap, unit] = await Promise.all([
+  const [disk, driver, gpuProblems, chains, uidMap] = await Promise.all([
     readDisk(home),
     readText('/proc/driver/nvidia/version'),
     findGpuProblems(),
     defaultDropChains(),
     readText('/proc/self/uid_map'),
-    readText(
-      process.getuid?.() === 0
-        ? '/etc/systemd/system/muster.service'
-        : join(homedir(), '.config/systemd/user/muster.service'),
-    ),
   ]);
   const programs = Object.fromEntries(
     programNames.map((name) => [
@@ -67,7 +61,6 @@ export async function readMachineFacts(
     hasNvidiaCard: pci.some(({ vendor }) => vendor === 'nvidia'),
     hasApt: findProgram('apt-get') !== undefined,
     hasTaskUids: hasTaskUids(uidMap),
-    isUnitOutdated: unit !== undefined && !unit.includes('--stop-tasks'),
     system: `${platform()} ${release()} ${arch()}`,
     portableSystem,
     runtimeVersion: process.versions['bun'] ?? 'unknown',

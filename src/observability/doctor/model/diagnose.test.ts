@@ -53,7 +53,6 @@ const healthyFacts: Facts = {
     microvm: { kernel: '/boot/vmlinuz-6.1.0', hasKvm: true },
     sandboxSettings: [],
     hasTaskUids: true,
-    isUnitOutdated: false,
     gpuDriver: null,
     gpuProblems: [],
     hasNvidiaCard: false,
@@ -163,7 +162,6 @@ test('a feature that fails its self-test is reported with the reason and a remed
     ['containers', noEngine, {}, /"ok".*in runc containers/],
     ['containers', { ...noEngine, notes: ['container: podman: x'] }, {}, /podman: x.*repair/],
     ['microvm', { ...noEngine, notes: ['microvm: no boot'] }, {}, /note.*no boot/],
-    ['unit', {}, { isUnitOutdated: true }, /warning.*sudo muster daemon install/],
   ];
   for (const [check, selfTest, machine, expected] of cases)
     assert.match(JSON.stringify(findingFor(check, { selfTest, machine })), expected);

@@ -234,11 +234,7 @@ function portableFinding(system: PortableSystem): Finding {
 }
 
 function diagnoseLinux({ machine, selfTest, inboundPorts }: MachineInput): readonly Finding[] {
-  const killed =
-    'a reboot kills services before they save their data: the systemd unit is outdated';
-  const update = `update it: ${machine.isRoot ? 'sudo ' : ''}muster daemon install`;
   return [
-    ...(machine.isUnitOutdated ? [issue('warning', 'unit', killed, update)] : []),
     ...diagnoseFeatures(selfTest, machine),
     ...gpuFindings(machine),
     ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin, machine.isRoot)]),

@@ -73,8 +73,6 @@ export interface MachineFacts {
   readonly canOpenTun: boolean;
   /** False in a container whose user namespace lacks the ids of tasks. */
   readonly hasTaskUids: boolean;
-  /** Whether the node has a systemd unit that does not stop the workloads at shutdown. */
-  readonly isUnitOutdated: boolean;
   readonly gpuDriver: string | null;
   /** One message per unusable GPU, with the reason. */
   readonly gpuProblems: readonly string[];
