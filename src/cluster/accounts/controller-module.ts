@@ -76,9 +76,11 @@ export function accountsModule(
       node: () => enrolment.node(node().id)?.formerNames?.at(-1) ?? node().name,
       isClusterUser: (name) => users.find(name) !== undefined,
       dependents: () =>
-        [...sessions.list().map(({ record }) => record), ...keys.list()].flatMap(
-          ({ user }) => user ?? [],
-        ),
+        [
+          ...sessions.list().map(({ record }) => record.user),
+          ...keys.list().map(({ user }) => user),
+          ...later().work.owners().map(userOfActor),
+        ].flatMap((user) => user ?? []),
     });
   const identities = new Identities(keys, sessions, users, hostSignins, {
     ownId: () => node().id,

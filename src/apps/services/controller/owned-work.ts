@@ -33,6 +33,7 @@ export function ownedWork(sources: WorkSources): OwnedWork {
         ...tasks.filter(isOwn).map(({ id }) => `task ${id}`),
       ];
     },
+    owners: () => [...services.all, ...schedules.all].map(({ owner }) => baseActorOf(owner)),
     async stop(owner, reason) {
       await Promise.all([
         ...servicesOf(owner).map((one) => services.save({ ...one, isStopped: true }, commitWith())),

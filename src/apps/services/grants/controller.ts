@@ -26,7 +26,7 @@ import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
 interface GrantedAccessDeps {
   readonly access: Authoriser;
   readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
-  readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'isTrustedMachine'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf' | 'isTrustedMachine'>;
   readonly services: Pick<Services, 'find'>;
   readonly volumes: Pick<ServiceVolumes, 'find'>;
   readonly secrets: Pick<ServiceSecrets, 'find'>;
@@ -98,10 +98,10 @@ export class GrantedAccess {
         },
       );
     }
-    const role = identities.roleOfAnyOwner(work.owner);
-    // Work outlives the session or key that started it. A machine cannot hold a grant, and its work must not
-    // stop when the cluster gets its first user. Both keep the paths that `requireShare` has admitted.
-    const keepsAccess = role === null || identities.isTrustedMachine(work.owner);
+    const role = identities.lastingRoleOf(work);
+    // A machine cannot hold a grant, and its work must not stop when the cluster gets its first user. It
+    // keeps the paths that `requireShare` has admitted.
+    const keepsAccess = identities.isTrustedMachine(work.owner);
     const isWithdrawn = enclosingShareNames(source).some((name) =>
       grants.hasWithdrawn(shareNamed(name), work.owner, shareReferenceOf(mount).access),
     );
@@ -128,12 +128,15 @@ export class GrantedAccess {
     const command = /^(user|key):/.test(grantee)
       ? `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`
       : promotionOf(grantee);
+    const isInactive = this.#deps.identities.roleOfAnyOwner(grantee) === null;
     return new MusterError(
       'PERMISSION_DENIED',
       `using the shared directory ${name} requires a grant or the operator role`,
       {
         details: `${grantee} has no grant for ${access} access to a share that contains it`,
-        suggestion: `an admin can run: ${command}`,
+        suggestion: isInactive
+          ? `${grantee} is disabled or removed: enable the account, or remove the work and create it again as your own`
+          : `an admin can run: ${command}`,
       },
     );
   }

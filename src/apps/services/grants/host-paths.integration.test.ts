@@ -136,3 +136,38 @@ test('a queued task does not get a share after its owner has lost the role for i
   const assignment = await main.worker.next('task_assign');
   assert.match(JSON.stringify(assignment), /"refusal":"[^"]*requires a grant/);
 });
+
+/** Deploys a service on the share, and returns the path that restarts it. */
+async function deployOnShare(caller: typeof admin, name: string): Promise<string> {
+  await caller(20, 'services', { name, spec: { command: ['true'], mounts: [share] } });
+  return `services/${name}/restart`;
+}
+
+async function newKey(creator: typeof admin, name: string) {
+  const { key }: { key: string } = (await creator(20, 'keys', { name, role: 'operator' })).json
+    .data;
+  return callerOf(key);
+}
+
+test('disabling or removing a demoted user returns no share to the work of the user or their keys', async () => {
+  const eve = await newUser('eve', 'admin');
+  const restarts = [
+    await deployOnShare(eve, 'of-user'),
+    await deployOnShare(await newKey(eve, 'script'), 'of-key'),
+  ];
+  for (const command of [
+    'users role eve submitter',
+    'keys remove script --yes',
+    'users disable eve',
+    'users remove eve --work keep --yes',
+  ]) {
+    await cli(...command.split(' '));
+    for (const path of restarts) assert.match((await admin(403, path)).text, /requires a grant/);
+  }
+});
+
+test('the work of a removed key keeps the shares that its role allowed', async () => {
+  const restart = await deployOnShare(await newKey(admin, 'ci'), 'rotated');
+  await cli('keys', 'remove', 'ci', '--yes');
+  await admin(20, restart);
+});

@@ -24,7 +24,7 @@ export interface HostSigninDeps {
    * Whether a cluster user has this name. A cluster user shadows the host account of the same name.
    */
   isClusterUser(name: string): boolean;
-  /** Returns the names of all accounts that have sessions or API keys, including cluster users. */
+  /** Returns the names of all accounts that have sessions, API keys or work, including cluster users. */
   dependents(): Iterable<string>;
 }
 
@@ -44,7 +44,7 @@ export type HostSignin =
   /** `user` is null if the name is not an account that is allowed to sign in. */
   | { readonly kind: 'refused'; readonly user: string | null; readonly reason: string | null };
 
-/** Authenticates host accounts, and tracks their roles while they have sessions or keys. */
+/** Authenticates host accounts, and tracks their roles while they have sessions, keys or work. */
 export class HostSignins {
   readonly #deps: HostSigninDeps;
   /** The role of each account at the last refresh. */
@@ -56,7 +56,7 @@ export class HostSignins {
     this.#deps = deps;
   }
 
-  /** Loads the roles of accounts that are still signed in, and starts the periodic refresh. */
+  /** Loads the roles of the tracked accounts, and starts the periodic refresh. */
   async start(): Promise<void> {
     this.#isStopped = false;
     await this.#refresh();
@@ -129,7 +129,7 @@ export class HostSignins {
   }
 
   async #refreshRoles(): Promise<void> {
-    const names = [...this.#signedIn()];
+    const names = [...this.#tracked()];
     for (let at = 0; at < names.length; at += concurrentLookups) {
       const refreshRole = async (name: string) => {
         const isClosed = await this.#deps.accounts.isLockedOrExpired(name);
@@ -141,7 +141,7 @@ export class HostSignins {
     }
   }
 
-  #signedIn(): ReadonlySet<string> {
+  #tracked(): ReadonlySet<string> {
     const { dependents, node } = this.#deps;
     const names = [...dependents()].flatMap((user) => hostAccountOf(user, node()) ?? []);
     return new Set(names);

@@ -238,6 +238,23 @@ export class Identities implements IdentitySource {
     return lesserRole(node.localRole, group === undefined ? 'admin' : 'submitter');
   }
 
+  /**
+   * Like `roleOfAnyOwner`, but an ended sign-in link or a removed key has the role that it would have if it
+   * still existed. The work of a disabled or removed user has no role.
+   */
+  lastingRoleOf({ owner, ownerId }: Pick<Owned, 'owner' | 'ownerId'>): ApiRole | null {
+    const link = parseLinkActor(owner);
+    if (link) {
+      const role = this.lastingRoleOf({ owner: link.creator, ownerId });
+      return role && lesserRole(link.role, role);
+    }
+    const key = owner.startsWith('key:') && this.#keys.findRemoved(owner.slice('key:'.length));
+    if (!key || !ownerId.endsWith(`/${key.createdAt}`)) return this.roleOfAnyOwner(owner);
+    const { user = null, role, createdAt } = key;
+    const isUserReplaced = (this.#users.find(user ?? '')?.createdAt ?? 0) > createdAt;
+    return isUserReplaced ? null : (this.roleOf({ user, role }) ?? null);
+  }
+
   /** Whether a cluster user has this name. The account may be disabled. */
   hasUser(name: string): boolean {
     return this.#users.find(name) !== undefined;

@@ -61,12 +61,14 @@ export interface NewKey {
   readonly maker?: Creator | null;
 }
 
+type RemovedKey = Pick<ApiKeyRecord, 'role' | 'user' | 'createdAt'>;
+
 /** The cluster's API keys. Only hashes of the secrets are stored. */
 export class Keys {
   readonly #deps: KeysDeps;
   readonly #records = new Collection<ApiKeyRecord>('api_keys', () => this.#deps.onChange?.());
-  /** The names of removed keys. */
-  readonly #formerNames = new Collection<object>('former_keys');
+  /** The last removed key of each name. */
+  readonly #formerNames = new Collection<RemovedKey>('former_keys');
   readonly #byName = this.#records.index(({ name }) => name);
   /**
    * Maps the SHA-256 of a verified key string to the key id, which avoids parsing on every request.
@@ -105,6 +107,10 @@ export class Keys {
 
   findByName(name: string): ApiKeyRecord | undefined {
     return this.#byName(name);
+  }
+
+  findRemoved(name: string): RemovedKey | undefined {
+    return this.#formerNames.get(name);
   }
 
   /** Rejects with CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
@@ -182,8 +188,9 @@ export class Keys {
     return record;
   }
 
-  end({ id, name }: ApiKeyRecord): readonly Step[] {
-    return [this.#records.delete(id), this.#formerNames.put(name, {})];
+  end({ id, name, role, user, createdAt }: ApiKeyRecord): readonly Step[] {
+    const removed = { role, createdAt, ...(user && { user }) };
+    return [this.#records.delete(id), this.#formerNames.put(name, removed)];
   }
 
   #verify(text: string): ApiKeyRecord | undefined {

@@ -15,6 +15,8 @@ import type { Users } from './users.ts';
 export interface OwnedWork {
   /** Describes each piece of work that runs or will run, such as `service web`. */
   activeOf(owner: string): readonly string[];
+  /** The owners of all services and schedules, which start work without a request. */
+  owners(): readonly string[];
   stop(owner: string, reason: string): Promise<void>;
 }
 

@@ -8,6 +8,7 @@ import { startCluster } from '../../../daemon/testing/setup.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { TestClient, type TestResponse } from '../../../platform/http/testing/client.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
 import type { AuditView } from '../api/audit.ts';
 import type { IdentityView } from '../api/sessions.ts';
 import { PamAccounts } from '../pam/pam-accounts.ts';
@@ -37,6 +38,24 @@ const signIn = (password: string, name = username) =>
 const cookieOf = ({ headers }: TestResponse) => String(headers['set-cookie']).split(';')[0] ?? '';
 const audited = async () =>
   (await local.call('GET', '/api/v1/audit')).json.data as readonly AuditView[];
+
+test('a host account that owns a service has its role without a session', async () => {
+  const json = {
+    name: 'web',
+    replicas: 0,
+    spec: { command: ['true'], queue_if_unsatisfiable: true },
+  };
+  await local.call('POST', '/api/v1/services', { json });
+  const { accounts, services } = cluster.modules;
+  const web = services.services.find('web');
+  assert.ok(web);
+  const owner = `user:${username}@first`;
+  await services.services.save({ ...web, owner }, commitWith());
+  // A start refreshes the roles.
+  await accounts.stop?.();
+  await accounts.start?.();
+  assert.equal(accounts.identities.roleOfAnyOwner(owner), 'operator');
+});
 
 test('a host account signs in through PAM and gets the configured role', async () => {
   const response = await signIn('the host password');
