@@ -10,7 +10,13 @@ import { levelsOf, needsEngine, placementRole } from '../../scheduler/placement/
 import { hostNetworkSuggestion } from '../../scheduler/placement/explanation.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { checkSpec } from '../model/check-spec.ts';
-import { type AdmissionRequest, type CheckStep, type DefaultStep, ownerOf } from './admission.ts';
+import {
+  type AdmissionRequest,
+  type CheckStep,
+  type DefaultStep,
+  ownerOf,
+  workOf,
+} from './admission.ts';
 
 interface StepDeps {
   readonly access: Authoriser;
@@ -42,14 +48,17 @@ export function capRole(deps: StepDeps): DefaultStep {
 }
 
 /**
- * Keeps a spec out of Docker and Podman if it would be placed as an admin's, but its author is no admin. An
- * operator can change an admin's service, and an MCP client has a lower role than its key.
+ * Keeps a spec out of Docker and Podman if it could be placed as an admin's, but its author is no admin. An
+ * MCP client has a lower role than its key. An operator can change the work of another owner, who may be
+ * enabled or promoted later.
  */
 export function keepOutOfEngine({ access, identities }: StepDeps): DefaultStep {
   return (spec, request) => {
     if (spec.image === undefined || access.may(request.caller, 'workload.usePrivileges'))
       return spec;
-    const role = placementRole(spec, identities.roleOfAnyOwner(ownerOf(request)) ?? 'submitter');
+    const isOwn = access.owns(request.caller, workOf(request));
+    const ownerRole = isOwn ? identities.roleOfAnyOwner(ownerOf(request)) : 'admin';
+    const role = placementRole(spec, ownerRole ?? 'submitter');
     if (!levelsOf(spec, role)?.includes('container')) return spec;
     // With the lower role, placement rejects the spec and states the reason.
     return needsEngine(spec)
