@@ -316,6 +316,7 @@ export class ActiveTasks {
     record.attempt += 1;
     record.nodeId = nodeId;
     record.assignedAt = at.wallMs;
+    record.assignedRole = task.demand.role;
     record.startedAt = null;
     record.outcome = null;
     task.readiness = null;

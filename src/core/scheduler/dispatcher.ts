@@ -13,6 +13,7 @@
  */
 
 import type { AccountLimits } from '../../domain/roles.ts';
+import { lesserRole } from '../../domain/roles.ts';
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import { isAdoptable, publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
@@ -490,7 +491,8 @@ export class Dispatcher {
     return assignDraft(record, {
       leaseMs,
       account,
-      role: demand.role,
+      // A restarted controller resends an assignment, whose role must not exceed the stored one.
+      role: lesserRole(demand.role, record.assignedRole ?? demand.role),
       isOwn: demand.starter?.hasStarted(node.id) === true,
       gpus: reserved,
       existingVolumes,

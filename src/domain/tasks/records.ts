@@ -2,6 +2,7 @@
 
 import { commandText } from '../../lib/command-text.ts';
 import type { Owned } from '../../lib/principals.ts';
+import type { ApiRole } from '../roles.ts';
 import type { TaskOrigin } from './origin.ts';
 import { type AttemptOutcome, withoutTails } from './outcome.ts';
 import type { TaskSpec } from './spec.ts';
@@ -54,6 +55,8 @@ export interface TaskRecord extends Owned {
   notBefore: number | null;
   /** When the current or last attempt was assigned to its node. */
   assignedAt: number | null;
+  /** The role with which that attempt was assigned. The owner's role may have changed since. */
+  assignedRole?: ApiRole;
   startedAt: number | null;
   endedAt: number | null;
   /** Outcome of the last attempt that ended, or null if none has. */

@@ -51,6 +51,7 @@ export const taskColumns = [
   'outcome',
   'finished_at',
   'rank',
+  'assigned_role',
   'spec',
   'origin',
   'owner_id',
@@ -83,7 +84,7 @@ export const auditColumns = [
 /**
  * Encodes a write. The cells for each kind are:
  * - `task.insert`: `taskColumns`
- * - `task.update`: id, then `taskColumns` from state to rank
+ * - `task.update`: id, then `taskColumns` from state to assigned_role
  * - `task.delete`: id
  * - `attempt.put`: `attemptColumns`
  * - `document.put`: collection, id, body
@@ -147,6 +148,7 @@ function encodeProgress(task: TaskRecord): Cell[] {
     optionalJson(task.outcome),
     optionalInteger(finishedAt),
     optionalInteger(task.rank),
+    task.assignedRole ?? null,
   ];
 }
 
@@ -202,6 +204,7 @@ type TaskRow = readonly [
   outcome: string | null,
   finishedAt: number | null,
   rank: number | null,
+  assignedRole: NonNullable<TaskRecord['assignedRole']> | null,
   spec: string,
   origin: string | null,
   ownerId: string,
@@ -211,7 +214,8 @@ export function decodeTask(row: Row): TaskRecord {
   const [id, owner, , priority, createdAt, ...more] = row as TaskRow; // Written by `encodeTask`.
   const [groupId, generation, element, ...progress] = more;
   const [state, reason, cancelReason, attempt, nodeId, retries, losses, ...ends] = progress;
-  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, spec, origin, ownerId] = ends;
+  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, assignedRole, ...fixed] = ends;
+  const [spec, origin, ownerId] = fixed;
   return {
     id,
     owner,
@@ -233,6 +237,7 @@ export function decodeTask(row: Row): TaskRecord {
     endedAt,
     outcome: decodeOutcome(outcome),
     rank,
+    ...(assignedRole !== null && { assignedRole }),
     ...(origin !== null && { origin: JSON.parse(origin) as NonNullable<TaskRecord['origin']> }), // Written by `encodeTask`.
   };
 }

@@ -470,7 +470,7 @@ export class VolumeBackups {
     if (service.isStopped || !replica?.nodeId)
       return [`the pre-backup command was skipped, because ${service.name} has no running replica`];
     const privileges = adminReason({ ...this.#deps, tasks: queue.dispatcher }, replica.spec);
-    const isInEngine = queue.dispatcher.mayRunInEngine(replica.spec, replica.owner, replica.nodeId);
+    const isInEngine = queue.dispatcher.mayRunInEngine(replica, replica.nodeId);
     if (!preCommand.isByAdmin && (privileges !== undefined || isInEngine)) {
       throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
         details: 'an admin must set the pre-backup command again',

@@ -454,7 +454,7 @@ export class TaskOperations {
    */
   checkCommandAccess(
     caller: AuthenticatedCaller,
-    work: Owned & Pick<TaskRecord, 'spec' | 'nodeId'>,
+    work: Owned & Pick<TaskRecord, 'id' | 'spec' | 'nodeId'>,
   ): void {
     const { spec, nodeId } = work;
     const { access, admission } = this.#deps;
@@ -463,7 +463,7 @@ export class TaskOperations {
     const onNode = spec.stdin === 'stream' ? null : nodeId;
     if (
       !access.may(caller, 'workload.usePrivileges') &&
-      this.#deps.queue.dispatcher.mayRunInEngine(spec, work.owner, onNode)
+      this.#deps.queue.dispatcher.mayRunInEngine(work, onNode)
     )
       throw new MusterError(
         'PERMISSION_DENIED',

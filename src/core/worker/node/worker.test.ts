@@ -92,7 +92,7 @@ async function startWorker(
     clock: { now: () => 0, wallNow: () => 0, after: () => ignore },
   };
   const worker = new Worker({
-    housekeeping: { containerLevel: async () => null },
+    housekeeping: { containerLevel: async () => 'container' },
     readLog: () => Promise.reject(new Error('these tests read no log')),
     // The worker calls no other method in these tests.
     ...(fakes as unknown as Pick<WorkerDeps, keyof typeof fakes | 'files'>),
@@ -370,4 +370,10 @@ test('an attempt that a hook cannot adopt is killed and lost', async (t) => {
   await rig.exit();
   assert.deepEqual(rig.calls(), ['adopt', 'SIGKILL']);
   assert.deepEqual(rig.results(), [['lost', 'cannot resume']]);
+});
+
+test('a container that may no longer run in the engine gets advice that needs no owner', async (t) => {
+  const rig = await startWorker(t);
+  await rig.assign({ container_id: 'kept' });
+  assert.match(String(rig.results()), /outside the engine.*muster deploy --force-recreate/);
 });

@@ -630,7 +630,7 @@ export class Worker {
     if (kept === 'container' && !acceptable?.includes(kept))
       throw new MusterError('PERMISSION_DENIED', engineRule, {
         details:
-          'the engine has the container’s files; restore the owner’s admin role, or discard the files with muster deploy --force-recreate',
+          'the engine has the container’s files, and the owner is no longer an admin; to continue outside the engine with only the volumes and mounts, run muster deploy --force-recreate; see docs/concepts/security.md',
       });
     const isolationLevel =
       kept && acceptable?.includes(kept) ? kept : chooseLevel(offered, acceptable);

@@ -40,6 +40,7 @@ export function finishedTask(n: number, changes: Partial<TaskRecord> = {}): Task
     losses: 3,
     notBefore: firstDayMs + n + 5,
     assignedAt: firstDayMs + n + 9,
+    assignedRole: 'operator',
     startedAt: firstDayMs + n + 10,
     endedAt: firstDayMs + n + 20,
     outcome: {

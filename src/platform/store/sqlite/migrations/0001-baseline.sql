@@ -28,8 +28,9 @@ create table tasks (
   -- In a job array: the task's index and, once it has ended, its position in the order of completion.
   element integer,
   rank integer,
-  -- When the current or last attempt was assigned to its node.
-  assigned_at integer
+  -- When the current or last attempt was assigned to its node, and with which role.
+  assigned_at integer,
+  assigned_role text
 ) strict;
 
 -- Every index slows down commits, so only frequent filters have one.
