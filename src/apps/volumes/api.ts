@@ -307,10 +307,10 @@ export const volumes = defineEndpoints('services', {
   stopReplication: endpoint({
     route: 'DELETE /volumes/:id/replication',
     summary: 'End a replication, and delete its copy',
-    description: 'Fails if the copy may be the only one that is left.',
+    description: 'Sets aside the parts that the source may lack. Fails if the copy is held.',
     role: 'owner',
     input: { id: application },
-    output: Type.Object({}),
+    output: Type.Object({ warnings: Type.Array(Type.String()) }),
     audit: ({ id }) => ({ action: 'volume.replicate.off', subject: id }),
   }),
   promote: endpoint({

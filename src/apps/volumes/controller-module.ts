@@ -172,8 +172,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
     replication: ({ id }) => replications.show(id),
     replicate: async (request, call) => (await replications.replicate(request, call)).view,
     async stopReplication({ id }, call) {
-      await replications.turnOff(id, call);
-      return {};
+      return { warnings: await replications.turnOff(id, call) };
     },
     promote: ({ id, last_copy, force }, { caller }) =>
       replications.promote(caller, id, last_copy, force).view,

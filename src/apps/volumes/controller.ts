@@ -40,6 +40,8 @@ export interface VolumeRecord extends Owned {
   readonly isSuperseded?: boolean;
   /** The volume that had these files until a copy on another node, which may be older, replaced them. */
   readonly setAsideFrom?: string;
+  /** The id of the replication that may delete this set-aside volume. Cleared when a task mounts it. */
+  readonly rotatedBy?: string | undefined;
   /** When a restore, an import or a move last wrote all files, in wall-clock ms. */
   readonly replacedAt?: number;
   /** The writable host path that a promotion has replaced with this volume. */
@@ -61,9 +63,9 @@ export interface CacheRecord extends VolumeRecord {
 export interface StaleCopy extends Pick<VolumeRecord, 'name' | 'nodeId'> {
   /**
    * Why the files may be deleted. `moved`: another node has all of them. `copy`: `name` is the id of a
-   * consistent copy that is no longer needed. All other files are set aside.
+   * consistent copy that is no longer needed. `surplus`: see `surplusOf`. All other files are set aside.
    */
-  readonly disposal?: 'moved' | 'copy';
+  readonly disposal?: 'moved' | 'copy' | 'surplus';
   /** The volume that the files become. Absent if they have a `disposal`. */
   readonly keepAs?: string;
 }
@@ -221,9 +223,9 @@ export class Volumes {
       if (spec.volumes === undefined || !hasStarted) return [];
       return mountedVolumesOf(spec).flatMap((name) => {
         const volume = this.find(name);
-        if (!volume?.isUnused || volume.nodeId !== nodeId) return [];
+        if (volume?.nodeId !== nodeId || !(volume.isUnused || volume.rotatedBy)) return [];
         this.locations.markCreated(name);
-        return this.#volumes.put(name, { ...volume, isUnused: false });
+        return this.#volumes.put(name, { ...volume, isUnused: false, rotatedBy: undefined });
       });
     });
   }
@@ -353,6 +355,15 @@ export class Volumes {
 
   async remove({ name }: VolumeRecord, commit: AuditedCommit): Promise<void> {
     await commit.commit(this.#store, [], [this.#volumes.delete(name)]);
+    this.locations.delete(name);
+  }
+
+  /** Removes the record now, and leaves the files to `StaleCopies`. */
+  async discard({ name, nodeId }: VolumeRecord): Promise<void> {
+    await this.commit([
+      this.#volumes.delete(name),
+      this.stepToDispose({ name, nodeId, disposal: 'surplus' }),
+    ]);
     this.locations.delete(name);
   }
 

@@ -333,7 +333,8 @@ export async function replicateVolume(
   if (off) {
     if (hasSettings)
       throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with other settings');
-    await cli.request('DELETE /volumes/:id/replication', { id });
+    const { warnings } = await cli.request('DELETE /volumes/:id/replication', { id });
+    for (const warning of warnings) await cli.note(`muster: warning: ${warning}`);
     return await cli.note(`muster: ${id} is no longer replicated`);
   }
   const started = await cli.request('POST /volumes/:id/replication', { id, ...settings });

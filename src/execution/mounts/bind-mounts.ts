@@ -15,7 +15,7 @@ import {
 import { moveTree } from '../images/attempt-image.ts';
 import { containerIdMax } from '../images/model/accounts.ts';
 import type { Launch, MountOptions } from '../ports.ts';
-import { clearMarkIfEmpty } from '../volumes/version-marks.ts';
+import { markIfEmpty } from '../volumes/version-marks.ts';
 import { isCache, type VolumeDirectories } from '../volumes/volumes.ts';
 import { BindfsMounts } from './bindfs-mounts.ts';
 import { checkNestedMounts } from './check-mounts.ts';
@@ -178,7 +178,7 @@ export async function prepareBindMounts(
   if (sources.length + remote.length === 0)
     return { binds: [], writable: [], exposesPrivateFiles: false };
   for (const { kind, base, path } of sources.filter(({ isReadOnly }) => !isReadOnly))
-    await clearMarkIfEmpty({ base, path: kind === 'volume' ? '' : path });
+    await markIfEmpty({ base, path: kind === 'volume' ? '' : path });
   for (const name of Object.values(launch.volumes ?? {})) await volumes.finishFill(name);
   const writable = sources.filter(({ isReadOnly }) => !isReadOnly).map(hostPathOf);
   const resolved = [

@@ -102,14 +102,24 @@ export class VolumeCopies {
         return await this.#activate(job, copy);
       case 'copied-versions':
         return await streams.output?.(Buffer.from(JSON.stringify(await copiedVersions(copy))));
-      case 'set-aside': {
-        const part = join(String(await generationOf(copy)), job.part);
-        if (!copy.stat(part)?.isDirectory()) return volumes.assertExist([job.to]);
-        // An interrupted transfer has hard links to these files.
-        await copy.removeTreeSafely('incoming');
-        return await volumes.createFrom(job.to, copy, part);
-      }
+      case 'set-aside':
+        return await this.#setAside(job, copy, streams);
     }
+  }
+
+  async #setAside(job: Job<'set-aside'>, copy: Directory, { signal }: JobStreams) {
+    const { volumes } = this.#deps;
+    const part = join(String(await generationOf(copy)), job.part);
+    if (!copy.stat(part)?.isDirectory()) return volumes.assertExist([job.to]);
+    // An interrupted transfer has hard links to these files.
+    await copy.removeTreeSafely('incoming');
+    if (!job.is_duplicate) return await volumes.createFrom(job.to, copy, part);
+    if (Directory.exists(volumes.filesOf(job.to))) return;
+    using files = copy.openDirectory(part);
+    const mounts = ['--ro-bind', files.realPath(), '/source', '--bind', copy.realPath(), '/copy'];
+    await this.#write(copy, 'incoming', { ...step('duplicate', []), mounts }, { signal });
+    await copy.syncFileSystem();
+    await volumes.createFrom(job.to, copy, 'incoming');
   }
 
   async reportVersions(
@@ -132,14 +142,21 @@ export class VolumeCopies {
     ];
     const versions: DataVersion[] = [];
     for (const [at, { source, part, ...location }] of sources.entries()) {
-      const current = { source, part, ...(await markOf(location)) };
+      const isReadOnly = paths[at - names.length]?.is_read_only ?? false;
+      const current = {
+        source,
+        part,
+        is_read_only: isReadOnly,
+        ...(await markOf(location, isReadOnly)),
+      };
       const before = advance?.from[at];
       const details = before && discontinuity(before, current);
       if (details)
         throw new MusterError('CONFLICT', 'the source changed during the copy', { details });
-      const next = advance
-        ? await advanceMark(location, current, advance.renewed.includes(part))
-        : current;
+      const next =
+        advance && !isReadOnly
+          ? await advanceMark(location, current, advance.renewed.includes(part))
+          : current;
       if (!next)
         warn?.(
           `${source} cannot store an extended attribute, so its copy is not protected if it is rolled back, or emptied and filled again`,

@@ -30,6 +30,8 @@ live | frozen)
   late=$(find /source -mindepth 1 -newerct "@$start" ! -newerct '1 minute' -printf %P -quit)
   [ -z "$late" ] || { echo "a process outside the paused workloads changed $late" >&2 && exit 1; }
   ;;
+# Fills /copy/incoming from /source, without hard links between them.
+duplicate) copy --recursive --sparse /source/ /copy/incoming/ ;;
 # Sends /stage over stdin and stdout. With a time, it compares the content of the files changed since then.
 send)
   exec 3<&0 4>&1 >&2

@@ -1,9 +1,11 @@
 /** End-to-end tests that a copy outlasts the loss of its source, using the commands that Muster prints. */
 import assert from 'node:assert/strict';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
+import { pathVolumeName } from '../../../src/apps/services/projects/model/names.ts';
 import type { ReplicationView, VolumeView } from '../../../src/apps/volumes/api.ts';
+import { getXattr } from '../../../src/lib/linux/special-files.ts';
 import { makeImage } from '../../support/images.ts';
 import { until } from '../../support/until.ts';
 import { serveImage } from '../support/image-registry.ts';
@@ -141,5 +143,86 @@ describe('a source that has lost its data', () => {
     const kept = volumes.filter((it) => it.set_aside_from === 'notes');
     const listings = await Promise.all(kept.map(({ name }) => run(name, 'ls /v')));
     assert.deepEqual(listings.map((it) => it.trim()).toSorted(), ['second', 'third']);
+  });
+
+  const setAsideFrom = async (part: string) =>
+    (await main.json<VolumeView[]>('volumes', 'list')).filter(
+      (it) => it.set_aside_from === pathVolumeName('papers', join(directory, part)),
+    );
+  /** Reads the disk, because a volume that a task has mounted is no longer rotated. */
+  const keptFiles = async (part: string) => {
+    const listings = (await setAsideFrom(part)).map(({ name }) =>
+      readdir(join(nas.home, 'attempts/volumes', name, 'files')),
+    );
+    return (await Promise.all(listings)).flat().toSorted();
+  };
+  const copyPapers = () => main.expect('volumes', 'replicate', 'papers', '--to=nas');
+
+  test('a read-only directory that is replaced is set aside, in at most three volumes', async () => {
+    directory = join(main.machine.directory, 'papers');
+    const app = {
+      ...{ image: '127.0.0.1:5000/tool', restart: 'always', stop_signal: 'SIGKILL' },
+      command: ['sh', '-c', script],
+      volumes: ['./tables:/data', './inbox:/inbox', './photos:/photos:ro'],
+    };
+    await mkdir(directory);
+    await writeFile(join(directory, 'compose.yaml'), JSON.stringify({ services: { app } }));
+    await shell('mkdir tables inbox photos; touch tables/rows tables/precious inbox/scan photos/a');
+    await deploy();
+    await copyPapers();
+    assert.ok(!getXattr(Buffer.from(join(directory, 'photos')), 'user.muster.version'));
+    for (const fill of ['true', 'touch b', 'seq 99999 >c', 'touch d', 'touch e']) {
+      await shell(`rm -r photos; mkdir photos; cd photos; ${fill}`);
+      await copyPapers();
+    }
+    assert.deepEqual(await keptFiles('photos'), ['a', 'c', 'd']);
+  });
+
+  test('an emptied inbox causes no hold, and a wiped database next to it keeps its copy', async () => {
+    await shell('rm inbox/scan');
+    await copyPapers();
+    await main.expect('projects', 'restart', 'papers');
+    await shell('touch inbox/letter');
+    await copyPapers();
+    await shell('rm tables/*');
+    await main.expect('projects', 'restart', 'papers');
+    await untilPrints(/initialised/, 'exec', 'papers-app', '--', 'cat', '/data/rows');
+    await copyPapers();
+    assert.deepEqual(await keptFiles('inbox'), ['scan']);
+    assert.deepEqual(await keptFiles('tables'), ['precious', 'rows']);
+  });
+
+  test('turning replication off sets aside a read-only directory that is missing', async () => {
+    await shell('rm -r photos');
+    const { stderr } = await main.muster(['volumes', 'replicate', 'papers', '--off']);
+    assert.match(stderr, /photos is kept as the volume/);
+    assert.deepEqual(await keptFiles('photos'), ['a', 'c', 'd', 'e']);
+  });
+
+  test('turning replication off after a grant was revoked keeps the copy for operators', async () => {
+    directory = await bed.sharedDirectory('lab');
+    await shell('mkdir results; touch results/precious');
+    await main.expect('shares', 'create', directory, '--write');
+    const key = await main.expect('keys', 'create', '--name=ann', '--role=submitter', '-q');
+    const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: '127.0.0.1' };
+    await main.expect('shares', 'grant', directory, 'key:ann', '--write');
+    const args = [
+      'deploy',
+      'lab',
+      `--mount=${directory}/results:/results:rw`,
+      '--',
+      'sleep',
+      '999',
+    ];
+    const deployed = await main.muster(args, { env });
+    assert.equal(deployed.exitCode, 0, deployed.stderr);
+    await main.expect('volumes', 'replicate', 'lab', '--to=nas');
+    await main.expect('shares', 'grant', directory, 'key:ann', '--revoke');
+    await shell('rm -r results');
+    const { stderr } = await main.muster(['volumes', 'replicate', 'lab', '--off']);
+    const [, name] = /results is kept as the volume (\S+)/.exec(stderr) ?? assert.fail(stderr);
+    const list = ['run', `--volume=${name}:/v`, '--', 'ls', '/v'];
+    assert.notEqual((await main.muster(list, { env })).exitCode, 0);
+    assert.match(await main.expect(...list), /precious/);
   });
 });

@@ -92,16 +92,18 @@ export class Copier {
     signal: AbortSignal,
     warnings?: string[],
   ): Promise<readonly DataVersion[]> {
+    if (versioned.names.length + versioned.paths.length === 0) return [];
     const job = { action: 'source-versions', ...versioned } as const;
     const reported = await this.#readVersions({ nodeId, job }, signal, warnings);
-    const sources = [
+    const sources: readonly CopiedPath[] = [
       ...versioned.names.map((name) => ({ name, source: name })),
       ...versioned.paths,
     ];
     // The node reports real paths, which can differ from those in the specs.
-    return sources.map(({ name, source }, at) => {
-      const { identity = null, generation = 0 } = reported[at] ?? {};
-      return { source, part: name, identity, generation };
+    return sources.map(({ name, source, is_read_only = false }, at) => {
+      const version = reported[at];
+      if (!version) throw new MusterError('UNAVAILABLE', 'the node sent an invalid response');
+      return { ...version, source, part: name, is_read_only };
     });
   }
 

@@ -100,6 +100,17 @@ export class NodeJobs {
     return String(Buffer.concat(chunks));
   }
 
+  /** Returns the sizes of volumes in bytes, by name. Missing volumes are omitted. */
+  async measure(
+    nodeId: string,
+    names: readonly string[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, number>> {
+    const text = await this.read({ nodeId, job: { action: 'measure', names } }, signal);
+    const lines = text.matchAll(/^(\d{1,12})\t\/volumes\/(.+)$/gm);
+    return new Map(lines.map(([, kibibytes, name = '']) => [name, Number(kibibytes) * 1024]));
+  }
+
   /**
    * Passes the output of one job to another, and the reverse too if `from` has an input. An input ends only
    * if the other job has succeeded.

@@ -16,7 +16,11 @@ import type { ControllersView } from '../../../core/high-availability/api.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { defaultTiming } from '../../../domain/tasks/timing.ts';
-import { type DataVersion, planRound } from '../../../execution/volumes/model/data-versions.ts';
+import {
+  type DataVersion,
+  planRound,
+  surplusOf,
+} from '../../../execution/volumes/model/data-versions.ts';
 import type { CopiedPath } from '../../../execution/volumes/model/jobs.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { principalId } from '../../../lib/principals.ts';
@@ -315,7 +319,7 @@ export class VolumeReplications {
   }
 
   /**
-   * The sources that have a version. Deployments and builds replace the files that a project only reads.
+   * The sources that have a version. Uploaded files have none, because each deployment replaces them.
    * @param parts The outermost host paths, with their names in the copy.
    */
   #versionedOf(record: ReplicationRecord, parts: readonly CopiedPath[]) {
@@ -324,9 +328,13 @@ export class VolumeReplications {
     const names = this.#applicationOf(record).volumes.filter(
       (name) => volumes.findUsed(name)?.nodeId === record.fromId && !uploaded.includes(name),
     );
-    const paths = this.#mountsOf(record).flatMap(({ source, project, writable, refusal }) => {
+    const mounts = this.#mountsOf(record);
+    const paths = mounts.flatMap(({ source, project, refusal }) => {
       const { name } = parts.find((part) => isInside(source, part.source)) ?? {};
-      return name && writable && !refusal ? { name, source, ...(project && { project }) } : [];
+      const isWritten = mounts.some((one) => one.source === source && one.writable);
+      return name && !refusal
+        ? { name, source, is_read_only: !isWritten, ...(project && { project }) }
+        : [];
     });
     return { names, paths: [...new Map(paths.map((path) => [path.source, path])).values()] };
   }
@@ -495,8 +503,8 @@ export class VolumeReplications {
     );
   }
 
-  /** Rejects unless the source still has the data of the copy. */
-  async #assertCopyIsRedundant(record: ReplicationRecord): Promise<void> {
+  /** Sets aside each part of the copy that its source does not continue. Rejects if the copy is held. */
+  async #releaseCopy(record: ReplicationRecord): Promise<Warnings> {
     const { copier, stopping } = this.#deps;
     const { id, anchor, fromId, toId, copy } = record;
     const refusal = (details: string, suggestion?: string) =>
@@ -507,32 +515,49 @@ export class VolumeReplications {
     const copied = this.#node(toId)?.online
       ? await copier.copiedVersions(id, toId, stopping)
       : (copy?.versions ?? []);
-    const versioned = this.#versionedOf(record, [{ name: 'path', source: '/' }]);
-    if (copied.length === 0 || versioned.names.length + versioned.paths.length === 0) return;
-    const current = await copier
-      .sourceVersions(fromId, versioned, stopping)
+    if (copied.length === 0) return [];
+    const { names, paths } = this.#versionedOf(record, [{ name: 'path', source: '/' }]);
+    const written = await copier
+      .sourceVersions(fromId, { names, paths: paths.filter((it) => !it.is_read_only) }, stopping)
       .catch((error: unknown) => {
         throw refusal(
           errorText(error),
           `repair its node, or first run: muster volumes promote ${anchor.name} --last-copy`,
         );
       });
+    const readOnly = await copier
+      .sourceVersions(fromId, { names: [], paths: paths.filter((it) => it.is_read_only) }, stopping)
+      .catch(() => []);
     const plan = planRound({
       copied,
-      current,
+      current: [...written, ...readOnly],
       restored: this.#restoredOf(record),
       acceptsSource: false,
     });
     if (plan.type === 'hold') throw refusal(holdText(anchor.name, { ...plan, isMissing: false }));
+    const kept = [...plan.setAside, ...plan.rotated];
+    if (kept.length === 0) return [];
+    if (!this.#node(toId)?.online)
+      throw refusal(
+        'a part of it must be set aside, and its node is not online',
+        'start that node, or remove it if it is lost',
+      );
+    this.#assertNotPromoting(this.#get(id));
+    this.#activities
+      .get(id)
+      ?.abort.abort(new MusterError('CONFLICT', 'the replication has been turned off'));
+    return await this.#run(id, true, [toId], (signal) =>
+      Array.fromAsync(kept, (version) => this.#setAside(id, version, signal)),
+    );
   }
 
-  async turnOff(name: string, { caller, commit }: Call): Promise<void> {
+  async turnOff(name: string, { caller, commit }: Call): Promise<Warnings> {
     const { volumes, staleCopies, store } = this.#deps;
     const record = this.#require(name);
     const { id, fromId, toId } = record;
     this.#authorise(caller, record);
     this.#assertNotStranded(record);
-    if (this.#node(toId)) await this.#assertCopyIsRedundant(record);
+    const warnings = this.#node(toId) ? await this.#releaseCopy(record) : [];
     this.#assertNotPromoting(this.#get(id));
     const disposals = [fromId, toId].map((nodeId) =>
       volumes.stepToDispose({ name: id, nodeId, disposal: 'copy' }),
@@ -547,6 +572,7 @@ export class VolumeReplications {
     await this.#unfence(record);
     // A source that still had the lease would pause the services in the next outage.
     await this.#leases.deliver(fromId);
+    return warnings;
   }
 
   promote(
@@ -782,27 +808,71 @@ export class VolumeReplications {
       });
     const plan = planRound({ copied, current, restored: this.#restoredOf(record), acceptsSource });
     if (plan.type === 'hold') throw await held(plan.reason, false);
-    const byPart = new Map(plan.setAside.map((version) => [version.part, version]));
-    const warnings: string[] = [];
-    for (const version of byPart.values()) warnings.push(await this.#setAside(id, version, signal));
+    const warnings = await Array.fromAsync(plan.setAside, (it) => this.#setAside(id, it, signal));
+    for (const version of plan.rotated) {
+      warnings.push(await this.#setAside(id, version, signal, { isRotated: true }));
+      await this.#discardSurplus(record, version.part, signal);
+    }
     if (record.hold) await this.#update(id, { hold: undefined });
     return {
       warnings,
-      versioned: { ...sources, advance: { from: current, renewed: [...byPart.keys()] } },
+      versioned: {
+        ...sources,
+        advance: { from: current, renewed: plan.setAside.map(({ part }) => part) },
+      },
     };
   }
 
-  /** Turns a part of the copy into a volume, and returns a warning that names it. It can be repeated. */
-  async #setAside(id: string, version: DataVersion, signal: AbortSignal): Promise<string> {
+  async #discardSurplus({ id, toId }: ReplicationRecord, part: string, signal: AbortSignal) {
+    const { volumes, jobs, transfers, staleCopies } = this.#deps;
+    const rotated = volumes.all
+      .filter(
+        (it) =>
+          it.rotatedBy === id && it.setAsideFrom === part && it.nodeId === toId && !it.replacedAt,
+      )
+      .toSorted((a, b) => a.createdAt - b.createdAt);
+    if (surplusOf(rotated, () => 0).length === 0) return;
+    const sizes = await jobs.measure(
+      toId,
+      rotated.map(({ name }) => name),
+      signal,
+    );
+    for (const volume of surplusOf(rotated, ({ name }) => sizes.get(name) ?? 0)) {
+      const { name } = volume;
+      const application = this.#applicationOf({ anchor: { kind: 'volume', name } });
+      const users = [
+        ...volumes.locations.usersOf(name),
+        ...application.services,
+        ...this.#covering(application),
+      ];
+      if (users.length === 0 && !transfers.isBusy(name) && volumes.find(name) === volume)
+        await volumes.discard(volume);
+    }
+    staleCopies.wake();
+  }
+
+  /**
+   * Turns a part of the copy into a volume, and returns a warning that names it. It can be repeated.
+   * A rotated part is duplicated, so that normal use never leaves a copy that cannot be promoted.
+   */
+  async #setAside(
+    id: string,
+    version: DataVersion,
+    signal: AbortSignal,
+    { isRotated = false } = {},
+  ): Promise<string> {
     const { volumes, jobs, clock, log } = this.#deps;
     const record = this.#get(id);
     const { copy, toId: nodeId } = record;
     const { part, source } = version;
-    const suffix = hash('sha256', JSON.stringify([id, version, record.startedAt])).slice(0, 8);
+    const key = [id, version, copy?.at ?? record.startedAt, isRotated];
+    const suffix = hash('sha256', JSON.stringify(key)).slice(0, 8);
     const name = `${part.slice(0, 46)}-aside-${suffix}`;
-    // Only operators may read data whose service or volume is gone.
-    const [user] = this.#mountsOf(record).filter((mount) =>
-      copy?.paths.some((path) => path.name === part && path.source === mount.source),
+    // Only operators may read data whose service, volume or grant is gone.
+    const [user] = this.#mountsOf(record).filter(
+      (mount) =>
+        !mount.refusal &&
+        copy?.paths.some((path) => path.name === part && path.source === mount.source),
     );
     const known = user?.service ?? volumes.find(source);
     const { owner, ownerId } =
@@ -816,6 +886,7 @@ export class VolumeReplications {
       ownerId,
       createdAt: clock.wallNow(),
       setAsideFrom: part,
+      ...(isRotated && { rotatedBy: id }),
     };
     if (volume.setAsideFrom !== part || volume.nodeId !== nodeId)
       throw new MusterError(
@@ -823,14 +894,18 @@ export class VolumeReplications {
         `cannot set the copy aside, because the volume ${name} exists`,
       );
     await volumes.place(volume);
-    await jobs.run({ nodeId, job: { action: 'set-aside', id, part, to: name } }, signal);
-    await this.#update(id, {
-      copy: copy && {
-        ...copy,
-        volumes: copy.volumes.filter((one) => one !== part),
-        paths: copy.paths.filter((one) => one.name !== part),
-      },
-    });
+    await jobs.run(
+      { nodeId, job: { action: 'set-aside', id, part, to: name, is_duplicate: isRotated } },
+      signal,
+    );
+    if (!isRotated)
+      await this.#update(id, {
+        copy: copy && {
+          ...copy,
+          volumes: copy.volumes.filter((one) => one !== part),
+          paths: copy.paths.filter((one) => one.name !== part),
+        },
+      });
     log.warn('a copy was set aside', { name: record.anchor.name, volume: name });
     return `the earlier copy of ${source} is kept as the volume ${name}`;
   }

@@ -66,12 +66,8 @@ export class VolumeSizes {
 
   async #measure(nodeId: string, names: readonly string[], signal: AbortSignal): Promise<void> {
     const startMs = this.#clock.now();
-    const text = await this.#jobs
-      .read({ nodeId, job: { action: 'measure', names } }, signal)
-      .catch(() => '');
-    const sizes = new Map<string, number | null>(names.map((name) => [name, null]));
-    for (const [, kibibytes, name = ''] of text.matchAll(/^(\d{1,12})\t\/volumes\/(.+)$/gm))
-      if (sizes.has(name)) sizes.set(name, Number(kibibytes) * 1024);
+    const found = await this.#jobs.measure(nodeId, names, signal).catch(() => undefined);
+    const sizes = new Map(names.map((name) => [name, found?.get(name) ?? null]));
     const tookMs = this.#clock.now() - startMs;
     const expiresMs = startMs + (tookMs < cheapMs ? cheapMs : tookMs / dutyCycleMax);
     this.#byNode.set(nodeId, { sizes, expiresMs });

@@ -124,7 +124,7 @@ export class StaleCopies {
       : ({ action: 'discard', id: name } as const);
     try {
       if (!isMissing)
-        await (disposal === 'moved'
+        await (disposal === 'moved' || disposal === 'surplus'
           ? links.request(nodeId, 'volume_deleted', { name })
           : jobs.run({ nodeId, job }, stopping));
     } catch (error) {

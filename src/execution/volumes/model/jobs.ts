@@ -30,7 +30,10 @@ const jobOf = <Action extends string, Fields extends Parameters<typeof Type.Obje
 const Names = Type.Unsafe<readonly string[]>(Type.Array(Name, { maxItems: 1000 }));
 
 /** A host path that is copied as the volume `name`. It is in a writable share, or confirmed for `project`. */
-const CopiedPath = Type.Object({ name: Name, source: Text, project: Type.Optional(Name) }, closed);
+const CopiedPath = Type.Object(
+  { name: Name, source: Text, ...optional({ project: Name, is_read_only: Type.Boolean() }) },
+  closed,
+);
 export type CopiedPath = Static<typeof CopiedPath>;
 const Paths = Type.Unsafe<readonly CopiedPath[]>(Type.Array(CopiedPath, { maxItems: 1000 }));
 
@@ -63,8 +66,8 @@ export const VolumeJob = Type.Union([
   jobOf('receive', { id: Name, is_last: Type.Boolean(), versions: Type.Optional(DataVersions) }),
   /** Outputs the `DataVersions` of the newest generation. */
   jobOf('copied-versions', { id: Name }),
-  /** Turns one directory of the newest generation into the volume `to`. */
-  jobOf('set-aside', { id: Name, part: Name, to: Name }),
+  /** Turns one directory of the newest generation, or a duplicate of it, into the volume `to`. */
+  jobOf('set-aside', { id: Name, part: Name, to: Name, is_duplicate: Type.Boolean() }),
   /** Turns the newest generation into volumes, or only checks that it has them. It can be repeated. */
   jobOf('activate', { id: Name, names: Names, is_check: Type.Boolean() }),
   jobOf('discard', { id: Name }),
@@ -155,9 +158,9 @@ export async function withResolvedPaths(
 ): Promise<{ readonly job: VolumeJob; readonly share?: string | undefined }> {
   if ('paths' in job) {
     // A job reads the files of all owners, which a read-only share does not allow.
-    const paths = job.paths.map(async ({ name, ...mount }) => {
+    const paths = job.paths.map(async ({ name, is_read_only = false, ...mount }) => {
       const { path } = await find({ ...mount, writable: !mount.project, create: false });
-      return { ...mount, name, source: path };
+      return { ...mount, name, is_read_only, source: path };
     });
     return { job: { ...job, paths: await Promise.all(paths) } };
   }
