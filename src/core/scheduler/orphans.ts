@@ -18,7 +18,7 @@ type AttemptRef = Readonly<Pick<ReportedAttempt, 'task_id' | 'attempt'>>;
 
 /** The part of a node's state in which orphans reserve resources. */
 interface ReservingNode {
-  reserved: Resources;
+  readonly allocation: { reserved: Resources };
   readonly gpus: NodeGpus;
   changed(): void;
 }
@@ -89,7 +89,10 @@ export class NodeOrphans {
 
   #reserve(orphan: Orphan, resources: Resources): void {
     const node = this.#node;
-    node.reserved = addResources(subtractResources(node.reserved, orphan.resources), resources);
+    node.allocation.reserved = addResources(
+      subtractResources(node.allocation.reserved, orphan.resources),
+      resources,
+    );
     orphan.resources = resources;
     node.changed();
   }
