@@ -182,7 +182,11 @@ function checkCertificate(input: Uint8Array): boolean {
   if (typeof names !== 'object' || names === null) return false;
   const { cn, alt, serial } = names as Record<string, unknown>;
   if (typeof cn !== 'string' || typeof alt !== 'string' || typeof serial !== 'string') return false;
-  const certificate = { subject: { CN: cn }, subjectaltname: alt, serialNumber: serial };
+  const certificate = {
+    subject: { CN: cn, OU: 'daemon' },
+    subjectaltname: alt,
+    serialNumber: serial,
+  };
   // Node's certificates have more fields, but these are the ones that the certificate's owner
   // controls.
   const peer = readPeerCertificate(certificate);
