@@ -4,7 +4,7 @@ import type { DispatcherInput } from '../../src/core/scheduler/dispatcher.ts';
 import type { GossipVerdict } from '../../src/domain/nodes/liveness.ts';
 import type { TaskRecord } from '../../src/domain/tasks/records.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
-import type { Timing } from '../../src/domain/tasks/timing.ts';
+import { leaseExtensionMs, type Timing } from '../../src/domain/tasks/timing.ts';
 
 /**
  * What one controller process can know about a node, tracked separately from the dispatcher's
@@ -216,7 +216,7 @@ export class Mirror {
     const { leaseMs, reconnectMs, exclusiveMarginMs, stoppingMs } = this.#timing;
     const leaseEndMs = sight.lastSeenMs + (sight.wasSeen ? leaseMs : reconnectMs);
     if (spec.on_disconnect === 'exclusive')
-      return leaseEndMs + (spec.replace_after_ms ?? 0) + exclusiveMarginMs;
+      return leaseEndMs + leaseExtensionMs(spec) + exclusiveMarginMs;
     if (sight.removed) return 0;
     if (mustWait(spec) && cancelReason === null) return Number.POSITIVE_INFINITY;
     const deadMs = Math.min(leaseEndMs, this.#deadMs(sight));

@@ -7,7 +7,7 @@ import { demandOf } from '../../src/core/scheduler/placement/demand.ts';
 import type { Resources } from '../../src/domain/nodes/resources.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/domain/tasks/records.ts';
 import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
-import type { Timing } from '../../src/domain/tasks/timing.ts';
+import { leaseExtensionMs, type Timing } from '../../src/domain/tasks/timing.ts';
 import { type Mirror, mustWait } from './mirror.ts';
 import type { Oracle } from './oracle.ts';
 import { keyOf } from './store.ts';
@@ -127,7 +127,7 @@ export class Referee {
     }
     if (onDisconnect === 'exclusive') {
       const { overdueMs } = sight;
-      if (overdueMs < (replaceMs ?? 0) + this.#timing.exclusiveMarginMs)
+      if (overdueMs < leaseExtensionMs(task.spec) + this.#timing.exclusiveMarginMs)
         failEarlyLoss(`${overdueMs} ms after lease expiry`);
       return;
     }
