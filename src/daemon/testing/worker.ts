@@ -88,6 +88,10 @@ export class TestWorker {
   }
 
   connect(attempts: DataOf<'register'>['attempts'] = []): void {
+    assert.ok(this.#register(attempts), 'the controller accepts the registration');
+  }
+
+  #register(attempts: DataOf<'register'>['attempts']): boolean {
     this.#session = ++sessions;
     const send = (outgoing: OutgoingMessage) => {
       queueMicrotask(() => this.#respondToProbe(outgoing));
@@ -103,14 +107,14 @@ export class TestWorker {
     };
     const session = { id: this.#session, address: '127.0.0.1', send, close: () => undefined };
     const { nodeId } = this.#joined;
-    assert.ok(
-      this.#cluster.nodeDirectory.register(nodeId, session, { ...this.#registration, attempts }),
-    );
+    const data = { ...this.#registration, attempts };
+    return this.#cluster.nodeDirectory.register(nodeId, session, data);
   }
 
   /** Registers again at an interval, in place of heartbeats. Returns a function that ends this. */
   stayOnline(): () => void {
-    const timer = setInterval(() => this.connect(), registration.heartbeat_ms).unref();
+    // The result is ignored, because a controller that is stopping rejects registrations.
+    const timer = setInterval(() => this.#register([]), registration.heartbeat_ms).unref();
     return () => clearInterval(timer);
   }
 
