@@ -31,14 +31,11 @@ export function cliEnvironment({ home, env }: CliOptions): Record<string, string
   const { PATH = '', HOME = '' } = process.env;
   // Skip the memory server process and container engine probing, unless a test overrides these.
   const lightweight = { MUSTER_MEMORY_LEND: '0', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
-  // The portable tests also run on machines that have no sandbox.
-  const consent = { MUSTER_WORKER_ALLOW_UNISOLATED: 'on' };
   return {
     PATH,
     HOME,
     MUSTER_HOME: home ?? '/tmp/cli-nobody-here',
     ...lightweight,
-    ...consent,
     ...env,
   };
 }

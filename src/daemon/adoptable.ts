@@ -58,9 +58,6 @@ async function settingObstacle(home: string, uid: number): Promise<Obstacle | un
   const config = loadConfig({ flags: {}, env: {}, file: await readConfigFile(home, null) });
   const remedy =
     'remove the setting from its muster.toml; to allow that, add it again after the setup';
-  for (const key of ['worker.shell', 'upgrade.remote'] as const)
-    if (textOf(config, key) === 'on')
-      return [`${key} = "on" would let cluster admins run code as root`, remedy];
   if (config['worker.suspend_command'].origin !== 'default')
     return ['worker.suspend_command would run as root', remedy];
   if (config['worker.microvm_kernel'].text !== null)

@@ -28,7 +28,6 @@ import { portableSystem } from '../lib/operating-system.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type HelperProcess, startUnprivileged } from '../lib/system/confined-process.ts';
 import { assertDataFormat } from '../lib/system/data-format.ts';
-import { serviceUids } from '../lib/system/service-users.ts';
 import { readMachineFacts } from '../observability/doctor/machine-facts.ts';
 import type { DoctorReport } from '../observability/doctor/model/diagnose.ts';
 import {
@@ -55,36 +54,17 @@ export { backUpAsRoot } from '../privileged/backup.ts';
 
 const scannerBytesMax = 512 << 20;
 
-/**
- * Whether this is the second run of a command with which root starts a node in the foreground. The first run
- * has already asked for and recorded the owner's decisions. See `dropPrivileges`.
- */
-export function hasDroppedRoot(): boolean {
-  return process.getuid?.() === serviceUids.daemon;
-}
-
 /** Resolves with null on Windows and macOS, and if the test cannot start, as on a full disk. */
 async function runSelfTest() {
   if (portableSystem !== null) return null;
   return await (await import('./self-test.ts')).runSelfTest().catch(() => null);
 }
 
-/** Describes the isolation that a node on this machine cannot provide, or returns null. */
-export async function missingIsolation(): Promise<string | null> {
-  const found = await runSelfTest();
-  if (!found?.isolation_levels.includes('sandbox'))
-    return 'This machine has no sandbox, so tasks could read its files and use its network.';
-  const onHost = 'would use the host network, including its loopback servers.';
-  if (!found.has_own_uids) return `Without root, tasks and services with ports ${onHost}`;
-  if (found.network_features.includes('outbound')) return null;
-  return `Without a working slirp4netns, tasks with network access ${onHost}`;
-}
-
 /** Records an owner's decision in the configuration file, and returns its path. */
 export async function recordConsent(
   home: string,
   configPath: string | null,
-  key: 'upgrade.remote' | 'worker.allow_unisolated' | 'socket_group',
+  key: 'socket_group',
   value = 'on',
 ): Promise<string> {
   await assertDataFormat(home);

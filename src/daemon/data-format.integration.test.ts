@@ -15,7 +15,6 @@ function changeTimes(home: string) {
 }
 
 const commands = [
-  'up --allow-unisolated',
   'up --detach',
   '__daemon',
   'join 127.0.0.1:1 --new-identity',

@@ -18,6 +18,7 @@ import { limitWriteCache } from '../lib/linux/write-cache.ts';
 import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
+import { isLentMachine } from '../lib/system/machine-mode.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
@@ -178,9 +179,9 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
       clock,
     ),
     upgrades: {
-      obstacle: async () => remoteUpgradeObstacle(textOf(config, 'upgrade.remote')),
+      obstacle: async () => remoteUpgradeObstacle(config),
       install: (executable) =>
-        runUpgradeStep(['install', textOf(config, 'upgrade.remote')], executable),
+        runUpgradeStep(['install', isLentMachine(home) ? 'lent' : 'managed'], executable),
       prepareRestart: async () => {},
     },
     async workloads(log) {

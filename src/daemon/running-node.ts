@@ -78,7 +78,7 @@ export class RunningNode {
       onControllersChanged: () => local.onSetChanged(),
       checkController: (requirements) => local.check(requirements),
       backup: (directory) => local.backup(directory),
-      upgrader: createUpgrader(deps.host, textOf(context.config, 'upgrade.remote'), () => {
+      upgrader: createUpgrader(deps.host, home, () => {
         this.#isRestarting = this.#stopping === null;
         void this.stop();
       }),

@@ -41,6 +41,7 @@ import { SandboxedVolumeJobs } from '../execution/volumes/volume-jobs.ts';
 import { VolumeDirectories } from '../execution/volumes/volumes.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
+import { isLentMachine } from '../lib/system/machine-mode.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { runDirectory } from './paths.ts';
 
@@ -99,7 +100,7 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
     records: new ProjectRecords(home),
   });
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
-  const isShellAllowed = textOf(config, 'worker.shell') === 'on';
+  const isLent = () => isLentMachine(home);
   const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock });
   const driver = withLaunchSteps(routed, [
     // First, so that the outputs are lent only after the other steps have finished with an exit.
@@ -131,7 +132,7 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
     terminals: new HostTerminals({
       ptys,
       driver,
-      nodeCommand: (command) => (isShellAllowed ? loginCommand(command) : null),
+      nodeCommand: (command) => (isLent() ? null : loginCommand(command)),
     }),
     terminalNames: () => ptys.names,
     volumeJobs: new SandboxedVolumeJobs({

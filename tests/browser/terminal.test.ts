@@ -14,7 +14,6 @@ let taskId: string;
 const pageErrors: string[] = [];
 
 before(async () => {
-  process.env['MUSTER_WORKER_SHELL'] = 'on';
   muster = await startMuster('127.0.14.2');
   // This output tries to set the title, write to the clipboard, query the terminal and show a fake
   // link.

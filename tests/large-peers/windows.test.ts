@@ -172,7 +172,7 @@ test('Windows cannot create a cluster, and joins one as an outbound-only worker 
     /a controller cannot run on Windows/,
   );
   assert.match(
-    await windows(startWorker('join', '--allow-unisolated'), { MUSTER_JOIN: invitation.code }),
+    await windows(startWorker('join'), { MUSTER_JOIN: invitation.code }),
     /has no sandbox/,
   );
   await until('the node is online', async () =>

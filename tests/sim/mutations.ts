@@ -412,7 +412,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'trust: ordinary work may run on an untrusted node',
     file: trust,
-    from: "spec.allow_untrusted === true ? null : 'default'",
+    from: "optsIn(spec) ? null : 'default'",
     to: 'null',
   },
   {

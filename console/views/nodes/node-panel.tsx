@@ -119,6 +119,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
         ? null
         : `${metrics.muster.cpu_percent.toFixed(1)} % of a core, ${size(metrics.muster.memory_bytes)}`,
     ],
+    ['Mode', node.mode],
     ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
     ['Addresses', node.addresses.join(', ')],
     ['Virtual IP', node.virtual_ip],
@@ -293,7 +294,7 @@ function NodeActions({
           {(onClose) => <MapLocalUser {...{ node, onClose }} />}
         </DialogButton>
       )}
-      {node.trusted && !node.ephemeral && !node.roles.includes('controller') && (
+      {node.mode === 'managed' && !node.ephemeral && !node.roles.includes('controller') && (
         <GatewayButton {...{ node, onChanged }} />
       )}
       <DialogButton label="Rename…" onClosed={onChanged}>

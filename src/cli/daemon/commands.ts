@@ -30,9 +30,6 @@ export function addDaemonOptions(command: MusterCommand): MusterCommand {
     .option('-d, --detach', 'run in the background and return once the node is ready');
 }
 
-const unisolatedHelp =
-  'run other people’s work without a sandbox or on the host network if this node cannot isolate it';
-
 /** Defines `up`, `join`, `down`, `restart` and the other commands for the local node. */
 export function define(program: MusterCommand, run: Run): void {
   addDaemonOptions(
@@ -44,7 +41,6 @@ export function define(program: MusterCommand, run: Run): void {
     ]),
   )
     .option('--accept-loss', 'start with the recoverable data of a corrupt store')
-    .option('--allow-unisolated', unisolatedHelp)
     .option('--welcome', 'print a new sign-in link and join code')
     .action(run(async () => (await import('./up-down.ts')).up));
 
@@ -58,13 +54,7 @@ export function define(program: MusterCommand, run: Run): void {
     ]),
   )
     .option('-y, --yes', 'do not prompt if exactly one cluster is found')
-    .addOption(
-      new Option(
-        '--allow-upgrades',
-        'let cluster admins upgrade this node with executables that the controller signs',
-      ).conflicts('ephemeral'),
-    )
-    .option('--allow-unisolated', unisolatedHelp)
+    .option('--lent', 'keep control of this machine: admins get no shell, host paths or privileges')
     .option('--new-identity', 'join with a new identity, after this node was removed')
     .addOption(
       new Option(
@@ -98,7 +88,6 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'restart', 'restart the local node; its tasks keep running', [
     ['muster restart', 'apply changes in muster.toml; the flags and the environment stay the same'],
   ])
-    .option('--allow-unisolated', unisolatedHelp)
     .duration('--timeout <duration>', 'how long to wait for the node (default: 2m)')
     .action(run(async () => (await import('./up-down.ts')).restart));
 

@@ -74,17 +74,13 @@ interface CommandsModule {
   restrictModes(home: string): Promise<void>;
   copySecretFiles(copy: string, home: string, uid: number): Promise<void>;
   externalAttemptsDirectory(home: string): string;
-  /** Whether root has already run this command, and has recorded the owner's decisions. */
-  hasDroppedRoot(): boolean;
   /** Changes a setting, by default to `on`, and returns the path of the configuration file. */
   recordConsent(
     home: string,
     configPath: string | null,
-    key: 'upgrade.remote' | 'worker.allow_unisolated' | 'socket_group',
+    key: 'socket_group',
     value?: string,
   ): Promise<string>;
-  /** Describes the isolation that this machine cannot provide, or returns null. */
-  missingIsolation(): Promise<string | null>;
   localBuildPublicKey(home: string): Promise<string | null>;
   /** Verifies an executable without running it. Rejects with INVALID_ARGUMENT. */
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;

@@ -4,11 +4,10 @@ import type { DiscoveryView } from '../../cluster/membership/discovery/api.ts';
 import type { DiscoveredClusterView } from '../../cluster/membership/discovery/model/unknown-peers.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import { markLent } from '../../lib/system/machine-mode.ts';
 import type { Cli } from '../cli.ts';
-import { allowRemoteUpgrades } from '../install/consent.ts';
 import { canPrompt, confirm, promptLine } from '../prompt.ts';
 import { daemonArguments } from './launch.ts';
-import { allowUnisolated, promptForUnisolated } from './unisolated.ts';
 import { readLocalMembership, startNode } from './up-down.ts';
 
 /** Long enough for a manual approval. The join request itself expires sooner. */
@@ -32,19 +31,14 @@ export async function join(
   if (!isEphemeral) await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   const target = argument ?? (cli.env['MUSTER_JOIN'] || (await chooseCluster(cli, args, options)));
   if (target === undefined) return 1;
-  const { allowUpgrades, config } = options;
   // A member rejects the join, which must then change nothing.
   const isNew = isEphemeral || options['newIdentity'] === true || !(await readLocalMembership(cli));
-  const isUnisolatedAllowed =
-    isNew &&
-    (options['allowUnisolated'] === true || (!options.yes && (await promptForUnisolated(cli))));
-  if (isNew && allowUpgrades === true)
-    await allowRemoteUpgrades(cli, typeof config === 'string' ? config : null);
-  if (isUnisolatedAllowed && !isEphemeral) await allowUnisolated(cli, config);
+  // Record this before the first contact, so that the cluster never controls the machine.
+  if (isNew && !isEphemeral && options['lent'] === true) await markLent(cli.home);
   const plan = { args: ['--join', ...args], timeoutMs: joinTimeoutMs, join: target };
   if (!isEphemeral) return startNode(cli, options, plan);
   const { runEphemeralWorker } = await import('../pools/ephemeral.ts');
-  return runEphemeralWorker(cli, { ...options, allowUnisolated: isUnisolatedAllowed }, plan);
+  return runEphemeralWorker(cli, options, plan);
 }
 
 /**

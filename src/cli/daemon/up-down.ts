@@ -20,7 +20,6 @@ import { digitsText } from '../nodes/views.ts';
 import { confirm } from '../prompt.ts';
 import { fromNow } from '../render/column.ts';
 import { daemonArguments, startInBackground } from './launch.ts';
-import { allowUnisolated } from './unisolated.ts';
 
 type Arguments = readonly string[];
 type StartOptions = Readonly<Record<string, unknown>> & {
@@ -37,7 +36,6 @@ const lockName = 'muster.pid';
 export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise<number> {
   rejectSecondNode(cli);
   await (await cli.daemonCode.config()).assertDataFormat(cli.home);
-  if (options['allowUnisolated'] === true) await allowUnisolated(cli, options['config']);
   const plan = { args: daemonArguments(options), timeoutMs: upTimeoutMs };
   const started = startNode(cli, options, plan);
   if (!options.detach) return started;
@@ -205,12 +203,11 @@ export async function down(
 export async function restart(
   cli: Cli,
   _: Arguments,
-  options: { timeout?: number; allowUnisolated?: boolean },
+  options: { timeout?: number },
 ): Promise<void> {
   // A node that could not start again must keep running.
   await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   const client = await cli.localClient();
-  if (options.allowUnisolated) await allowUnisolated(cli);
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
   const lockedAt = async () => (await stat(lockPath).catch(() => undefined))?.mtimeMs;

@@ -28,12 +28,6 @@ function defineProgram(program: MusterCommand, run: Run): void {
     ['muster upgrade --all', 'upgrade the other nodes to the controller’s version'],
   ])
     .option('--all', 'upgrade all other nodes, one at a time; stop at the first failure')
-    .addOption(
-      new Option(
-        '--allow-remote',
-        'only allow cluster admins to upgrade this node with executables that the controller signs',
-      ).conflicts(['all', 'older']),
-    )
     .option('--older', 'allow a downgrade')
     .option('--no-restart', 'do not restart the systemd service')
     .action(run(async () => (await import('./upgrade.ts')).upgrade));

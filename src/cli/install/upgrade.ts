@@ -17,7 +17,6 @@ import { version } from '../../lib/version.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { withInterruptCleanup } from '../environment.ts';
 import { showTransfer } from '../progress.ts';
-import { allowRemoteUpgrades } from './consent.ts';
 import { refreshService, restartService } from './system-service.ts';
 import { upgradeAll } from './upgrade-all.ts';
 
@@ -39,7 +38,6 @@ export async function installedExecutable(): Promise<string> {
 
 interface UpgradeOptions {
   readonly all?: boolean;
-  readonly allowRemote?: boolean;
   readonly older?: boolean;
   readonly restart?: boolean;
 }
@@ -53,13 +51,6 @@ export async function upgrade(
     throw new MusterError('UNSATISFIABLE', 'Muster cannot upgrade itself on Windows or macOS', {
       suggestion: `wait for running tasks, run muster down, replace ${process.execPath}, and start the node`,
     });
-  }
-  if (options.allowRemote) {
-    if (path !== undefined)
-      throw new MusterError('INVALID_ARGUMENT', '--allow-remote takes no file');
-    await allowRemoteUpgrades(cli, null);
-    await cli.note(`to apply the setting, run: ${commandName()} restart`);
-    return 0;
   }
   if (!options.all) return await upgradeThisNode(cli, path, options).then(() => 0);
   if (path === undefined && !options.older && options.restart !== false)

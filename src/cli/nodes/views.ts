@@ -37,6 +37,7 @@ const stateField = {
 
 function stateText(node: NodeView): string {
   const notes = [
+    node.mode === 'lent' && !node.ephemeral && 'lent',
     !node.trusted && 'untrusted',
     node.ephemeral ? 'ephemeral' : node.outbound_only && 'outbound-only',
     node.draining && 'draining',
@@ -85,6 +86,7 @@ const nodeFields: Fields<NodeView> = {
   state: stateField,
   cause: { title: 'reason' },
   draining: { as: yesNo },
+  mode: {},
   trusted: { as: yesNo },
   ephemeral: { as: yesNo },
   outbound_only: { title: 'outbound-only', as: yesNo },

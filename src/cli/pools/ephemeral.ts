@@ -10,6 +10,7 @@ import { parseDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { parseSize } from '../../lib/size.ts';
+import { markLent } from '../../lib/system/machine-mode.ts';
 import type { Cli } from '../cli.ts';
 import { readLog, startInBackground } from '../daemon/launch.ts';
 import { printVerificationCode } from '../daemon/up-down.ts';
@@ -23,7 +24,6 @@ const defaults = {
   MUSTER_MEMORY_LEND: '0',
   MUSTER_BACKUPS_KEEP_MAX: '0',
   MUSTER_NTP_SERVERS: '',
-  MUSTER_UPGRADE_REMOTE: 'off',
   // Do not use a container engine, which would run tasks outside the resources allocated to this
   // worker.
   MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
@@ -38,13 +38,9 @@ interface Plan {
 }
 
 /** Returns the daemon's settings. The Slurm allocation caps the resources and the wall time. */
-function settingsOf(
-  { env }: Cli,
-  { wallTime, idleTimeout, allowUnisolated }: Readonly<Record<string, unknown>>,
-) {
+function settingsOf({ env }: Cli, { wallTime, idleTimeout }: Readonly<Record<string, unknown>>) {
   const settings: Record<string, string> = { MUSTER_EPHEMERAL_ENABLED: 'on' };
   for (const [name, value] of Object.entries(defaults)) settings[name] = env[name] ?? value;
-  if (allowUnisolated === true) settings['MUSTER_WORKER_ALLOW_UNISOLATED'] = 'on';
   if (typeof wallTime === 'number') settings['MUSTER_EPHEMERAL_WALL_TIME'] = `${wallTime}ms`;
   if (typeof idleTimeout === 'number')
     settings['MUSTER_EPHEMERAL_IDLE_TIMEOUT'] = `${idleTimeout}ms`;
@@ -84,6 +80,7 @@ export async function runEphemeralWorker(
     cli.note(`ephemeral worker ${printable(report.node)} is up${warning}`).catch(() => {});
   };
   try {
+    if (options['lent'] === true) await markLent(home);
     const start = { home, args, timeoutMs, secrets, detached: false, onReport, onSpawn };
     const { logPath } = await startInBackground(cli, start);
     await exited;

@@ -62,7 +62,7 @@ export function define(program: MusterCommand, run: Run): void {
     'shell <node> [command...]',
     'open a shell on a node, if its owner has enabled this',
     [
-      ['muster shell nas', 'runs as the daemon’s user; requires worker.shell = "on"'],
+      ['muster shell nas', 'for admins, on a managed machine'],
       ['muster shell nas -- systemctl status', 'run one command'],
     ],
   );

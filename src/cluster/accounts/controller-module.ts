@@ -146,17 +146,6 @@ export function accountsModule(
     return identities.roleOfAnyOwner(owner) ?? 'submitter';
   }
 
-  /** Whether an owner is the local user of a node, which is the person who started it. */
-  function hasStartedNode(owner: string, nodeId: string): boolean {
-    const link = parseLinkActor(owner);
-    if (link) return link.role === 'admin' && hasStartedNode(link.creator, nodeId);
-    const started = enrolment.node(nodeId);
-    if (started === undefined) return false;
-    const user = identities.localUserOf(nodeId);
-    if (user?.role && owner === `user:${user.name}`) return true;
-    return owner === (started.roles.includes('controller') ? 'local' : `node:${started.name}`);
-  }
-
   const module: ControllerModule = {
     async start() {
       await keys.start();
@@ -201,6 +190,5 @@ export function accountsModule(
     accountOf,
     userNameOf,
     workloadRoleOf,
-    hasStartedNode,
   };
 }

@@ -39,16 +39,14 @@ export async function readPinnedKey(executable: string): Promise<PinnedKey | nul
 }
 
 /**
- * Returns why a remote upgrade still needs the owner's consent, or null. Only a publisher's key needs none:
- * any other pinned key may be one with which the controller can sign arbitrary code.
- * @param setting The value of `upgrade.remote`.
+ * Returns why a lent machine accepts no remote upgrade, or null. It accepts only a publisher's key: any
+ * other pinned key may be one with which the controller can sign arbitrary code.
  */
-export async function missingConsent(executable: string, setting: string): Promise<string | null> {
-  if (setting === 'on') return null;
+export async function lentUpgradeObstacle(executable: string): Promise<string | null> {
   const pinned = await readPinnedKey(executable);
   if (pinned?.key === (await signerOf(executable)) && !(await isLocalBuild(executable)))
     return null;
-  return 'its owner has not allowed remote upgrades with a key that the controller may hold; run there: muster upgrade --allow-remote';
+  return 'it is lent, and accepts only signed releases; its owner can run: sudo muster upgrade';
 }
 
 /** Pins a key atomically. Rejects with INVALID_ARGUMENT or PERMISSION_DENIED. */

@@ -14,18 +14,16 @@ import { executableCopiesDirectory } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { isSingleExecutable, subprocessArguments } from '../../lib/subprocess.ts';
 import { startProgram, userEnvironment } from '../../lib/system/programs.ts';
+import { type Config, isEphemeral } from '../../platform/config/model/config.ts';
 
 /** Read at startup, while the path still refers to the running file. */
 export const installedPath = process.execPath;
 
-/**
- * Returns why this node cannot be upgraded remotely, or null.
- * @param setting The value of `upgrade.remote`.
- */
-export function remoteUpgradeObstacle(setting: string): string | null {
+/** Returns why this node cannot be upgraded remotely, or null. */
+export function remoteUpgradeObstacle(config: Config): string | null {
   if (portableSystem !== null)
     return 'it runs Windows or macOS, where the executable must be replaced by hand';
-  if (setting === 'off') return 'its owner has disabled remote upgrades (upgrade.remote)';
+  if (isEphemeral(config)) return 'it is an ephemeral worker';
   if (
     !isSingleExecutable(import.meta.url) ||
     installedPath.startsWith(`${executableCopiesDirectory}/`)

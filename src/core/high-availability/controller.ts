@@ -180,12 +180,12 @@ export class Controllers {
   }
 
   #checkEligible(nodeId: string): void {
-    const { name, state, isUntrusted, isOutbound } = this.#deps.nodeDirectory.find(nodeId);
+    const { name, state, isLent, isOutbound } = this.#deps.nodeDirectory.find(nodeId);
     if (isOutbound) throw outboundOnlyError(name, 'be a controller');
-    if (isUntrusted) {
-      throw new MusterError('CONFLICT', `node ${name} is untrusted and cannot be a controller`, {
+    if (isLent) {
+      throw new MusterError('CONFLICT', `node ${name} is lent and cannot be a controller`, {
         details: 'a controller holds the CA key and all secrets',
-        suggestion: `choose another node, or run: muster nodes trust ${name}`,
+        suggestion: 'choose a managed node',
       });
     }
     if (state === 'online') return;

@@ -118,7 +118,14 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
     },
     addEndpoints: (endpoints) =>
       endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics })),
-    onRegister(nodeId, { restricted_nodes_sha256: sha256 }) {
+    onRegister(nodeId, { restricted_nodes_sha256: sha256, lending }) {
+      if (lending?.is_lent)
+        enrolment.markLent(nodeId).catch((error: unknown) => {
+          context.log.warn('cannot record that a node is lent', {
+            nodeId,
+            error: errorText(error),
+          });
+        });
       const isCurrent = (sent?.sha256 ?? publishRestrictedNodes()) === sha256;
       return [clusterInfoFor(nodeId, isCurrent ? settings() : clusterInfo())];
     },

@@ -27,6 +27,7 @@ export function nodeStatus(
     draining: record.draining,
     lending: live?.lending ?? null,
     isUntrusted: record.isUntrusted ?? false,
+    isLent: record.isLent === true,
     isEphemeral: record.isEphemeral === true,
     isOutbound: record.outbound !== undefined,
     roles: effectiveRoles(record),

@@ -112,7 +112,10 @@ export class KnownNodes {
     if (localNode !== null) found.set(localNode.id, localNode);
     const untrusted = new Set(this.#deps.untrustedNodes?.());
     return [...found.values()]
-      .map((node) => ({ ...node, trusted: !untrusted.has(node.id) }))
+      .map((node) => ({
+        ...node,
+        ...(untrusted.has(node.id) && { mode: 'lent' as const, trusted: false }),
+      }))
       .toSorted((a, b) => compareNames(a.name, b.name));
   }
 
@@ -145,6 +148,7 @@ const unknown: InventoryNodeView = {
   state: 'online',
   cause: 'beacon received',
   draining: false,
+  mode: 'managed',
   trusted: true,
   outbound_only: false,
   ephemeral: false,

@@ -493,7 +493,6 @@ export class Dispatcher {
       account,
       // A restarted controller resends an assignment, whose role must not exceed the stored one.
       role: lesserRole(demand.role, record.assignedRole ?? demand.role),
-      isOwn: demand.starter?.hasStarted(node.id) === true,
       gpus: reserved,
       existingVolumes,
       hostPaths: record.spec.mounts && this.#ownerOf(record.owner).hostPathsOf?.(record, node.id),

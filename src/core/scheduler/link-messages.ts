@@ -78,8 +78,6 @@ export const taskMessages = defineMessages({
         series: Type.Optional(text(64)),
         /** Present for a rank of a multi-node job. */
         rendezvous: Type.Optional(Rendezvous),
-        /** The task's owner started the node, and needs no consent to run with less isolation. */
-        is_own: Type.Optional(Type.Boolean()),
         /** The role of the task's owner. Absent means submitter. */
         role: Type.Optional(Type.Enum([...apiRoles])),
         /** The API request that created the task. */

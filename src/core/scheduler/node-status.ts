@@ -23,6 +23,7 @@ export interface NodeStatus {
   /** Whether the node accepts no new tasks. Running tasks continue. */
   readonly draining: boolean;
   readonly isUntrusted: boolean;
+  readonly isLent?: boolean;
   /** Whether the node accepts no connections from other machines. */
   readonly isOutbound: boolean;
   readonly isEphemeral?: boolean;

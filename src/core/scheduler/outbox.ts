@@ -196,13 +196,11 @@ export function assignDraft(
     gpus = [],
     existingVolumes = [],
     hostPaths,
-    isOwn = false,
     rendezvous,
   }: {
     readonly leaseMs: number;
     readonly account: string;
     readonly role?: ApiRole;
-    readonly isOwn?: boolean;
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
     readonly existingVolumes?: readonly string[];
@@ -233,7 +231,6 @@ export function assignDraft(
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
         ...(hostPaths && { host_paths: { ...hostPaths, existing: [...hostPaths.existing] } }),
         ...(rendezvous && { rendezvous }),
-        ...(isOwn && { is_own: true }),
         ...(series !== undefined && { series }),
         account,
         role,

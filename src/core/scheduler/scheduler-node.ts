@@ -55,6 +55,7 @@ export interface EnrolledNode {
   readonly name: string;
   readonly draining: boolean;
   readonly isUntrusted?: boolean;
+  readonly isLent?: boolean;
   readonly outbound?: OutboundCause | undefined;
   readonly isEphemeral?: boolean;
   /** If absent, the node is a worker. */
@@ -98,6 +99,7 @@ export class SchedulerNode implements RankedNode {
   #isOnline = false;
   draining: boolean;
   isUntrusted: boolean;
+  #isRecordedAsLent: boolean;
   isOutbound: boolean;
   readonly isEphemeral: boolean;
   /** The time for which the node can still run tasks, as of its last heartbeat. */
@@ -174,6 +176,7 @@ export class SchedulerNode implements RankedNode {
     this.contact = new NodeContact(nowMs, timing, { expectsLink, isNew });
     this.isOutbound = enrolled.outbound !== undefined;
     this.isEphemeral = enrolled.isEphemeral ?? false;
+    this.#isRecordedAsLent = enrolled.isLent ?? false;
     this.isUntrusted = enrolled.isUntrusted ?? false;
     this.trustedLeaseUntilMs = this.contact.leaseUntilMs;
   }
@@ -281,6 +284,7 @@ export class SchedulerNode implements RankedNode {
     this.labels = labelsOf(enrolled);
     this.draining = enrolled.draining;
     if (!this.isUntrusted) this.trustedLeaseUntilMs = this.contact.leaseUntilMs;
+    this.#isRecordedAsLent = enrolled.isLent ?? false;
     this.isUntrusted = enrolled.isUntrusted ?? false;
     this.isOutbound = enrolled.outbound !== undefined;
     if (this.isOutbound) this.contact.gossip = 'unknown';
@@ -323,6 +327,10 @@ export class SchedulerNode implements RankedNode {
     };
     this.resized();
     this.changed();
+  }
+
+  get isLent(): boolean {
+    return this.#isRecordedAsLent || this.lending?.is_lent === true;
   }
 
   get allowsPrivileged(): boolean {

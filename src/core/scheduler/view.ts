@@ -172,11 +172,6 @@ export class DispatcherView {
       .map(({ ref }) => ref);
   }
 
-  /** Whether an owner is the person who started the node. */
-  hasStartedNode(owner: string, nodeId: string): boolean {
-    return this.#state.ownerOf(owner).starter?.hasStarted(nodeId) ?? false;
-  }
-
   /**
    * Whether Docker or Podman may run the work, now or in a later attempt. An attempt stays in the engine
    * after its owner has lost the admin role.
@@ -200,7 +195,7 @@ export class DispatcherView {
     const needs = { isolationLevels: levelsOf(spec, role), network: networkDemandOf(spec) };
     for (const node of this.nodes()) {
       const gap = gapWithoutConsent(node, needs);
-      if (gap === null || !this.hasStartedNode(owner, node.id)) continue;
+      if (gap === null || role !== 'admin') continue;
       if (couldEverFit([node], this.demandFor(spec, owner)))
         return `your work runs ${gapText[gap]} on ${node.name}, which cannot isolate it; for the cause, run muster doctor there`;
     }

@@ -36,6 +36,7 @@ import {
   checkSingleNode,
   checkUploads,
   keepOutOfEngine,
+  optIntoNamedNode,
 } from '../../core/tasks/admission/steps.ts';
 import { checkResume } from '../../core/tasks/checkpoints/admission.ts';
 import type { Checkpoints } from '../../core/tasks/checkpoints/controller.ts';
@@ -61,6 +62,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
     defaults: [
       withImpliedNetwork,
       withoutContainerId,
+      optIntoNamedNode(deps),
       capRole(deps),
       keepOutOfEngine(deps),
       protectGrantedVolumes(deps),

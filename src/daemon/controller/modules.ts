@@ -187,7 +187,6 @@ export function createControllerModules(
     hostPathsOf: (task, nodeId) => hostPathTerms(granted, services.services.all, task, nodeId),
     account: accountOf(owner),
     role: workloadRoleOf(owner),
-    starter: { key: owner, hasStarted: (id: string) => accounts.hasStartedNode(owner, id) },
   });
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
@@ -356,11 +355,11 @@ export function createControllerModules(
     auditRejection: (address, reason) =>
       void accounts.signin.recordRejectedClient(address, 'link', reason),
   });
-  /** The trusted Linux workers on other machines, longest-standing first. Outbound-only nodes come last. */
+  /** The managed Linux workers on other machines, longest-standing first. Outbound-only nodes come last. */
   const trustedWorkers = () =>
     enrolment
       .listNodes()
-      .filter((node) => node.state === 'active' && !node.isUntrusted && !node.isEphemeral)
+      .filter((node) => node.state === 'active' && !node.isLent && !node.isEphemeral)
       .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
       .filter(({ id }) => !isPortableSystem(nodeDirectory.live(id)?.platform ?? ''))
       .toSorted((a, b) => Number(!b.outbound) - Number(!a.outbound) || a.joinedAt - b.joinedAt);

@@ -2,8 +2,8 @@
  * The subprocess that performs the steps of a remote upgrade with the permissions of the machine's
  * owner. It reports an error on stderr.
  *
- * - `install SETTING` checks the value of `upgrade.remote`, reads an executable from stdin, and passes it to
- *   `muster upgrade`, which verifies it.
+ * - `install MODE` reads an executable from stdin, and passes it to `muster upgrade`, which verifies it. MODE
+ *   is `managed` or `lent`.
  * - `restart PID FLAGS...` runs in the new executable, as root. It prepares the data directory and
  *   replaces the privileged process for the stopped daemon with this pid, which then restarts itself.
  */
@@ -13,7 +13,7 @@ import { createWriteStream } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import { missingConsent } from '../../cluster/install/pinned-key.ts';
+import { lentUpgradeObstacle } from '../../cluster/install/pinned-key.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { executableBytesMax } from '../../lib/executable.ts';
 import { startProgram, userEnvironment } from '../../lib/system/programs.ts';
@@ -32,9 +32,9 @@ export async function main([step, argument = '', ...flags]: readonly string[]): 
   }
 }
 
-async function install(setting: string): Promise<number> {
+async function install(mode: string): Promise<number> {
   const executable = process.execPath;
-  const refusal = await missingConsent(executable, setting);
+  const refusal = mode === 'managed' ? null : await lentUpgradeObstacle(executable);
   if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
   // `muster upgrade` deletes directories with this name if their process has been killed.
   const directory = `${executable}.new-${process.pid}`;

@@ -3,13 +3,13 @@ import type { Upgrader } from '../../cluster/install/ports.ts';
 import { installedPath } from '../../cluster/install/remote-upgrade.ts';
 import { platforms } from '../../lib/executable.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
+import { isLentMachine } from '../../lib/system/machine-mode.ts';
 import type { DaemonArguments } from '../../platform/config/read-config.ts';
 import type { Host } from '../host.ts';
 
-/** @param setting The value of `upgrade.remote`. */
-export function createUpgrader(host: Host, setting: string, restart: () => void): Upgrader {
+export function createUpgrader(host: Host, home: string, restart: () => void): Upgrader {
   return {
-    obstacle: async () => (await host.upgrades.obstacle()) ?? (await keyObstacle(setting)),
+    obstacle: async () => (await host.upgrades.obstacle()) ?? (await keyObstacle(home)),
     async platform() {
       const current = await (await import('../../cluster/install/runtimes.ts')).currentPlatform();
       return platforms.find((platform) => platform === current) ?? null;
@@ -21,14 +21,16 @@ export function createUpgrader(host: Host, setting: string, restart: () => void)
   };
 }
 
-async function keyObstacle(setting: string): Promise<string | null> {
-  const { missingConsent, readPinnedKey } = await import('../../cluster/install/pinned-key.ts');
+async function keyObstacle(home: string): Promise<string | null> {
+  const { lentUpgradeObstacle, readPinnedKey } = await import(
+    '../../cluster/install/pinned-key.ts'
+  );
   // If the key cannot be read here, the installation step reports the reason.
   const key = await readPinnedKey(installedPath).catch(() => undefined);
   if (key === undefined) return null;
-  return key === null
-    ? 'it has no signing key to verify an upgrade with; run there: muster signing-key pin KEY'
-    : await missingConsent(installedPath, setting);
+  if (key === null)
+    return 'it has no signing key to verify an upgrade with; run there: muster signing-key pin KEY';
+  return isLentMachine(home) ? await lentUpgradeObstacle(installedPath) : null;
 }
 
 /**

@@ -191,6 +191,8 @@ export const ClusterFacts = Type.Object({
   gossip_key: GossipKey,
   /** Present if the receiving node is outbound-only. */
   outbound: Type.Optional(Outbound),
+  /** Present if the receiving node is lent. Its absence never makes a machine managed. */
+  lent: Type.Optional(Type.Boolean()),
   /** Keys that are accepted but not used for sending, during a key rotation. */
   other_gossip_keys: Type.Optional(Type.Array(GossipKey, { maxItems: gossipKeysMax - 1 })),
   /** Ids of removed nodes. Their certificates must be rejected even if they have not expired. */
@@ -204,9 +206,13 @@ export type ClusterFacts = Static<typeof ClusterFacts>;
 
 /** The facts that one node may have. An outbound-only node gets no gossip key. */
 export function factsFor(
-  { outbound }: { readonly outbound?: OutboundCause | undefined },
-  facts: ClusterFacts,
+  {
+    outbound,
+    isLent,
+  }: { readonly outbound?: OutboundCause | undefined; readonly isLent?: boolean },
+  common: ClusterFacts,
 ): ClusterFacts {
+  const facts = isLent ? { ...common, lent: true } : common;
   return outbound ? { ...facts, gossip_key: '', other_gossip_keys: [], outbound } : facts;
 }
 

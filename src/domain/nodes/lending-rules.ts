@@ -220,6 +220,9 @@ export const unrestrictedLending: LendingRules = {
 
 /** The lending state that a node reports in its `register` and `lending` messages. */
 export const LendingState = Type.Object({
+  is_lent: Type.Optional(
+    Type.Boolean({ description: 'set on a lent machine, whose rules only its owner can change' }),
+  ),
   is_open: Type.Boolean({ description: 'whether the node accepts new tasks' }),
   reasons: Type.Array(Type.String({ maxLength: 512 }), {
     maxItems: 16,

@@ -52,6 +52,8 @@ export interface NodeRecord {
   readonly localUser?: { readonly name: string; readonly createdAt: number } | undefined;
   /** Set only by an admin, never from a node's own reports. Absent means that the node is trusted. */
   readonly isUntrusted?: boolean;
+  /** Absent for a managed node. It is never cleared, and every untrusted node and pool worker has it. */
+  readonly isLent?: boolean;
   /** Why the node is outbound-only. Absent if it accepts connections. */
   readonly outbound?: OutboundCause | undefined;
   /** True if the node has always been outbound-only, so that its removal needs no key rotation. */
@@ -73,11 +75,8 @@ export interface NodeRecord {
  * Whether a node may hold the keys of custom certificates and assert a signed-in user. A controller always
  * may, because it has all of the cluster's keys.
  */
-export function isGateway({
-  roles,
-  isUntrusted,
-}: Pick<NodeRecord, 'roles' | 'isUntrusted'>): boolean {
-  return !isUntrusted && (roles.includes('gateway') || roles.includes('controller'));
+export function isGateway({ roles, isLent }: Pick<NodeRecord, 'roles' | 'isLent'>): boolean {
+  return !isLent && (roles.includes('gateway') || roles.includes('controller'));
 }
 
 /** The cluster in the store (collection `settings`, id `cluster`). */

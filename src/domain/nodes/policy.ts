@@ -13,7 +13,7 @@ export const NodePolicy = Type.Object({
   /** The lowest role whose tasks the node runs. */
   min_role: Type.Enum([...apiRoles]),
   host_network: Type.Enum([...hostNetworkRules]),
-  /** The setting `worker.allow_unisolated`. */
+  /** Whether the owner has set `worker.isolation_min` below `sandbox`. */
   allow_unisolated: Type.Boolean(),
   /** Set if `worker.private_images` is `everyone`. */
   shares_private_images: Type.Optional(Type.Boolean()),

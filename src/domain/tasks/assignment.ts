@@ -22,8 +22,6 @@ export interface Assignment {
    * The role of the task's owner, which the node checks against its policy. Absent means submitter.
    */
   readonly role?: ApiRole;
-  /** Whether the task's owner started the node. Absent means false. */
-  readonly isOwn?: boolean;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
   readonly hostPaths?: HostPathTerms;

@@ -700,6 +700,10 @@ export const TaskSpec = Type.Object(
       }),
       on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
       replace_after_ms: Type.Integer({ minimum: 1000, maximum: taskLimits.timeoutMsMax }),
+      untrusted_node: name(
+        64,
+        'set by the controller: the untrusted node that `requirements.node` names',
+      ),
       allow_untrusted: Type.Boolean({
         description:
           'allow untrusted nodes, which can read the task and forge its results; has no effect with secrets, volumes or links',

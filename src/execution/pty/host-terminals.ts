@@ -11,7 +11,7 @@ interface HostTerminalsDeps {
   readonly driver: Pick<Driver, 'enter' | 'enterConsole' | 'commandPid'>;
   /**
    * Returns the command line that runs `command`, or a shell if it is empty, on the host. Null if
-   * the machine's owner forbids that.
+   * the machine is lent.
    */
   nodeCommand(command: readonly string[]): TerminalCommand | null;
 }
@@ -69,9 +69,8 @@ export class HostTerminals implements Terminals {
       return await this.#deps.driver.enter(attempt, command, hasPipes ? 'pipes' : 'terminal');
     const allowed = this.#deps.nodeCommand(command);
     if (allowed !== null) return allowed;
-    throw new MusterError('PERMISSION_DENIED', 'shell access is disabled on this node', {
-      suggestion:
-        'on that node, set shell = "on" under [worker] in muster.toml and restart the daemon',
+    throw new MusterError('PERMISSION_DENIED', 'a lent machine offers no shell', {
+      suggestion: 'run the command as a task instead: muster run --on NODE -- COMMAND',
     });
   }
 }

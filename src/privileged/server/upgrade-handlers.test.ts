@@ -8,7 +8,10 @@ test('a daemon that reconnects cannot start a second restart while one is runnin
   const config = loadConfig({ flags: {}, env: {}, file: null });
   const step = Promise.withResolvers<void>();
   const restartInNewSession = async () =>
-    await upgradeHandlers({ config }, ['1'], () => step.promise)['upgrade.restart']({}, t.signal);
+    await upgradeHandlers({ config, home: '/' }, ['1'], () => step.promise)['upgrade.restart'](
+      {},
+      t.signal,
+    );
   const first = restartInNewSession();
   await assert.rejects(restartInNewSession(), /in progress/);
   step.resolve();

@@ -1,7 +1,7 @@
 /** The privileged process's handlers for remote upgrades. */
 import { remoteUpgradeObstacle, runUpgradeStep } from '../../cluster/install/remote-upgrade.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { textOf } from '../../platform/config/model/config.ts';
+import { isLentMachine } from '../../lib/system/machine-mode.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 /**
@@ -12,11 +12,11 @@ let isStepRunning = false;
 
 /** @param daemonArguments The daemon's pid and flags, as this process received them from root. */
 export function upgradeHandlers(
-  { config }: Pick<SessionContext, 'config'>,
+  { config, home }: Pick<SessionContext, 'config' | 'home'>,
   daemonArguments: readonly string[],
   runStep = runUpgradeStep,
 ): HandlerGroup<'upgrade'> {
-  const obstacle = () => remoteUpgradeObstacle(textOf(config, 'upgrade.remote'));
+  const obstacle = () => remoteUpgradeObstacle(config);
   const runAlone: typeof runStep = async (...step) => {
     if (isStepRunning) throw new MusterError('CONFLICT', 'an upgrade or restart is in progress');
     isStepRunning = true;
@@ -31,7 +31,7 @@ export function upgradeHandlers(
       const reason = obstacle();
       if (reason !== null) throw new MusterError('PERMISSION_DENIED', reason);
       if (isInstalled) throw new MusterError('CONFLICT', 'an upgrade is already in progress');
-      await runAlone(['install', textOf(config, 'upgrade.remote')], body);
+      await runAlone(['install', isLentMachine(home) ? 'lent' : 'managed'], body);
       isInstalled = true;
     },
     // Allow a restart without an installed upgrade, for `muster restart`. A compromised daemon gains no

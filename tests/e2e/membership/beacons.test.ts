@@ -251,7 +251,7 @@ describe('two clusters on one LAN', () => {
   test('muster join in a terminal prompts for a cluster', async () => {
     const node = await bed.node('laptop');
     // As root, the command runs a second time without privileges, and must then neither prompt nor record.
-    const command = ['join', '--allow-upgrades'];
+    const command = ['join', '--lent'];
     let terminal = node.startAtTerminal(command);
     await until('the cluster prompt appears', () => {
       // Discovery lasts little longer than one beacon interval, so it may miss one of the clusters.

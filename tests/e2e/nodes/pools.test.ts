@@ -86,7 +86,7 @@ test('an ephemeral worker ends itself when it loses its cluster', async () => {
   const env = {
     MUSTER_EPHEMERAL_DISCONNECT_TIMEOUT: '2s',
     MUSTER_WORKER_ISOLATION_MAX: 'none',
-    MUSTER_WORKER_ALLOW_UNISOLATED: 'on',
+    MUSTER_WORKER_ISOLATION_MIN: 'none',
   };
   const { ended } = await startWorker(env, '--name', 'stray', '--idle-timeout', '0');
   await muster('nodes', 'remove', 'stray', '--yes');
@@ -96,7 +96,7 @@ test('an ephemeral worker ends itself when it loses its cluster', async () => {
 });
 
 test('an ephemeral worker leaves before its wall time is over', async () => {
-  const env = { MUSTER_WORKER_ISOLATION_MAX: 'none', MUSTER_WORKER_ALLOW_UNISOLATED: 'on' };
+  const env = { MUSTER_WORKER_ISOLATION_MAX: 'none', MUSTER_WORKER_ISOLATION_MIN: 'none' };
   const { ended } = await startWorker(env, '--wall-time', '10s', '--idle-timeout', '0');
   assert.match((await ended).stderr, /reached its wall time/);
   await until('the worker has left', async () => (await nodeNames()).length === 1);

@@ -102,8 +102,6 @@ export class MusterNode {
           ...lightweightEnv,
           // The disk of the host may seem slow while other tests are running.
           ...(!this.machine.disk && { MUSTER_CONTROLLERS_WRITE_CACHE_MAX: '0' }),
-          // Without root, a node runs work with ports only on the host network.
-          ...(uid !== undefined && { MUSTER_WORKER_ALLOW_UNISOLATED: 'on' }),
           ...(target === undefined ? {} : { MUSTER_JOIN: target }),
           ...env,
         },

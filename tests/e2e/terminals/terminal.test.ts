@@ -20,7 +20,6 @@ const invite = ['nodes', 'invite', '--local-role', 'operator', '--format', 'json
 before(async () => {
   controller = await startMuster('127.0.14.11');
   const code = JSON.parse(await controller.muster(...invite)).code;
-  process.env['MUSTER_WORKER_SHELL'] = 'on';
   process.env['MUSTER_NAME'] = 'far';
   worker = await startMuster('127.0.14.12', code);
   await worker.started();

@@ -1,6 +1,6 @@
 {{- include "muster.validate" . }}
 {{- $name := .Release.Name }}
-{{- $env := dict "HOME" "/tmp" "MUSTER_HOME" "/var/lib/muster/node" "MUSTER_NAME" $name "MUSTER_BEACON_ENABLED" "off" "MUSTER_MEMORY_LEND" "0" "MUSTER_UPGRADE_REMOTE" "off" }}
+{{- $env := dict "HOME" "/tmp" "MUSTER_HOME" "/var/lib/muster/node" "MUSTER_NAME" $name "MUSTER_BEACON_ENABLED" "off" "MUSTER_MEMORY_LEND" "0" }}
 {{- /* A task without a sandbox could read the node's keys and the service account token. */}}
 {{- $_ := set $env "MUSTER_WORKER_ISOLATION_MIN" "sandbox" }}
 {{- $_ = set $env "POOL_POD_SPEC" (toJson .Values.pool.podSpec) }}

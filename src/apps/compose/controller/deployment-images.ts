@@ -12,18 +12,16 @@ export async function chooseServiceImage(
   isPlanOnly: boolean,
   fromRegistry: () => Promise<string | null>,
 ): Promise<ImageChoice> {
-  const { services, queue, links, access } = input.deps;
+  const { services, links, access } = input.deps;
   const placed = input.placement.services.find(({ draft }) => draft.name === spec.name);
   if (placed === undefined || spec.image === undefined) return { image: null };
   const { name: service, pullPolicy } = placed.draft;
-  const { id, name, isUntrusted } = placed.node;
+  const { id, name, isLent } = placed.node;
   const usesMachine =
-    !isUntrusted &&
+    !isLent &&
     access.may(input.caller, 'workload.usePrivileges') &&
     demandFor(input, service, spec).role === 'admin';
-  const mayPin =
-    [input.deps.ownNodeId(), input.request.origin?.node_id].includes(id) ||
-    queue.dispatcher.hasStartedNode(input.caller.principal.actor, id);
+  const mayPin = [input.deps.ownNodeId(), input.request.origin?.node_id].includes(id);
   const stored = services.find(service);
   const owner = stored?.owner ?? input.caller.principal.actor;
   return await chooseImage(links, {

@@ -102,7 +102,7 @@ export function checkPrivilegedNetwork(deps: NetworkStepDeps): CheckStep {
 }
 
 interface ConfirmationDeps extends Pick<SpecUsersDeps, 'services'> {
-  readonly tasks: Pick<DispatcherView, 'hasStartedNode' | 'node'>;
+  readonly tasks: Pick<DispatcherView, 'node'>;
 }
 
 /**
@@ -169,13 +169,13 @@ function protectedServices({ services }: ConfirmationDeps, { caller }: Admission
 
 /** A deployment of the project itself passes, because it compares its digest with the confirmed one. */
 function requireMachineOwner(
-  { tasks }: ConfirmationDeps,
+  _deps: ConfirmationDeps,
   { confirmation }: TaskSpec,
   { caller, project }: AdmissionRequest,
   suggestion = 'run this command with sudo on that machine, or change the Compose file and run muster deploy -f, which requests a new confirmation',
 ): void {
   if (confirmation === undefined || confirmation.project === project) return;
-  if (confirmation.nodes.every((id) => tasks.hasStartedNode(caller.principal.actor, id))) return;
+  if (caller.principal.role === 'admin') return;
   throw new MusterError(
     'PERMISSION_DENIED',
     `only the machine's owner can change or enter the confirmed project ${confirmation.project}`,

@@ -140,8 +140,8 @@ async function prepareStore(path: string, membership: JoinAnswer): Promise<reado
     const own = nodes.find(({ id }) => id === membership.node.id);
     const { raw } = new X509Certificate(membership.ca_pem);
     if (cluster?.id !== membership.cluster.id) throw unsuitable('it is from another cluster');
-    if (own?.state !== 'active' || own.isUntrusted)
-      throw unsuitable('it does not list this node as a trusted member');
+    if (own?.state !== 'active' || own.isLent)
+      throw unsuitable('it does not list this node as a managed member');
     if (membership.outbound) throw outboundOnlyError(own.name, 'be a controller');
     const fingerprint = createHash('sha256').update(raw).digest('hex');
     if (cluster.formerCas?.some((former) => former.fingerprint === fingerprint))

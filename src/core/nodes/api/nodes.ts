@@ -59,8 +59,13 @@ export const Node = namedObject('Node', {
   state: Type.Enum([...nodeStates]),
   cause: Type.String({ description: 'reason for the current state' }),
   draining: Type.Boolean({ description: 'whether the node is excluded from new placements' }),
+  mode: Type.Enum(['managed', 'lent'], {
+    description:
+      'admins control a managed machine; a lent machine obeys only the rules of its owner',
+  }),
   trusted: Type.Boolean({
-    description: 'set by an admin; an untrusted node runs only work with `allow_untrusted`',
+    description:
+      'set by an admin; an untrusted node runs only work that names it or has `allow_untrusted`',
   }),
   ephemeral: Type.Boolean({ description: 'whether the node leaves the cluster when it stops' }),
   outbound_only: Type.Boolean({

@@ -146,8 +146,8 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       return nodeView(find(id));
     },
     async rename({ id: nameOrId, name }, { commit }) {
-      const { id, isUntrusted } = find(nameOrId);
-      const configuredName = isUntrusted ? undefined : nodeDirectory.live(id)?.registration?.name;
+      const { id, isLent } = find(nameOrId);
+      const configuredName = isLent ? undefined : nodeDirectory.live(id)?.registration?.name;
       if (configuredName !== undefined && cleanNodeName(configuredName) !== name)
         throw configuredNameError(configuredName);
       await enrolment.renameNode(id, name, commit);
@@ -301,6 +301,7 @@ export function nodeView(node: NodeStatus): NodeView {
     state: node.state,
     cause: node.cause,
     draining: node.draining,
+    mode: node.isLent ? 'lent' : 'managed',
     trusted: !node.isUntrusted,
     ephemeral: node.isEphemeral === true,
     outbound_only: node.isOutbound,

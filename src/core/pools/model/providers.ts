@@ -43,7 +43,7 @@ function workerEnvironment({ offer, worker_env: own }: ProviderContext, joinCode
     ...(offer.wall_time_ms !== null && { MUSTER_EPHEMERAL_WALL_TIME: `${offer.wall_time_ms}ms` }),
     ...(offer.sandbox
       ? { MUSTER_WORKER_ISOLATION_MIN: 'sandbox' }
-      : { MUSTER_WORKER_HOST_NETWORK: 'everyone', MUSTER_WORKER_ALLOW_UNISOLATED: 'on' }),
+      : { MUSTER_WORKER_HOST_NETWORK: 'everyone', MUSTER_WORKER_ISOLATION_MIN: 'none' }),
     ...own,
     MUSTER_JOIN: joinCode,
   };

@@ -28,6 +28,7 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
     online: true,
     draining: false,
     isUntrusted,
+    isLent: true,
     isOutbound: true,
     isEphemeral: true,
     isPool: true,

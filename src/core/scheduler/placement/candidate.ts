@@ -27,6 +27,8 @@ export interface Candidate {
   readonly draining: boolean;
   /** Whether an admin has marked the node as untrusted. Default false. */
   readonly isUntrusted?: boolean;
+  /** Whether the machine obeys only its owner's rules. Default false. */
+  readonly isLent?: boolean;
   /** Whether the node accepts no connections from other machines. Default false. */
   readonly isOutbound?: boolean;
   /** Whether the node leaves the cluster when it stops. Default false. */

@@ -23,7 +23,6 @@ import {
 } from '../../../domain/tasks/storage-spec.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import { type ContainerDemand, containerDemandOf } from './container-demand.ts';
-import type { Starter } from './isolation-gap.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import type { SpeedProfile } from './run-history.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
@@ -89,8 +88,6 @@ export interface Demand extends PolicyDemand {
   readonly speed: SpeedProfile | null;
   /** Null if the cluster has no policy. */
   readonly policy: TaskPolicy | null;
-  /** Null if the task's owner is unknown. */
-  readonly starter: Starter | null;
 }
 
 const systemPorts = 1024;
@@ -147,7 +144,6 @@ export interface TaskOwner {
   /** The owner's account. Caches and fair-share scheduling are per account. */
   readonly account: string;
   readonly role: ApiRole;
-  readonly starter?: Starter | null;
 }
 
 const unknownOwner: TaskOwner = { account: '', role: 'submitter' };
@@ -161,7 +157,7 @@ export function placementRole({ role_max: roleMax }: TaskSpec, ownerRole: ApiRol
 export function demandOf(
   spec: TaskSpec,
   group: string | null = null,
-  { account, role, starter = null } = unknownOwner,
+  { account, role } = unknownOwner,
   policy: TaskPolicy | null = null,
   speed: SpeedProfile | null = null,
 ): Demand {
@@ -205,7 +201,6 @@ export function demandOf(
     voters: none,
     speed,
     policy,
-    starter,
   };
 }
 
@@ -345,7 +340,6 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.voters.join(),
     demand.speed?.id,
     demand.policy?.key,
-    demand.starter?.key,
     demand.platform,
     demand.linuxNeed,
     demand.architecture,

@@ -1,14 +1,14 @@
 /**
  * Makes isolation a placement requirement. A task gets less than a sandbox and its own network only if
- * it requests that, if the machine's owner has consented, or if its owner started the node.
+ * it requests that, if the node's settings allow it, or if it is an admin's task on a managed node.
  */
 
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { Candidate } from './candidate.ts';
 import { chooseLevel, chooseNetwork, type PolicyDemand } from './node-policy.ts';
 
-/** The command with which a machine's owner consents. */
-export const allowUnisolatedCommand = 'muster restart --allow-unisolated';
+/** The setting with which a node runs any work that it cannot isolate. */
+export const unisolatedSetting = 'worker.isolation_min = "none"';
 
 /** What a task would lack on a node, although it did not request that. Both imply the host network. */
 export type IsolationGap = 'sandbox' | 'network';
@@ -20,13 +20,6 @@ export const gapText: Readonly<Record<IsolationGap, string>> = {
 
 type Node = Pick<Candidate, 'isolationLevels' | 'policy'>;
 type Needs = Pick<PolicyDemand, 'isolationLevels' | 'network'>;
-
-/** Identifies the nodes that the owner of a task started. */
-export interface Starter {
-  /** Equal for owners that started the same nodes. */
-  readonly key: string;
-  hasStarted(nodeId: string): boolean;
-}
 
 export function isolationGap(
   { isolationLevels: offered, policy }: Node,
@@ -50,10 +43,13 @@ export function gapWithoutConsent(node: Node, needs: Needs): IsolationGap | null
 
 /** Returns why the node may not run the task with less isolation, or null if it may or need not. */
 export function consentRefusal(
-  node: Node & Pick<Candidate, 'id'>,
-  demand: Needs & { readonly starter: Starter | null },
+  node: Node & Pick<Candidate, 'isLent'>,
+  demand: Needs & Pick<PolicyDemand, 'role'>,
 ): string | null {
   const gap = gapWithoutConsent(node, demand);
-  if (gap === null || demand.starter?.hasStarted(node.id)) return null;
-  return `the task would run ${gapText[gap]}, and the node's owner has not allowed that: on the node, run muster doctor to see what is missing, or ${allowUnisolatedCommand}`;
+  if (gap === null || (demand.role === 'admin' && !node.isLent)) return null;
+  const rule = node.isLent
+    ? 'which a lent node does not allow'
+    : 'which only the work of admins may';
+  return `the task would run ${gapText[gap]}, ${rule}: on the node, run muster doctor to see what is missing, or set ${unisolatedSetting}`;
 }

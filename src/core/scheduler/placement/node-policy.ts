@@ -133,13 +133,11 @@ export function roleRefusal({ min_role: minRole }: NodePolicy, role: ApiRole): s
 /**
  * Checks whether the node's policy allows the network in which the task would run there. Returns
  * the reason if it does not, otherwise null.
- * @param isOwn Whether the task's owner started the node.
  */
 export function networkRefusal(
   policy: NodePolicy,
   levels: Iterable<IsolationLevel>,
   { network, role, isolationLevels: acceptable }: PolicyDemand,
-  isOwn: boolean,
 ): string | null {
   // A node without a sandbox, such as a phone, cannot keep any task off its network. It still runs
   // tasks that request no network access, unless its owner forbids the host network.
@@ -158,11 +156,7 @@ export function networkRefusal(
     const remedy = isolationRemedy(network, level, policy.network_features);
     return `clients of the published port would appear to come from 127.0.0.1, which many servers trust: ${remedy}; or accept that with --host-network`;
   }
-  const isOwnFallback = isOwn && !network?.isHost;
-  const refusal = hostNetworkRefusal(
-    policy.host_network,
-    isOwnFallback || hasRole(role, 'operator'),
-  );
+  const refusal = hostNetworkRefusal(policy.host_network, hasRole(role, 'operator'));
   if (refusal === null || network?.isHost) return refusal;
   const cause = !isSandboxed(level) ? 'the task would run without a sandbox' : cannotCreate;
   return `${cause}, and ${refusal}`;

@@ -415,13 +415,15 @@ test('a node with only an engine runs only the images of admins, and states the 
 
 const bare = { isolationLevels: new Set(['none', 'limits'] as const), policy: defaultPolicy };
 
-test('a task gets less isolation only on request, with consent, or on a node that its owner started', () => {
-  const firstFailure = (of: Partial<Candidate>, spec: Partial<TaskSpec>, started = 'b') => {
-    const starter = { key: started, hasStarted: (id: string) => id === started };
+test('a task gets less isolation only on request, with consent, or as an admin’s on a managed node', () => {
+  const firstFailure = (
+    of: Partial<Candidate>,
+    spec: Partial<TaskSpec>,
+    role: 'operator' | 'admin' = 'operator',
+  ) => {
     const request = demandOf({ command: ['x'], ...spec }, null, {
       account: '',
-      role: 'admin',
-      starter,
+      role,
     });
     const features = new Set(['ports', 'host_network']);
     const [only] = explain([node('a', { features, ...of })], request).nodes;
@@ -447,31 +449,14 @@ test('a task gets less isolation only on request, with consent, or on a node tha
   for (const [missing, of, spec, request] of cases) {
     const policy = { ...defaultPolicy, ...of.policy, allow_unisolated: true };
     assert.equal(firstFailure(of, spec), 'consent', missing);
-    assert.equal(firstFailure(of, spec, 'a'), 'fits', missing);
+    assert.equal(firstFailure(of, spec, 'admin'), 'fits', missing);
+    assert.equal(firstFailure({ ...of, isLent: true }, spec, 'admin'), 'consent', missing);
     assert.equal(firstFailure(of, { ...spec, ...request }), 'fits', missing);
     assert.equal(firstFailure({ ...of, policy }, spec), 'fits', missing);
   }
   const open = { ...defaultPolicy, host_network: 'everyone', allow_unisolated: false } as const;
   assert.equal(firstFailure({ ...bare, policy: open }, {}), 'consent');
   assert.equal(firstFailure({ policy: open }, { network: true }), 'fits');
-});
-
-test('a submitter falls back to the host network only on a node that they started', () => {
-  const starter = { key: 'a', hasStarted: (id: string) => id === 'a' };
-  const request = demandOf({ command: ['x'], network: true }, null, {
-    account: '',
-    role: 'submitter',
-    starter,
-  });
-  const fitsOn = (id: string, rule: 'operators' | 'forbid') =>
-    couldEverFit(
-      [node(id, { policy: { ...defaultPolicy, host_network: rule, allow_unisolated: true } })],
-      request,
-    );
-  assert.deepEqual(
-    [fitsOn('a', 'operators'), fitsOn('b', 'operators'), fitsOn('a', 'forbid')],
-    [true, false, false],
-  );
 });
 
 test('a policy against the host network also excludes nodes that would fall back to it', () => {

@@ -111,7 +111,7 @@ export const rules: readonly Rule[] = [
       if (trustNeed === 'default' && isPool)
         return 'the pool is untrusted, and the task lacks --allow-untrusted';
       if (trustNeed === 'default')
-        return 'the node is untrusted: use --allow-untrusted, or muster nodes trust';
+        return 'the node is untrusted: name it with --on, use --allow-untrusted, or run muster nodes trust';
       return `the node is untrusted, and work with ${trustNeed} runs only on trusted nodes`;
     },
   },
@@ -521,7 +521,5 @@ export const unregisteredNodeRules = rules.filter(
 );
 
 function networkRefusalOn(node: Candidate, demand: Demand): string | null {
-  // This rule runs for every node, so skip the lookup for a task without a network.
-  const isOwn = demand.network !== null && demand.starter?.hasStarted(node.id) === true;
-  return networkRefusal(node.policy, node.isolationLevels, demand, isOwn);
+  return networkRefusal(node.policy, node.isolationLevels, demand);
 }

@@ -8,6 +8,7 @@ import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { invalidField, MusterError } from '../../../lib/errors.ts';
 import { levelsOf, needsEngine, placementRole } from '../../scheduler/placement/demand.ts';
 import { hostNetworkSuggestion } from '../../scheduler/placement/explanation.ts';
+import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { checkSpec } from '../model/check-spec.ts';
 import {
@@ -64,6 +65,29 @@ export function keepOutOfEngine({ access, identities }: StepDeps): DefaultStep {
     return needsEngine(spec)
       ? { ...spec, role_max: 'operator' }
       : { ...spec, isolation: 'sandbox' };
+  };
+}
+
+/**
+ * Lets work run on the untrusted node that it names. The spec records that choice, so that work which named a
+ * trusted node still leaves it after `muster nodes untrust`. Ids do not count, because Muster itself pins
+ * work by id.
+ */
+export function optIntoNamedNode({
+  tasks,
+}: {
+  readonly tasks: Pick<DispatcherView, 'nodes'>;
+}): DefaultStep {
+  return (requested) => {
+    const selector = requested.requirements?.node;
+    if ((selector ?? requested.untrusted_node) === undefined) return requested;
+    const { untrusted_node: _earlier, ...spec } = requested;
+    if (selector === undefined || spec.checkpoint || spec.nodes !== undefined) return spec;
+    const where = parseNodeSelector(selector);
+    for (const { name, isUntrusted, removed } of tasks.nodes())
+      if (isUntrusted && !removed && where.names({ id: name, name }))
+        return { ...spec, untrusted_node: name };
+    return spec;
   };
 }
 

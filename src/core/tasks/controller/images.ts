@@ -110,14 +110,12 @@ export class Images {
     const { nodeDirectory, links, clock } = this.#deps;
     const nodes = nodeDirectory.list();
     const requester = nodes.find(({ id }) => id === nodeId);
-    const { role, starter } = this.#deps.dispatcher.demandFor(task.spec, task.owner);
+    const { role } = this.#deps.dispatcher.demandFor(task.spec, task.owner);
     const others = nodes.filter((node) => {
       const isSameArchitecture = node.profile?.architecture === requester?.profile?.architecture;
       const live = nodeDirectory.live(node.id);
       const isAllowed =
-        hasRole(role, 'operator') ||
-        starter?.hasStarted(node.id) ||
-        live?.policy.shares_private_images;
+        (hasRole(role, 'operator') && !node.isLent) || live?.policy.shares_private_images;
       const isOpen = isAllowed && (live?.closedReason === null || this.#rank(node, task) === 0);
       return node.id !== nodeId && node.state === 'online' && isSameArchitecture && isOpen;
     });

@@ -127,17 +127,17 @@ test('an adopted paused task is resumed if lending is open', () => {
   assert.deepEqual(worker.done(), ['SIGTERM t/1']);
 });
 
-test('a node that cannot isolate work accepts it only from its owner, or with consent', () => {
-  const outcomeOf = (isAllowed: boolean, isOwn: boolean) => {
+test('a node that cannot isolate work accepts it only from admins, or with consent', () => {
+  const outcomeOf = (isAllowed: boolean, isAdmin: boolean) => {
     const worker = new TestWorker(4, Infinity, { ...defaultPolicy, allow_unisolated: isAllowed });
     const draft = assignDraft(
       { ...newRecord('a'), attempt: 1 },
-      { leaseMs: 30_000, account: 'ada', isOwn },
+      { leaseMs: 30_000, account: 'ada', role: isAdmin ? 'admin' : 'operator' },
     );
     worker.handle({ type: 'message', message: message(draft) });
     return worker.done().join();
   };
-  assert.match(outcomeOf(false, false), /not allowed work to run without a sandbox/);
+  assert.match(outcomeOf(false, false), /would run without a sandbox/);
   assert.match(outcomeOf(false, true), /launch/);
   assert.match(outcomeOf(true, false), /launch/);
 });

@@ -45,7 +45,6 @@ test('the launched assignment contains the spec and its environment', () => {
     leaseMs: 30_000,
     account: 'ada',
     role: 'submitter',
-    isOwn: false,
   };
   assert.deepEqual(executor.drain()[0], { type: 'launch', assignment });
   assert.deepEqual(executor.drain(), []);

@@ -54,7 +54,7 @@ import {
   type GpuReservation,
   GpuReservations,
 } from '../../scheduler/placement/gpu-reservations.ts';
-import { gapText, gapWithoutConsent } from '../../scheduler/placement/isolation-gap.ts';
+import { consentRefusal } from '../../scheduler/placement/isolation-gap.ts';
 import { networkRefusal, roleRefusal } from '../../scheduler/placement/node-policy.ts';
 import { type FenceOf, fenceReason } from './fence.ts';
 import {
@@ -392,7 +392,6 @@ export class Executor {
       attempt: task.attempt,
       spec,
       leaseMs: task.lease_ms,
-      isOwn: task.is_own ?? false,
       ...(task.timeout !== null &&
         task.timeout > (spec.timeout_ms ?? Infinity) && { extendedTimeoutMs: task.timeout }),
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
@@ -554,11 +553,10 @@ export class Executor {
     if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
       return 'the node holds no lease';
     }
-    const gap = assignment.isOwn ? null : gapWithoutConsent(this.#lending, demand);
-    if (gap !== null) return `the node's owner has not allowed work to run ${gapText[gap]}`;
     return (
+      consentRefusal(this.#lending, demand) ??
       roleRefusal(policy, demand.role) ??
-      networkRefusal(policy, isolationLevels, demand, assignment.isOwn === true)
+      networkRefusal(policy, isolationLevels, demand)
     );
   }
 
@@ -916,6 +914,7 @@ function isExclusive(tracked: TrackedAttempt): boolean {
 
 /** What this machine's owner currently lends to the cluster. */
 export interface CurrentLending {
+  readonly isLent?: boolean;
   readonly capacity: Resources;
   /** Why the node accepts no new attempts, or null if it accepts them. */
   readonly closedReason: string | null;

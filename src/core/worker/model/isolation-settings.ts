@@ -1,4 +1,4 @@
-/** Applies the settings `worker.isolation_min`, `worker.isolation_max` and `worker.allow_unisolated`. */
+/** Applies the settings `worker.isolation_min` and `worker.isolation_max`. */
 import {
   type IsolationLevel,
   isAtLeast,
@@ -31,10 +31,8 @@ export function highestLevel(config: Config): IsolationLevel {
 
 /** Whether the machine's owner lets other people's work run with less isolation than it needs. */
 export function allowsUnisolated(config: Config): boolean {
-  const [setting, min] = [config['worker.allow_unisolated'], config['worker.isolation_min']];
-  return setting.text === null
-    ? min.text !== null && min.text !== 'sandbox'
-    : setting.text === 'on';
+  const { text: min } = config['worker.isolation_min'];
+  return min !== null && min !== 'sandbox';
 }
 
 function levelNamed(text: string): IsolationLevel {

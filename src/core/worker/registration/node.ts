@@ -28,7 +28,7 @@ import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { Probe } from '../../nodes/inventory/ports.ts';
 import { features } from '../../scheduler/placement/demand.ts';
-import { allowUnisolatedCommand } from '../../scheduler/placement/isolation-gap.ts';
+import { unisolatedSetting } from '../../scheduler/placement/isolation-gap.ts';
 import { allowsUnisolated } from '../model/isolation-settings.ts';
 
 export interface RegistrationAdapters {
@@ -172,7 +172,7 @@ export function exposureOf(
     `tasks have all the rights of this user, so use a dedicated account; the node runs only tasks that name it or --platform ${portableSystem}`;
   const scope = isAllowedForAll
     ? 'to refuse tasks, set worker.isolation_min = "sandbox"'
-    : `it runs only your own work, unless you run: ${allowUnisolatedCommand}`;
+    : `it runs only the work of admins, unless you set ${unisolatedSetting}`;
   const problem = `tasks can ${exposed} of this node because it has no sandbox${reason}`;
   return [problem, portable, scope].filter(Boolean).join('; ');
 }

@@ -1,7 +1,6 @@
 /** Turns the self-test of the runtimes into one finding for each feature, with its remedy. */
 
 import { tooFewUids } from '../../../cluster/install/model/uid-map.ts';
-import { allowUnisolatedCommand } from '../../../core/scheduler/placement/isolation-gap.ts';
 import { gpuFailures, gpuRuntimeText } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
@@ -96,7 +95,8 @@ function limitsFinding(test: SelfTest): Finding {
 }
 
 function networkFinding(test: SelfTest, { canOpenTun }: MachineFacts): Finding {
-  const rule = `only your own work falls back to the host network, unless you run: ${allowUnisolatedCommand}`;
+  const rule =
+    'only the work of admins falls back to the host network, unless you set worker.host_network = "everyone"';
   if (!test.network_features.includes('outbound')) {
     const fix = canOpenTun
       ? setup

@@ -20,9 +20,9 @@ test('a value that spans several lines is not edited', () => {
 });
 
 test('a setting of a table is written below its header, or first if there is none', () => {
-  const set = (text: string) => withSetting(text, 'upgrade.remote', 'on');
-  assert.equal(set('[ports]\nhttps = 443\n'), 'upgrade.remote = "on"\n[ports]\nhttps = 443\n');
-  assert.equal(set('upgrade.remote = "off"\n'), 'upgrade.remote = "on"\n');
-  assert.equal(set('[upgrade]\n'), '[upgrade]\nremote = "on"\n');
-  assert.equal(set('[upgrade] # x\nremote = "off"\n'), '[upgrade] # x\nremote = "on"\n');
+  const set = (text: string) => withSetting(text, 'pam.enabled', 'on');
+  assert.equal(set('[ports]\nhttps = 443\n'), 'pam.enabled = "on"\n[ports]\nhttps = 443\n');
+  assert.equal(set('pam.enabled = "off"\n'), 'pam.enabled = "on"\n');
+  assert.equal(set('[pam]\n'), '[pam]\nenabled = "on"\n');
+  assert.equal(set('[pam] # x\nenabled = "off"\n'), '[pam] # x\nenabled = "on"\n');
 });

@@ -407,13 +407,7 @@ const table = [
     key: 'worker.isolation_min',
     kind: { oneOf: ['none', 'limits', 'sandbox'] },
     description:
-      'lowest isolation level at which this node runs a task; default: `none` as root, otherwise `sandbox` if it is available',
-  },
-  {
-    key: 'worker.allow_unisolated',
-    kind: { oneOf: ['on', 'off'] },
-    description:
-      'whether the work of other people may run without a sandbox, or on the host network, if this node cannot isolate it; default: `on` if `worker.isolation_min` is set below `sandbox`, otherwise `off`',
+      'lowest isolation level at which this node runs a task; a value below `sandbox` also admits work of any role that the node cannot isolate; default: `sandbox` on a lent machine, `none` as root, otherwise `sandbox` if it is available',
   },
   {
     key: 'worker.host_network',
@@ -618,20 +612,6 @@ const table = [
     kind: 'members',
     default: '',
     description: 'users of the provider who can sign in only to services',
-  },
-  {
-    key: 'upgrade.remote',
-    kind: { oneOf: ['releases', 'on', 'off'] },
-    default: 'releases',
-    description:
-      'whether cluster admins can upgrade this node with `muster upgrade --all`; `releases` accepts only the key of the installed release, and `on` also a local build key',
-  },
-  {
-    key: 'worker.shell',
-    kind: { oneOf: ['on', 'off'] },
-    default: 'off',
-    description:
-      'whether cluster admins can open a shell on this node, as the user that started the node',
   },
   {
     key: 'worker.suspend_command',

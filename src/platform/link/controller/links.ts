@@ -41,6 +41,7 @@ export interface LinkSession {
 interface LinkPeer {
   readonly name: string;
   readonly isUntrusted?: boolean;
+  readonly isLent?: boolean;
   readonly roles?: readonly NodeRole[];
 }
 
@@ -81,8 +82,8 @@ export class Links {
 
   /** Whether the node is trusted enough to receive this type of message. */
   maySend(nodeId: string, kind: MessageType): boolean {
-    const { roles = [], isUntrusted = false } = this.#peerOf(nodeId) ?? {};
-    if (this.protocol.sentOnlyToGateways.has(kind)) return isGateway({ roles, isUntrusted });
+    const { roles = [], isUntrusted = false, isLent = false } = this.#peerOf(nodeId) ?? {};
+    if (this.protocol.sentOnlyToGateways.has(kind)) return isGateway({ roles, isLent });
     return this.protocol.sentToUntrusted.has(kind) || !isUntrusted;
   }
 

@@ -265,6 +265,7 @@ export class Admission {
       // sandbox, as in a pod.
       ...(isEphemeral && { isEphemeral, localRole: 'none' }),
       ...(poolWorker && { poolWorker: poolWorker.id, labels: { pool: poolWorker.pool } }),
+      ...((isUntrusted || poolWorker) && { isLent: true }),
       ...((outbound ?? known?.outbound) && {
         outbound,
         hasNoGossipKey: outbound !== undefined && (!known || known.hasNoGossipKey === true),

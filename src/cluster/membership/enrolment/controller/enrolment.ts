@@ -392,13 +392,13 @@ export class Enrolment {
   /**
    * Applies the name from the node's own configuration, with a numeric suffix if it is taken.
    * Previous names of other nodes count as taken, because tasks may still refer to them.
-   * An untrusted node cannot choose a name, because selectors and ownership refer to names.
+   * A lent node cannot choose a name, because selectors and ownership refer to names.
    */
   async applyConfiguredName(nodeId: string, requestedName: string): Promise<void> {
     const name = cleanNodeName(requestedName);
     await this.#exclusive.run(async () => {
       const node = this.#activeNode(nodeId);
-      if (node.isUntrusted || node.poolWorker !== undefined) return;
+      if (node.isLent) return;
       const free = this.#admission.freeName(name, nodeId);
       const isNumbered =
         node.name.startsWith(`${name}-`) && /^\d+$/.test(node.name.slice(name.length + 1));
@@ -449,13 +449,19 @@ export class Enrolment {
       }
       if (isTrusted) return { isUntrusted: false };
       if (!this.#isController(nodeId))
-        return { isUntrusted: true, localRole: 'none', localUser: undefined };
+        return { isLent: true, isUntrusted: true, localRole: 'none', localUser: undefined };
       throw new MusterError('CONFLICT', 'a controller cannot be untrusted', {
         details: 'this node holds the cluster state, the secrets and the CA key',
         suggestion: giveUpRoleHint(node),
       });
     };
     return this.updateNode(nodeId, change, audit);
+  }
+
+  /** Records that a machine reports itself as lent. It keeps the trust that an admin has given it. */
+  async markLent(nodeId: string): Promise<void> {
+    if (this.node(nodeId)?.isLent || this.#isController(nodeId)) return;
+    await this.updateNode(nodeId, () => ({ isLent: true }), commitWith());
   }
 
   /** Returns the ids of the nodes that are untrusted. */

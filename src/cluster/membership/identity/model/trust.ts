@@ -12,10 +12,10 @@ import { MusterError } from '../../../../lib/errors.ts';
 /** The roles that give a node the cluster's state or the keys of its services. */
 const trustedRoles: readonly NodeRole[] = ['controller', 'gateway'];
 
-/** The roles in effect. The record keeps all of them, so that they return if trust is restored. */
-export function effectiveRoles({ roles, isUntrusted, outbound }: NodeRecord): readonly NodeRole[] {
+/** The roles in effect. A lent node is never a controller or a gateway. */
+export function effectiveRoles({ roles, isLent, outbound }: NodeRecord): readonly NodeRole[] {
   const usable = outbound ? roles.filter((role) => role !== 'memory') : roles;
-  if (isUntrusted) return usable.filter((role) => !trustedRoles.includes(role));
+  if (isLent) return usable.filter((role) => !trustedRoles.includes(role));
   return isGateway({ roles }) ? [...new Set<NodeRole>([...usable, 'gateway'])] : usable;
 }
 
@@ -29,9 +29,9 @@ export function withGatewayRole(node: NodeRecord, isEnabled: boolean): readonly 
     });
   }
   if (!isEnabled) return others;
-  if (node.isUntrusted) {
-    throw new MusterError('CONFLICT', `the untrusted node ${name} cannot be a gateway`, {
-      suggestion: `trust the node first: muster nodes trust ${name}`,
+  if (node.isLent) {
+    throw new MusterError('CONFLICT', `the lent node ${name} cannot be a gateway`, {
+      suggestion: 'add a managed machine: muster nodes invite --gateway',
     });
   }
   if (node.isEphemeral || !roles.includes('worker')) {
@@ -68,8 +68,8 @@ export function checkTrustAllows(
   if (!isUntrusted) return;
   const role = roles.find((one) => trustedRoles.includes(one));
   if (role !== undefined) {
-    throw new MusterError('INVALID_ARGUMENT', `an untrusted node cannot have the ${role} role`, {
-      suggestion: 'choose the worker or memory role, or invite the machine as trusted',
+    throw new MusterError('INVALID_ARGUMENT', `a lent node cannot have the ${role} role`, {
+      suggestion: 'choose the worker or memory role, or omit --lent',
     });
   }
   if (localRole === 'operator' || localRole === 'admin') {
@@ -114,6 +114,7 @@ export function localUserFor(node: NodeRecord, user: UserRecord): NodeRecord['lo
 /** What an admin must know after making a node untrusted. Each entry is a complete sentence. */
 export function untrustNotes(name: string, tasksStopped: number): string[] {
   return [
+    `${name} is a lent machine. To manage it again, run muster leave there, and invite it again.`,
     `Tasks and replicas stopped on ${name}: ${tasksStopped}. They are rescheduled on trusted nodes. ` +
       'Work that allows untrusted nodes and has no secrets, volumes or links keeps running.',
     `Work that needs a volume on ${name} waits until the node is trusted again. Its memory regions ` +

@@ -19,6 +19,7 @@ export function testNode(name: string, usage: number): NodeView {
     address: null,
     gateway_port: null,
     transfer_bytes_per_second: null,
+    mode: 'managed',
     trusted: true,
     outbound_only: false,
     ephemeral: false,

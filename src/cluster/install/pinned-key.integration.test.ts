@@ -1,16 +1,16 @@
-/** Tests which remote upgrades need the consent of the machine's owner. */
+/** Tests which remote upgrades a lent machine accepts. */
 import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { missingConsent, pinKey } from './pinned-key.ts';
+import { lentUpgradeObstacle, pinKey } from './pinned-key.ts';
 import { hashOf, signLocalBuild } from './signed-file.ts';
 import { publicKeyOf } from './signing-keys.ts';
 import { writeRelease } from './testing.ts';
 
-test('a remote upgrade needs consent unless the pinned key is that of the installed release', async (t) => {
+test('a lent machine accepts no remote upgrade unless the pinned key is that of the installed release', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'muster-consent-'));
   t.after(() => rm(directory, { recursive: true }));
   const path = join(directory, 'muster');
@@ -18,13 +18,12 @@ test('a remote upgrade needs consent unless the pinned key is that of the instal
   const key = generateKeyPairSync('ed25519').privateKey;
   const release = { key, platform: 'linux-x64', version: '1.0.0' } as const;
   await writeRelease(path, release);
-  assert.equal(await missingConsent(path, 'releases'), null);
+  assert.equal(await lentUpgradeObstacle(path), null);
 
   await pinKey(path, publicKeyOf(localKey));
-  assert.match((await missingConsent(path, 'releases')) ?? '', /--allow-remote/);
+  assert.match((await lentUpgradeObstacle(path)) ?? '', /only signed releases/);
   await signLocalBuild(path, release, localKey);
-  assert.match((await missingConsent(path, 'releases')) ?? '', /--allow-remote/);
-  assert.equal(await missingConsent(path, 'on'), null);
+  assert.match((await lentUpgradeObstacle(path)) ?? '', /only signed releases/);
 
   const before = await hashOf(path);
   await signLocalBuild(path, release, localKey);
