@@ -117,8 +117,8 @@ function Ports({ draft }: { readonly draft: Signal<EditForm> }) {
     <>
       <h3>Ports</h3>
       <p class="muted">
-        The first TCP port gets the URL. A published port is open on every node, and a private one
-        only to linked services.
+        The first TCP port gets the URL. A published port is open on every gateway, and a private
+        one only to linked services.
       </p>
       {ports.map((row, at) => (
         <div key={at} class="port-row" role="group" aria-label={`Port ${at + 1}`}>

@@ -38,7 +38,7 @@ const portFields: Fields = [
     'A number, or a name to get a free port in $PORT. Leave empty for no URL.',
   ],
   ['expose', 'expose', 'Private ports', 'e.g. 5432. Reachable only by linked services.'],
-  ['publish', 'publish', 'Published ports', 'e.g. 2222:22 53/udp. Open on every node.'],
+  ['publish', 'publish', 'Published ports', 'e.g. 2222:22 53/udp. Open on every gateway.'],
   ['health', 'health', 'Health check', 'HTTP path, e.g. /ready'],
 ];
 const resourceFields: Fields = [

@@ -67,9 +67,10 @@ export function gatewayModule(
     (name === modelEndpointName && services.hasModels) ||
     services.routed.some((one) => one.name === name && one.auth !== null);
   const gatewayPorts = () =>
-    [...nodeDirectory.allLive()]
-      .filter(({ isUntrusted }) => !isUntrusted)
-      .flatMap(({ registration }) => registration?.gateway_port ?? []);
+    nodeDirectory
+      .records()
+      .filter(isGateway)
+      .flatMap(({ id }) => nodeDirectory.live(id)?.registration?.gateway_port ?? []);
   const certificates = new Certificates({
     store,
     clock,

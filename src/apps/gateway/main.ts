@@ -261,6 +261,8 @@ class RunningGateway {
       bind: place.host,
       random: Math.random,
       isPublished: (name) => gateway.replicas.has(name),
+      // Clients cache the address, and a node without the role stops serving when its replica moves.
+      isFallback: () => this.#routes?.gateway_only !== undefined,
     });
     await this.#mdns.start();
   }

@@ -1,9 +1,11 @@
 /** Tests the mDNS responder with real multicast sockets on loopback. */
+
 import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { MdnsResponder } from './mdns-responder.ts';
 import { mdnsQuery, mdnsResponse, readMdns } from './model/mdns.ts';
@@ -86,4 +88,23 @@ test('a name stays with the cluster that published it first', async (context) =>
   const second = await start('127.0.2.22');
   await until('the second cluster has noticed the conflict', () => second.isTaken('twin'));
   assert.equal(first.isTaken('twin'), false);
+});
+
+test('a fallback responder gives the gateways time to respond first', async (context) => {
+  const clock = new ManualClock();
+  const responder = new MdnsResponder({
+    clock,
+    bind: host,
+    random: () => 0,
+    isPublished: (name) => name === 'late',
+    isFallback: () => true,
+  });
+  context.after(() => responder.stop());
+  await responder.start();
+  responder.probe(['late']);
+  clock.advance(5000);
+  assert.equal(await query('late.local'), undefined);
+  const timer = setInterval(() => clock.advance(100), 10);
+  context.after(() => clearInterval(timer));
+  await until('late.local resolves', () => query('late.local'));
 });

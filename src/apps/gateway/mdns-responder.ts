@@ -28,6 +28,8 @@ const responsesMax = 3;
 const sendersMax = 1024;
 const waitMinMs = 20;
 const waitMaxMs = 120;
+/** A fallback responder waits until every other one has had its turn. */
+const fallbackWaitMs = 2 * waitMaxMs;
 
 interface InterfaceSocket {
   readonly host: string;
@@ -48,6 +50,8 @@ export interface MdnsResponderOptions {
    * response is a conflict. Default: true.
    */
   isPeer?(address: string): boolean;
+  /** Returns whether clients should get this node's address only if no other node responds. */
+  isFallback?(): boolean;
 }
 
 /**
@@ -168,7 +172,7 @@ export class MdnsResponder {
         // amplified.
         if (!isWithinRate()) return;
         const response = mdnsResponse(name, iface.host, { id: message.id, type });
-        iface.socket.send(response, from.port, from.address, () => {});
+        this.#respondDirectly(iface, response, from);
       } else this.#respondLater(iface, name, isUnicast ? from.address : mdns.address);
     }
   }
@@ -177,14 +181,27 @@ export class MdnsResponder {
     return this.#sockets.has(address);
   }
 
+  /** Other nodes cannot see this response, but the client uses only the first one. */
+  #respondDirectly(iface: InterfaceSocket, response: Uint8Array, to: RemoteInfo): void {
+    const send = () => {
+      if (this.#sockets.get(iface.host) === iface)
+        iface.socket.send(response, to.port, to.address, () => {});
+    };
+    if (this.#options.isFallback?.()) this.#options.clock.after(fallbackWaitMs, send);
+    else send();
+  }
+
   #respondLater({ socket, host }: InterfaceSocket, name: string, to: string): void {
     if (this.#waiting.has(name)) return;
     this.#waiting.set(name, 0);
     const { clock, random } = this.#options;
-    clock.after(waitMinMs + random() * (waitMaxMs - waitMinMs), () => {
+    const [delayMs, countMax] = this.#options.isFallback?.()
+      ? [fallbackWaitMs, 1]
+      : [waitMinMs, responsesMax];
+    clock.after(delayMs + random() * (waitMaxMs - waitMinMs), () => {
       const count = this.#waiting.get(name) ?? 0;
       this.#waiting.delete(name);
-      if (this.#isStopped || count >= responsesMax || !this.#isFree(name)) return;
+      if (this.#isStopped || count >= countMax || !this.#isFree(name)) return;
       socket.send(mdnsResponse(name, host), mdns.port, to, () => {});
     });
   }

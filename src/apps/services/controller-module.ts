@@ -8,7 +8,8 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { isBelowOwnerQuota } from '../../platform/store/controller/collection.ts';
-import { type ServiceRoutes, tunnelRoutes, workerRoutes } from '../gateway/model/routes.ts';
+import { gatewayRoutes, tunnelRoutes, workerRoutes } from '../gateway/model/node-routes.ts';
+import type { ServiceRoutes } from '../gateway/model/routes.ts';
 import { replicaAccessOn } from '../gateway/model/tunnel-access.ts';
 import { isWebPort } from '../gateway/model/web-ports.ts';
 import { services as serviceEndpoints } from './api.ts';
@@ -82,7 +83,9 @@ export function servicesModule(
     const node = nodeDirectory.live(nodeId);
     if (node === undefined || node.isUntrusted || node.isEphemeral)
       return tunnelRoutes(routes, nodeId);
-    return gateways().includes(nodeId) ? routes : workerRoutes(routes);
+    const runs = (name: string) => services.replicaNodes.get(name)?.has(nodeId) === true;
+    const partOf = gateways().includes(nodeId) ? gatewayRoutes : workerRoutes;
+    return partOf(routes, { id: nodeId, runs });
   }
 
   function routesFor(nodeId: string): OutgoingMessage[] {

@@ -169,7 +169,7 @@ function defineService(command: MusterCommand): void {
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option(...perReplicaVolumes)
     .option(...allowStorageChange)
-    .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]')
+    .repeated('--publish <ports>', 'publish on gateways: [ADDRESS:]PORT[:TARGET][/udp]')
     .option('--pull', 'update the images to the current digests of their tags')
     .option('--dry-run', 'print the plan, and change nothing')
     .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')
@@ -225,7 +225,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     ],
     ['muster deploy site --image nginx:1 --port 80', 'run a container image'],
     ['muster deploy llm --port http --auth --idle 10m -- ./llm', 'sign-in, and scale to zero'],
-    ['muster deploy db --publish 5432 -- ./db', 'TCP port 5432 on every node'],
+    ['muster deploy db --publish 5432 -- ./db', 'TCP port 5432 on every gateway'],
     ['muster deploy dns --publish 53:5353/udp -- ./dns', 'UDP port 53, forwarded to port 5353'],
     ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
     ['muster deploy bot --env TOKEN -- ./bot', 'a service without ports'],

@@ -276,6 +276,8 @@ describe('project networks', () => {
   });
 
   test('every gateway forwards published UDP ports, and a port with an address stays there', async () => {
+    for (const { name } of [server, laptop])
+      await controller.expect('nodes', 'gateway', name, 'on');
     const published = ['67:7000/udp', '67:7001', '127.0.0.1:68:7001/udp'];
     const flags = ['--on', server.name, ...published.flatMap((text) => ['--publish', text])];
     await controller.expect('deploy', 'boot', ...flags, '--', 'python3', '-c', program, 'boot');
@@ -288,7 +290,7 @@ describe('project networks', () => {
       await until('the UDP port responds', () => request(outsider, address, 67));
       assert.match(await outsider.expect('curl', '-s', `${address}:67`), /^boot /);
       assert.equal(await outsider.expect('curl', '-s', `${address}:67/client`), '192.0.0.8');
-      assert.equal(await request(machine, '127.0.0.1', 68), true);
+      assert.equal(await request(machine, '127.0.0.1', 68), machine === server.machine);
       assert.equal(await request(outsider, address, 68), false);
       assert.notEqual((await outsider.execute('curl', ['-s', `${address}:9000`])).exitCode, 0);
       const byName = ['-sk', '--resolve', `web.local:443:${address}`, 'https://web.local/'];

@@ -124,6 +124,7 @@ describe('guides for other systems', () => {
     await writeFile(join(worker.home, 'muster.toml'), await blocksOf(page, 'toml'));
     await succeed(worker, 'muster restart');
     await untilOnline(controller, 2);
+    await controller.expect('nodes', 'gateway', worker.name, 'on');
     const image = await serveSite(t);
     const output = await succeed(worker, await blocksOf(page, 'sh'), { IMAGE: image });
     assert.match(output, /rpc Spawn \( \.cluster\.services\.api\.VmSpawnRequest \)/);

@@ -81,22 +81,32 @@ describe('a service behind the gateway', () => {
     const address = bed.lan.addressOf(node.machine);
     return (await phone.execute('curl', [...curl(address), '--max-time', '20'])).stdout;
   };
+  const untilServedBy = (node: MusterNode) =>
+    until(
+      `the service responds through ${node.name}`,
+      async () => (await fetchPage(node)) === 'hello from nas\n',
+    );
 
-  test('is reachable by name through any node, with no DNS server and a trusted certificate', async () => {
+  test('is reachable by name through a gateway or its own node, with no DNS server and a trusted certificate', async () => {
     const args = ['-e', lookUp, module('apps/gateway/mdns-lookup.ts')];
     const clock = module('lib/system/clock.ts');
     const found = await until('the name resolves', async () => {
       const { stdout } = await phone.execute(process.execPath, [...args, clock]);
       return stdout.trim() !== '' && stdout.trim().split(',');
     });
-    const members = bed.nodes.map(({ machine }) => bed.lan.addressOf(machine));
+    const members = [first, nas].map(({ machine }) => bed.lan.addressOf(machine));
     assert.ok(found.every((address) => members.includes(address)));
-    for (const node of [first, nas, pi]) {
-      await until(
-        `the service responds through ${node.name}`,
-        async () => (await fetchPage(node)) === 'hello from nas\n',
-      );
-    }
+    for (const node of [first, nas]) await untilServedBy(node);
+  });
+
+  test('is served by another node only after that node gets the gateway role', async () => {
+    const args = ['--insecure', ...curl(bed.lan.addressOf(pi.machine))];
+    const page = await until('the node responds', async () => {
+      return (await phone.execute('curl', args)).stdout || false;
+    });
+    assert.match(page, /web has no replica here, and this node is not a gateway/);
+    for (const { name } of [nas, pi]) await first.expect('nodes', 'gateway', name, 'on');
+    await untilServedBy(pi);
   });
 
   test('keeps connections open while the daemon restarts on every node', async () => {

@@ -156,6 +156,7 @@ describe('machines outside the LAN', { skip }, () => {
 
   test('every gateway reaches the services of every node', async () => {
     const hosts = [near, far, office, vpn];
+    for (const { name } of [near, far, office]) await hub.expect('nodes', 'gateway', name, 'on');
     await Promise.all(
       hosts.map(({ name }) => {
         const flags = ['--on', name, '--allow-untrusted', '--port', 'http'];

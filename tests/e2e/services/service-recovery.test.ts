@@ -73,6 +73,7 @@ describeForControllers('services that are newer than the backup', (count) => {
     bed = testBed;
     [old, one, two] = await bed.cluster(['old', 'one', 'two']);
     followers = await addFollowers(bed, old, count);
+    await old.expect('nodes', 'gateway', 'one', 'on');
     await deploy('updated', 'v1', '--on=two');
     await deploy('removed', 'v1', '--on=two');
     await old.expect('run', '--on=one', '--volume=moved:/data', '--', 'true');

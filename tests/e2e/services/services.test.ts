@@ -199,10 +199,16 @@ describe('services', () => {
     await controller.expect('services', 'remove', 'db', '--yes');
   });
 
-  test('a published port reaches the service on every node, and port conflicts are reported', async () => {
+  test('a published port reaches the service on its node and on the gateway, and port conflicts are reported', async () => {
     const publish = ['--publish', '5432:tcp'];
     const python = ['--', 'python3', '-m', 'http.server', '5432'];
-    const { exitCode, stderr } = await controller.muster(['deploy', 'db', ...publish, ...python]);
+    const { exitCode, stderr } = await controller.muster([
+      'deploy',
+      'db',
+      '--on=other',
+      ...publish,
+      ...python,
+    ]);
     assert.equal(exitCode, 0, stderr);
     for (const node of [controller, other]) {
       const curlArgs = ['-s', '-o', '/dev/null', '-w', '%{http_code}', 'http://127.0.0.1:5432/'];

@@ -61,6 +61,8 @@ describeForControllers('workers without a controller', (controllerCount) => {
       await node.up({ ...optionsOf(node), join: code });
     }
     await untilOnline(controller, 3);
+    for (const { name } of [server, laptop])
+      await controller.expect('nodes', 'gateway', name, 'on');
     followers = await addFollowers(bed, controller, controllerCount);
     await writeFile(
       join(bed.directory, 'ca.pem'),

@@ -1,4 +1,4 @@
-/** The gateway's routing table and load balancing. The controller sends the table to every trusted node. */
+/** The gateway's routing table and load balancing. */
 
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { ProjectRoutes } from '../../../domain/runtimes/project-network.ts';
@@ -29,7 +29,7 @@ export const ServiceRoute = Type.Object({
   /** The first DNS label of the service's host names. */
   name: Type.String({ minLength: 1, maxLength: platformLimits.serviceNameLengthMax }),
   /**
-   * A published port on every gateway, for any protocol. If absent, routing is by host name.
+   * A published port, for any protocol. If absent, routing is by host name.
    */
   port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
   /** The protocol of the published port. Absent: TCP. */
@@ -126,7 +126,7 @@ export const ServiceRoutes = Type.Object({
   ),
   /** The node is untrusted or ephemeral, so its gateway serves only tunnels from trusted nodes. */
   is_tunnel_only: Type.Optional(Type.Boolean()),
-  /** Present if the node lacks the gateway role: the services that it therefore does not serve. */
+  /** Present if the node lacks the gateway role: the services that require sign-in. */
   gateway_only: Type.Optional(
     Type.Array(ServiceRoute.properties.name, { maxItems: gatewayLimits.servicesMax + 1 }),
   ),
@@ -136,47 +136,6 @@ export const ServiceRoutes = Type.Object({
   tunnel_access: Type.Optional(TunnelAccess),
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;
-
-/** The table for an untrusted node: no public routes, and only the replicas that run on that node. */
-export function tunnelRoutes(
-  { services, links = [], pending }: ServiceRoutes,
-  nodeId: string,
-): ServiceRoutes {
-  const local = [...services, ...links].flatMap(({ name, replicas }) =>
-    replicas.filter((replica) => replica.node_id === nodeId).map((replica) => ({ name, replica })),
-  );
-  const routes = [...Map.groupBy(local, ({ name }) => name)].flatMap(([name, entries]) =>
-    // Create one route per port, so that no route exceeds the limit on replicas.
-    [...Map.groupBy(entries, ({ replica }) => replica.port)].map(([port, same]) => ({
-      name,
-      port,
-      replicas: [...new Map(same.map(({ replica }) => [replica.id, replica])).values()],
-    })),
-  );
-  return { services: [], links: routes, ...(pending && { pending }), is_tunnel_only: true };
-}
-
-/** The table for a trusted node without the gateway role, which must not assert a signed-in user. */
-export function workerRoutes(routes: ServiceRoutes): ServiceRoutes {
-  const open = withoutProtectedRoutes(routes);
-  const hidden = routes.services.filter((route) => route.auth ?? route.is_model_endpoint);
-  return {
-    ...open,
-    services: open.services.filter((route) => !route.is_model_endpoint),
-    gateway_only: hidden.map(({ name }) => name),
-  };
-}
-
-/** Omits the routes that have `auth`. Links still reach them. */
-function withoutProtectedRoutes(routes: ServiceRoutes): ServiceRoutes {
-  const links = routes.links ?? [];
-  const hidden = routes.services
-    .filter(({ auth }) => auth !== undefined)
-    .filter(({ name }) => !links.some((link) => link.name === name && link.port === undefined))
-    .map(({ name, replicas, sleeping }) => ({ name, replicas, ...(sleeping && { sleeping }) }));
-  const services = routes.services.filter(({ auth }) => auth === undefined);
-  return { ...routes, services, ...(hidden.length > 0 && { links: [...links, ...hidden] }) };
-}
 
 /**
  * Returns the table that a node uses after it has received `next`. Pending services keep their previous

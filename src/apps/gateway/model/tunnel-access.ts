@@ -2,6 +2,7 @@
  * Decides which nodes may open a tunnel to a replica. A tunnel carries raw bytes, so its initiator can
  * assert any user to a service with `--auth`.
  */
+import { isLoopbackRoute } from './node-routes.ts';
 import type { ServiceRoutes, TunnelAccess } from './routes.ts';
 import { withWoken } from './sleeping.ts';
 
@@ -24,7 +25,9 @@ export function replicaAccessOn(
   );
   if (local.length === 0) return [];
   const open = new Set(
-    routes.services.flatMap(({ auth, replicas }) => (auth ? [] : replicas.map(({ id }) => id))),
+    routes.services
+      .filter((route) => !route.auth && !isLoopbackRoute(route))
+      .flatMap(({ replicas }) => replicas.map(({ id }) => id)),
   );
   return [...new Map(local)].map(([id, name]) => {
     if (open.has(id)) return { name, id };

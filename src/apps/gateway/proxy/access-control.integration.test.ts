@@ -7,7 +7,8 @@ import { type TestContext, test } from 'node:test';
 import { formatApiKey } from '../../../cluster/accounts/model/api-key.ts';
 import { issueTicket, serviceCookie, stateOfNonce } from '../controller/signin-tokens.ts';
 import type { AccessRule, Credential } from '../model/access.ts';
-import { mergeRoutes, workerRoutes } from '../model/routes.ts';
+import { workerRoutes } from '../model/node-routes.ts';
+import { mergeRoutes } from '../model/routes.ts';
 import {
   connectToGateway,
   readUntilClose,
@@ -165,7 +166,7 @@ test('protection applies while replicas are pending, and a worker gets no protec
   const next = { services: [{ name: 'web', replicas: [], auth }], pending: ['web'] };
   const merged = mergeRoutes({ services: [{ name: 'web', replicas }] }, next);
   assert.deepEqual(merged.services, [{ name: 'web', replicas, auth }]);
-  const { services, links } = workerRoutes(merged);
+  const { services, links } = workerRoutes(merged, { id: 'node', runs: () => true });
   assert.deepEqual({ services, links }, { services: [], links: [{ name: 'web', replicas }] });
 });
 

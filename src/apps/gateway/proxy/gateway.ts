@@ -536,10 +536,11 @@ export class Gateway {
       };
     }
     const name = serviceOfHost(host);
-    if (name !== null && this.#gatewayOnly?.includes(name)) {
+    if (name !== null && this.#gatewayOnly !== undefined) {
+      const reason = this.#gatewayOnly.includes(name) ? 'requires sign-in' : 'has no replica here';
       return {
         status: 404,
-        message: `Service ${name} requires sign-in, and this node is not a gateway`,
+        message: `Service ${name} ${reason}, and this node is not a gateway`,
         suggestion: 'Connect to a gateway, or have an admin run: muster nodes gateway NODE on',
       };
     }

@@ -1,5 +1,5 @@
 /**
- * Proxies to replicas. They listen on the ports that services publish on every node, and inside
+ * Proxies to replicas. They listen on the ports that services publish, and inside
  * the network namespaces of attempts that connect to services with `--link`.
  */
 

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { createSystemClock } from '../../../lib/system/clock.ts';
-import { tunnelRoutes } from '../model/routes.ts';
+import { tunnelRoutes } from '../model/node-routes.ts';
 import { type PlacedLink, replicaAccessOn } from '../model/tunnel-access.ts';
 import { openTo, readUntilClose, replica, testGateways, testServer } from '../testing/gateways.ts';
 import { routeWaitMs } from './load-balancer.ts';

@@ -51,7 +51,13 @@ import {
   observeService,
   serviceNodes,
 } from '../model/replicas.ts';
-import { buildRoutes, hasModels, withSleepers } from '../model/routes.ts';
+import {
+  buildRoutes,
+  hasModels,
+  type ReplicaNodes,
+  replicaNodesOf,
+  withSleepers,
+} from '../model/routes.ts';
 import { gatewaySettingsOf, keptContainersOf, type ServiceRecord } from '../model/service.ts';
 import type { DependencyWait } from '../projects/model/coordination.ts';
 import type { ProjectRecord } from '../projects/model/project.ts';
@@ -101,6 +107,7 @@ export class Services implements Reconciler {
   /** By service id. */
   readonly #memories = new Map<string, ServiceMemory>();
   #routes: ServiceRoutes | null = null;
+  #replicaNodes: ReplicaNodes = new Map();
   #containers: readonly { readonly id: string; readonly nodeId: string | null }[] | null = null;
   readonly placedLinks = new PlacedLinks();
   /** Until when nodes may still be reconnecting after this controller started, in monotonic ms. */
@@ -203,6 +210,11 @@ export class Services implements Reconciler {
   /** The routes to send to a node when it connects. Null until the first reconciliation. */
   get routes(): ServiceRoutes | null {
     return this.#routes;
+  }
+
+  /** The placement that belongs to `routes`. */
+  get replicaNodes(): ReplicaNodes {
+    return this.#replicaNodes;
   }
 
   /** Hashes of the input files that services need, which must not be deleted. */
@@ -478,7 +490,9 @@ export class Services implements Reconciler {
       isFenced: (service) => this.#deps.replicaRule?.(service, this.all) !== undefined,
       awaitsReports: (id) => this.#awaitsReports(id, tasks, at),
     });
-    if (isDeepStrictEqual(routes, this.#routes)) return;
+    const nodes = replicaNodesOf({ services: this.all, tasks }, this.#replicaNodes);
+    if (isDeepStrictEqual([routes, nodes], [this.#routes, this.#replicaNodes])) return;
+    this.#replicaNodes = nodes;
     if (this.#routes === null) this.placedLinks.update(tasks.activeTasks());
     this.#routes = routes;
     this.#deps.publishRoutes();

@@ -115,6 +115,26 @@ export function buildRoutes(state: RoutingState): ServiceRoutes {
   };
 }
 
+/** Node ids by service name. */
+export type ReplicaNodes = ReadonlyMap<string, ReadonlySet<string>>;
+
+/**
+ * The nodes on which each service with a port is placed. A service without replicas keeps its last nodes,
+ * so that they hold its ports and its waiting clients while it restarts or sleeps.
+ */
+export function replicaNodesOf(
+  { services, tasks }: Pick<RoutingState, 'services' | 'tasks'>,
+  previous: ReplicaNodes,
+): ReplicaNodes {
+  const nodesOf = ({ id, name, sleepers }: ServiceRecord) => {
+    const placed = tasks.tasksInGroup(id).flatMap(({ record }) => record.nodeId ?? []);
+    if (placed.length > 0) return new Set(placed);
+    return previous.get(name) ?? new Set(sleepers?.replicas.flatMap(({ nodeId }) => nodeId ?? []));
+  };
+  const routed = services.filter(({ spec }) => spec.ports !== undefined);
+  return new Map(routed.map((service) => [service.name, nodesOf(service)]));
+}
+
 /** Whether gateways serve the model endpoint. */
 export function hasModels(services: readonly ServiceRecord[]): boolean {
   return services.some((service) => gatewaySettingsOf(service).models.length > 0);
