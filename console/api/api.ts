@@ -9,6 +9,7 @@ import { type Arguments, buildApiRequest } from '../../src/client/request-builde
 import { MusterError } from '../../src/lib/errors.ts';
 import { rateLimitedHeader, rateLimitPauseMs } from '../../src/platform/http/model/rate-limit.ts';
 import type { FormError } from '../model/task-form.ts';
+import { fetchWithProof } from './session-proof.ts';
 
 /** A failed request, with the code, message, details and suggestion of the API's error envelope. */
 export class ApiError extends Error {
@@ -138,7 +139,7 @@ const rateLimitRetriesMax = 3;
 async function fetchOrThrow(url: string, init: RequestInit): Promise<Response> {
   try {
     for (let retries = 0; ; retries++) {
-      const response = await fetch(url, init);
+      const response = await fetchWithProof(url, init);
       const { headers } = response;
       if (!headers.has(rateLimitedHeader) || retries === rateLimitRetriesMax) return response;
       const pauseMs = rateLimitPauseMs(headers.get('retry-after'), Math.random());

@@ -1,6 +1,8 @@
 /** Subscribes to server-sent event streams, such as task logs, and reconnects after failures. */
+
 import type { FailureEventView, LogEventView, StateEventView } from '../../src/client/client.ts';
 import { type ApiError, probeStreamError, toApiError } from './api.ts';
+import { withProof } from './session-proof.ts';
 
 const retryMs = 2000;
 /** Permanent errors, which are not retried. */
@@ -43,7 +45,7 @@ export function followStream(follower: StreamFollower): () => void {
     try {
       const address = await follower.url(abortController.signal);
       if (abortController.signal.aborted) return;
-      const opened = new EventSource(address);
+      const opened = new EventSource(withProof(address));
       source = opened;
       opened.addEventListener('error', () => {
         if (opened.readyState === EventSource.CLOSED)

@@ -2,6 +2,7 @@
  * Live cluster data for the views. Pages of the node and task lists are mirrored from server-sent
  * event streams (a snapshot followed by updates). The cluster status is polled.
  */
+
 import { type Signal, signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type {
@@ -20,6 +21,7 @@ import { TableMirror } from '../../src/client/table-mirror.ts';
 import type { NodeListQuery } from '../../src/core/nodes/inventory/model/node-list.ts';
 import { type ApiError, isSignedOut, lostSince, probeStreamError, request } from './api.ts';
 import { useLive } from './live.ts';
+import { withProof } from './session-proof.ts';
 
 /** The current rows of a stream's tables, by table name. */
 interface LiveTables {
@@ -110,7 +112,7 @@ class LiveStream implements FollowedTables {
     const separator = this.#path.includes('?') ? '&' : '?';
     const since =
       this.#lastId === '' ? '' : `${separator}since=${encodeURIComponent(this.#lastId)}`;
-    const source = new EventSource(this.#path + since);
+    const source = new EventSource(withProof(this.#path + since));
     this.#source = source;
     const on = (event: string, apply: (data: string) => void) =>
       source.addEventListener(event, ({ data, lastEventId }) => {

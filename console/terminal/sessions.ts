@@ -1,9 +1,11 @@
 /** Web terminal sessions: the Muster CLI, and interactive shells in tasks or on nodes. */
+
 import { signal } from '@preact/signals';
 import { readSse } from '../../src/client/sse.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
 import { readPreference, savePreference } from '../api/preferences.ts';
+import { fetchWithProof, withProof } from '../api/session-proof.ts';
 import { afterSubmit, insertText, type Line, newLine, pressKey } from '../model/line-editor.ts';
 import type { ThemeName } from '../model/terminal-themes.ts';
 import { Screen } from './screen.ts';
@@ -104,7 +106,7 @@ class ShellSession {
     this.#screen = screen;
     const size = { columns: String(screen.columns), rows: String(screen.rows) };
     const query = new URLSearchParams({ ...target, ...size });
-    this.#socket = new WebSocket(`wss://${window.location.host}/api/v1/attach?${query}`);
+    this.#socket = new WebSocket(withProof(`wss://${window.location.host}/api/v1/attach?${query}`));
     this.#socket.binaryType = 'arraybuffer';
     this.#socket.addEventListener('message', ({ data }: MessageEvent<unknown>) =>
       this.#onMessage(data),
@@ -329,7 +331,7 @@ async function runCommand(
   print: (text: string) => Promise<void>,
   abort: AbortSignal,
 ): Promise<number> {
-  const response = await fetch('/api/v1/command', {
+  const response = await fetchWithProof('/api/v1/command', {
     method: 'POST',
     headers: { accept: 'text/event-stream', 'content-type': 'application/json' },
     body: JSON.stringify({ argv, columns }),

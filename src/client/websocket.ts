@@ -3,7 +3,6 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
-import { CookieRedactor } from '../apps/gateway/model/cookie-redactor.ts';
 import { connectedMessage, endOfBytes, messagesOf } from '../core/terminals/model/control.ts';
 import { MusterError } from '../lib/errors.ts';
 import { readBodyText } from './http-connections.ts';
@@ -37,8 +36,6 @@ export function keepAlive(socket: WebSocket): void {
 export interface ForwardOptions {
   /** Called when the port has accepted the connection. */
   onConnect?(this: void): void;
-  /** By default, Muster's session cookie is blanked in HTTP requests, as the peer may be a browser. */
-  readonly keepsCookies?: boolean;
 }
 
 /**
@@ -51,7 +48,7 @@ export async function forwardToTaskPort(
   taskId: string,
   port: string | undefined,
   connection: Duplex,
-  { onConnect, keepsCookies = false }: ForwardOptions = {},
+  { onConnect }: ForwardOptions = {},
 ): Promise<void> {
   const path = apiPath('tasks', taskId, 'connect');
   const socket = await transport.webSocket(path, {
@@ -85,13 +82,11 @@ export async function forwardToTaskPort(
     new Promise<void>((sent) => {
       socket.send(message, { binary: typeof message !== 'string' }, () => sent());
     });
-  const redactor = keepsCookies ? undefined : new CookieRedactor();
   try {
     // A socket without an encoding yields buffers.
     for await (const bytes of connection.iterator({
       destroyOnReturn: false,
     }) as AsyncIterable<Buffer>) {
-      redactor?.redact(bytes);
       for (const message of messagesOf(bytes)) await send(message);
     }
     await send(endOfBytes);

@@ -204,7 +204,7 @@ test('the logs of a request are found by its id', async () => {
 test('a viewer gets a permission error when submitting a task', async () => {
   const createLink = `fetch('/api/v1/signin-links', {
     method: 'POST',
-    headers: { 'content-type': 'application/json' },
+    headers: { 'content-type': 'application/json', 'x-session-proof': localStorage['muster.session-proof'] },
     body: '{"role":"viewer"}',
   }).then((response) => response.json())`;
   const viewer = await newPage(

@@ -292,7 +292,10 @@ test('grants a secret to an API key and revokes the grant', async () => {
     const post = (path: string, body: object) =>
       fetch(`/api/v1/${path}`, {
         method: 'POST',
-        headers: { 'content-type': 'application/json' },
+        headers: {
+          'content-type': 'application/json',
+          'x-session-proof': localStorage['muster.session-proof'],
+        },
         body: JSON.stringify(body),
       });
     await post('keys', { name: 'ci', role: 'submitter' });

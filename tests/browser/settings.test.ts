@@ -166,7 +166,7 @@ test('a user signs in with a password and must enter it to change it', async () 
 test('a viewer cannot manage users but sees their own session', async () => {
   const createLink = `fetch('/api/v1/signin-links', {
     method: 'POST',
-    headers: { 'content-type': 'application/json' },
+    headers: { 'content-type': 'application/json', 'x-session-proof': localStorage['muster.session-proof'] },
     body: '{"role":"viewer"}',
   }).then((response) => response.json())`;
   const { data } = await page.evaluate<{ data: { url: string } }>(createLink);

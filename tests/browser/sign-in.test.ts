@@ -128,7 +128,10 @@ test('the console changes who is admitted, and a password signs in to the servic
   const admin = await openPage(browser, await node.signinLink(), pageErrors);
   const password = 'correct horse battery';
   const created = await admin.request.post(`${node.origin}/api/v1/users`, {
-    headers: { origin: node.origin },
+    headers: {
+      origin: node.origin,
+      'x-session-proof': await admin.evaluate<string>("localStorage['muster.session-proof']"),
+    },
     data: { name: 'bob', role: 'viewer', password },
   });
   assert.equal(created.status(), 201);

@@ -67,7 +67,7 @@ test('changing the filter returns to page 1, and an out-of-range page shows the 
   }));
   const submit = `fetch('/api/v1/tasks/batch', {
     method: 'POST',
-    headers: { 'content-type': 'application/json' },
+    headers: { 'content-type': 'application/json', 'x-session-proof': localStorage['muster.session-proof'] },
     body: '${JSON.stringify({ tasks: jobs })}',
   }).then((response) => response.status)`;
   assert.equal(await page.evaluate(submit), 201);

@@ -9,6 +9,7 @@ import { request } from '../../api/api.ts';
 import { decodeBase64 } from '../../api/follow-stream.ts';
 import { useLive } from '../../api/live.ts';
 import { search } from '../../api/location.ts';
+import { withProof } from '../../api/session-proof.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { State } from '../../components/state.tsx';
@@ -198,7 +199,7 @@ function ArrayResults({
     >
       <Summary>Results</Summary>
       <p>
-        <a download="" href={`/api/v1/arrays/${id}/archive`}>
+        <a download="" href={withProof(`/api/v1/arrays/${id}/archive`)}>
           <Download aria-hidden="true" /> Download all
         </a>
       </p>

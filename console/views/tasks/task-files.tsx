@@ -4,6 +4,7 @@ import { Download } from 'lucide-preact';
 import type { TaskView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useLive } from '../../api/live.ts';
+import { withProof } from '../../api/session-proof.ts';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { plural, sanitise, size } from '../../model/format.ts';
 
@@ -76,7 +77,7 @@ function RetainedFiles({
         {isRunning
           ? `The task has ${plural(total, 'file')} on ${sanitise(node)}, which may be incomplete:`
           : `${sanitise(node)} retains ${plural(total, 'file')} from this task for up to one day:`}{' '}
-        <a download="" href={`${base}*?archive=true`}>
+        <a download="" href={withProof(`${base}*?archive=true`)}>
           <Download aria-hidden="true" /> Download all
         </a>
       </p>
@@ -99,7 +100,7 @@ export function FileList({
     <ul class="plain">
       {files.map(({ path, size_bytes: bytes }) => (
         <li key={path}>
-          <a download="" href={base + path.split('/').map(encodeURIComponent).join('/')}>
+          <a download="" href={withProof(base + path.split('/').map(encodeURIComponent).join('/'))}>
             <Download aria-label="Download" role="img" /> {sanitise(path)}
           </a>{' '}
           <span class="muted">{size(bytes)}</span>

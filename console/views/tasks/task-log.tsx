@@ -1,9 +1,11 @@
 /** The live log of a task. */
+
 import { type Signal, useSignal } from '@preact/signals';
 import { Download } from 'lucide-preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { followLog } from '../../api/follow-stream.ts';
 import { readPreference, savePreference } from '../../api/preferences.ts';
+import { withProof } from '../../api/session-proof.ts';
 import { LogView } from '../../components/log-view.tsx';
 import { type Level, Verdict } from '../../components/state.tsx';
 import { type LogLines, Transcript } from '../../model/log-lines.ts';
@@ -60,7 +62,9 @@ export function TaskLog({
             key={stream}
             class="button"
             download={`${taskId.slice(0, 8)}.${stream}.txt`}
-            href={`/api/v1/tasks/${encodeURIComponent(taskId)}/logs?stream=${stream}${attempt === null ? '' : `&attempt=${encodeURIComponent(attempt)}`}`}
+            href={withProof(
+              `/api/v1/tasks/${encodeURIComponent(taskId)}/logs?stream=${stream}${attempt === null ? '' : `&attempt=${encodeURIComponent(attempt)}`}`,
+            )}
           >
             <Download aria-label="Download" role="img" /> {stream}
           </a>

@@ -4,6 +4,7 @@ import { useSignal } from '@preact/signals';
 import type { VolumeView } from '../../../src/client/client.ts';
 import { call, request } from '../../api/api.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
+import { withProof } from '../../api/session-proof.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, Field, SelectField, TextField } from '../../components/form.tsx';
@@ -88,7 +89,7 @@ export function Volumes() {
           <>
             {!volume.is_cache && (
               <>
-                <a class="button" href={`/api/v1${archivePath(volume.name)}`} download>
+                <a class="button" href={withProof(`/api/v1${archivePath(volume.name)}`)} download>
                   Export
                 </a>
                 {dialogs.map(([label, Content]) => (

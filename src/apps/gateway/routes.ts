@@ -8,6 +8,7 @@ import {
   localPath,
   localPathLengthMax,
   redirectPage,
+  sessionProofPage,
 } from '../../platform/http/page.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import type { ServiceAccess } from './controller/access.ts';
@@ -45,13 +46,13 @@ export function addGatewayRoutes(
 const sendSigninOrError: ErrorSender = (reply, error, { url }) => {
   if (error.code !== 'UNAUTHENTICATED')
     return void reply.headers(pageHeaders).send(errorPage(error));
-  // The session cookie is SameSite=Strict, so a browser that comes from a service withholds it. A page of
-  // this site therefore repeats the request once.
-  if (url.endsWith(repeated))
-    reply.redirect(`/signin?next=${encodeURIComponent(localPath(url))}`, 303);
+  // A browser that comes from a service sends neither half of its session. A page of this site therefore
+  // repeats the request once.
+  const [first = ''] = url.split(repeated, 1);
+  if (first !== url) reply.redirect(`/signin?next=${encodeURIComponent(localPath(first))}`, 303);
   else
     reply
       .code(200)
       .headers(pageHeaders)
-      .send(redirectPage(title, localPath(url + repeated)));
+      .send(sessionProofPage(title, localPath(url + repeated)));
 };

@@ -162,9 +162,7 @@ async function forwardPort(
     // After an EOF from the task, the connection still has to deliver what the client has sent.
     opened.on('close', () => connection.writableFinished || connection.destroy());
   };
-  await client
-    .forwardConnection(task, String(port), connection, { onConnect, keepsCookies: true })
-    .catch(() => {});
+  await client.forwardConnection(task, String(port), connection, { onConnect }).catch(() => {});
   if (channel === undefined) refuse();
   else channel.close();
 }

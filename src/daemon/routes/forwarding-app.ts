@@ -21,7 +21,6 @@ import { ownLogPath, ownLogSchema, sendOwnLog } from '../../observability/logs/r
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { sessionOf } from '../../platform/http/authenticate.ts';
 import { type EndpointDispatcher, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
@@ -34,6 +33,7 @@ import {
 import { nodeStreamPath } from '../../platform/http/live-stream.ts';
 import type { LiveListEvent } from '../../platform/http/model/live-table.ts';
 import { rateLimitedHeader } from '../../platform/http/model/rate-limit.ts';
+import { sessionOf } from '../../platform/http/model/session-secret.ts';
 import {
   type ClusterAuthorities,
   caCertificateRoutes,
@@ -272,8 +272,8 @@ export class KnownCallers {
 
 /** Returns the hash of the request's credentials, or null if it has none. */
 function credentialsHash(headers: IncomingHttpHeaders): string | null {
-  const { authorization, cookie } = headers;
+  const { authorization } = headers;
   const key = authorization ?? headers['x-api-key'];
-  const secret = key === undefined ? sessionOf(cookie) : `key ${String(key)}`;
+  const secret = key === undefined ? sessionOf({ headers }) : `key ${String(key)}`;
   return secret === undefined ? null : createHash('sha256').update(secret).digest('base64');
 }

@@ -6,7 +6,7 @@ import { closeOnError } from './close-on-error.ts';
 /**
  * Forwards data in both directions with backpressure. When one socket closes, so does the other.
  * Returns a function that detaches the sockets from each other without closing them.
- * @param inspect Inspects data from `one` first, and may modify it in place. Returns false to drop it.
+ * @param inspect Inspects data from `one` first. Returns false to drop it.
  */
 export function splice(
   one: Socket,

@@ -24,6 +24,7 @@ import { pageHeaders, securityHeaders } from './browser-security.ts';
 import { errorHandler } from './error-handler.ts';
 import { requireForwarderToken } from './forwarder.ts';
 import { controllersHeader } from './model/failover.ts';
+import { sessionProof } from './model/session-cookie.ts';
 import { errorPage } from './page.ts';
 import type { RateLimits } from './ports.ts';
 import { requireWithinRateLimit } from './rate-limit.ts';
@@ -92,6 +93,8 @@ export function createApp(deps: AppDeps): App {
     requireForwarderToken(request.raw);
     requireHost(request.raw);
     authenticate(deps, request, reply);
+    // The proof is part of the credentials, so the schemas of the routes do not list it.
+    if (request.query) Reflect.deleteProperty(request.query, sessionProof.parameter);
     const controllers = request.caller.principal === null ? [] : controllerAddresses();
     // Set it on the raw response, so that streamed responses have it too.
     if (controllers.length > 1) reply.raw.setHeader(controllersHeader, controllers.join(','));

@@ -15,7 +15,7 @@ import { type Caller, type CredentialKind, type NamedPrincipal } from './api/cal
 import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
 import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
-import { sessionCookieName } from './model/session-cookie.ts';
+import { sessionOf } from './model/session-secret.ts';
 import type { IdentitySource, LocalUser } from './ports.ts';
 import type { FailedSignins } from './signin-throttle.ts';
 
@@ -76,7 +76,7 @@ export class Authenticator {
     }
     const { headers } = request;
     const key = keyOf(headers);
-    const session = sessionOf(headers.cookie);
+    const session = sessionOf(request);
     const forwarder = this.#forwarder(request);
     if (forwarder?.isUntrusted && (key ?? session) !== undefined)
       throw untrustedForwarder(forwarder);
@@ -344,14 +344,4 @@ function untrusted(failure: unknown): MusterError {
   if (known) return known;
   const details = String(failure);
   return new MusterError('UNAUTHENTICATED', 'invalid client certificate', { details });
-}
-
-/** Returns the session secret in a Cookie header. If there are several, the first one is used. */
-export function sessionOf(cookies: string | undefined): string | undefined {
-  if (cookies === undefined) return undefined;
-  for (const cookie of cookies.split(';')) {
-    const [key, value] = cookie.split('=', 2);
-    if (key?.trim() === sessionCookieName && value !== undefined) return value.trim();
-  }
-  return undefined;
 }

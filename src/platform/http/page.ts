@@ -1,8 +1,10 @@
 /**
  * Server-rendered HTML: an escaping template tag, the page layout, and the error and sign-in pages.
  */
+
 import type { MusterError } from '../../lib/errors.ts';
 import { platformLimits } from '../limits.ts';
+import { sessionProof } from './model/session-cookie.ts';
 
 /** Returns a complete HTML document. */
 export function page(title: string, content: Html, head = html``): string {
@@ -88,6 +90,27 @@ export function redirectPage(title: string, url: string): string {
   );
 }
 
+/**
+ * Renders a page that continues to a path on this server. With `proof`, it saves the proof of a new session.
+ * Without, it adds the saved proof to the path.
+ */
+export function sessionProofPage(title: string, path: string, proof = ''): string {
+  const content = html`<main><h1>${title}</h1><p><a href="${path}">Continue</a></p></main>`;
+  const script = html`<script src="${sessionProofScript.path}" data-next="${path}" data-proof="${proof}"></script>`;
+  return page(`${title} · Muster`, content, script);
+}
+
+/** The script of `sessionProofPage`. The content security policy allows no inline code. */
+export const sessionProofScript = {
+  path: '/assets/session-proof.js',
+  code: `const { next, proof } = document.currentScript.dataset;
+const url = new URL(next, location.origin);
+if (proof) localStorage.setItem('${sessionProof.storageKey}', proof);
+else url.searchParams.set('${sessionProof.parameter}', localStorage.getItem('${sessionProof.storageKey}') ?? '');
+location.replace(url);
+`,
+} as const;
+
 interface SigninPage {
   /** The same-origin path to redirect to after signing in. */
   readonly next: string;
@@ -99,7 +122,7 @@ interface SigninPage {
   readonly error?: MusterError;
 }
 
-/** Renders the sign-in form. It needs no JavaScript and works in text browsers. */
+/** Renders the sign-in form. It also works in text browsers. */
 export function signinPage({ next, provider, name = '', error }: SigninPage): string {
   const singleSignOn = provider
     ? html`<p><a class="button" href="/signin/oidc?next=${encodeURIComponent(next)}">Sign in with ${provider}</a></p>`

@@ -12,14 +12,14 @@ import type { MusterNode } from '../support/muster-node.ts';
 import { useTestBed } from '../support/test-bed.ts';
 import { codeBlocks } from '../support/tutorial.ts';
 
-/** Python HTTP server that responds with a greeting, its node's name and the request's cookies. */
+/** Python HTTP server that responds with a greeting and its node's name. */
 const server = (greeting: string) =>
   `import http.server as s
 class H(s.BaseHTTPRequestHandler):
     def do_GET(self):
         import os
         self.send_response(200); self.end_headers()
-        self.wfile.write(b"${greeting} from " + os.environ["MUSTER_NODE"].encode() + self.headers.get("cookie", "").encode())
+        self.wfile.write(b"${greeting} from " + os.environ["MUSTER_NODE"].encode())
 s.HTTPServer(("127.0.0.1", int(__import__("sys").argv[1])), H).serve_forever()`;
 
 describe('services', () => {
@@ -85,20 +85,16 @@ describe('services', () => {
     await caddy.ended;
   });
 
-  test('muster forward opens a local port to the service and redacts the session cookie', async () => {
+  test('muster forward opens a local port to the service', async () => {
     const forward = controller.start(['forward', 'web', '4444'], { isLongRunning: true });
     await until('the local port is listening', () => forward.stdout.includes('127.0.0.1:4444'));
-    // A browser sends this cookie to the forwarded port if the user is signed in on this machine.
-    const session = ['--cookie', '__Host-muster_session=abc'];
-    const get = () => controller.machine.expect('curl', '-s', ...session, 'http://127.0.0.1:4444/');
+    const get = () => controller.machine.expect('curl', '-s', 'http://127.0.0.1:4444/');
     const responses = await until('both replicas are ready during the requests', async () => {
       const pair = [await get(), await get()].toSorted();
       // On a busy machine the other node's link may drop, and both requests then reach this node.
       return (await show('web')).ready === 2 && pair;
     });
-    const expected = ['controller', 'other'].map(
-      (name) => `one from ${name}__Host-muster_session=xxx`,
-    );
+    const expected = ['controller', 'other'].map((name) => `one from ${name}`);
     assert.deepEqual(responses, expected);
     forward.signal('SIGINT');
     await forward.ended;

@@ -1,6 +1,5 @@
 /** Reads the server name and the ALPN protocols from a TLS ClientHello. */
 import { GrowingBuffer } from '../../../lib/growing-buffer.ts';
-import { serviceOfHost } from './routes.ts';
 
 /** The relevant fields of the unencrypted first message of a TLS handshake (RFC 8446 §4.1.2). */
 export interface ClientHello {
@@ -90,21 +89,6 @@ function readMessage(message: Buffer): ClientHello | null {
     // The message is truncated.
     return null;
   }
-}
-
-/**
- * Returns whether a browser would send its Muster session cookie on this connection. Cookies ignore
- * ports, so an HTTPS server on a published port receives the console's cookies unless the host name
- * belongs only to the service.
- * @param isOwnHost Returns whether a host name addresses this node's console.
- */
-export function exposesSessionCookie(
-  hello: ClientHello,
-  service: string,
-  isOwnHost: (host: string) => boolean,
-): boolean {
-  const { host } = hello;
-  return isBrowser(hello) && (host === null || serviceOfHost(host) !== service || isOwnHost(host));
 }
 
 export function isBrowser({ protocols }: ClientHello): boolean {

@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { sessionCookieName } from '../../../platform/http/model/session-cookie.ts';
 import { BodyReader } from './body-reader.ts';
-import { CookieRedactor } from './cookie-redactor.ts';
 import { fieldsOf, HeadError, readRequest, readResponseHead } from './http1.ts';
 import { readMdns } from './mdns.ts';
 import { chooseReplica, type ServiceReplica, serviceOfHost } from './routes.ts';
@@ -107,46 +106,6 @@ test('the end of a chunked body is found wherever the input is split', () => {
       assert.equal(Buffer.concat(payload).toString(), texts.join(''));
     }),
   );
-});
-
-test('only the session cookie is redacted, wherever the input is split', () => {
-  const cookiePrefix = `${sessionCookieName}=`;
-  const noise = fc.constantFrom(
-    '_',
-    '__',
-    'a=b; ',
-    'c='.padEnd(200, 'd'),
-    cookiePrefix.slice(0, 14),
-    cookiePrefix.slice(0, -1),
-  );
-  const around = fc.array(noise, { maxLength: 6 }).map((texts) => texts.join(''));
-  const body = `\r\nCookie: ${cookiePrefix}data\r\n`;
-  const requests = (cookies: string) =>
-    `POST /${'p'.repeat(150)} HTTP/1.1\r\nContent-Length: ${body.length}\r\nCookie: ${cookies}\r\n\r\n${body}`.repeat(
-      2,
-    );
-  const cuts = fc.array(fc.nat(600), { maxLength: 60 });
-  fc.assert(
-    fc.property(around, around, cuts, (before, after, offsets) => {
-      const bytes = Buffer.from(requests(`${before}${cookiePrefix}aZ09-_;${after}`));
-      const redactor = new CookieRedactor();
-      let from = 0;
-      for (const to of [...offsets.toSorted((a, b) => a - b), bytes.length]) {
-        redactor.redact(bytes.subarray(from, to));
-        from = to;
-      }
-      assert.equal(bytes.toString(), requests(`${before}${cookiePrefix}xxxxxx;${after}`));
-    }),
-  );
-});
-
-test('a stream that is not HTTP is never changed', () => {
-  const payload = 'GET / HTTP/1.1\r\nCookie: __Host-muster_session=abc\r\n\r\n';
-  for (const start of ['*3\r\n$3\r\nSET\r\n', 'GET key\r\n', '\0\0\0\b', 'SET key "']) {
-    const bytes = Buffer.from(start + payload);
-    new CookieRedactor().redact(bytes);
-    assert.equal(bytes.toString(), start + payload);
-  }
 });
 
 test('the first label of a host name selects the service, and an IP address selects none', () => {

@@ -659,7 +659,7 @@ test('a published port forwards raw TCP to a remote replica', async (t) => {
     services: [{ name: 'db', replicas: route.replicas }],
   });
   here.gateway.setRoutes({ services: [route] });
-  const send = async (message = 'hello __Host-muster_session=abc') => {
+  const send = async (message = 'hello') => {
     const socket = connectTcp(port, '127.0.0.1');
     let res = '';
     socket.on('data', (bytes: Buffer) => {
@@ -670,16 +670,13 @@ test('a published port forwards raw TCP to a remote replica', async (t) => {
     return res;
   };
   await until('the port is listening', async () => (await send().catch(() => '')) !== '');
-  // The stream is not HTTP, so the text is not a cookie.
-  const received = 'heard hello __Host-muster_session=abc';
+  const received = 'heard hello';
   assert.deepEqual([await send(), await send()], [received, received]);
-  // Browsers send the session cookie to every port of the host.
-  assert.match(await send('GET / HTTP/1.1\r\nCookie: __Host-muster_session=abc\r\n\r\n'), /=xxx\r/);
   here.gateway.setRoutes({ services: [] });
   await until('the port is closed', async () => (await send().catch(() => 'closed')) === 'closed');
 });
 
-test('a TLS server on a published port cannot receive the session cookie', async (t) => {
+test('a TLS server on a published port cannot receive the cookie of another service', async (t) => {
   const { gateway: create, caPem } = await testGateways(t);
   const { gateway, nodeId, credentials } = await create();
   const { keyPem: key, certificatePem: cert } = credentials;
@@ -691,17 +688,14 @@ test('a TLS server on a published port cannot receive the session cookie', async
   // A TCP server's address is an AddressInfo.
   const inner = (program.address() as AddressInfo).port;
   const port = await freePort('127.0.0.1');
-  const other = await freePort('127.0.0.1');
-  const [ownName = ''] =
-    /(?<=DNS:)[^,]+/.exec(new X509Certificate(cert).subjectAltName ?? '') ?? [];
   const replicas = [replica(nodeId, inner)];
   gateway.setRoutes({
     services: [
       { name: 'db', port, replicas },
-      { name: ownName.split('.')[0] ?? '', port: other, replicas },
+      { name: 'wiki', replicas: [], auth: { service_id: '1', rule: {} } },
     ],
   });
-  await until('both ports are listening', () => gateway.publishedPorts.length === 2);
+  await until('the port is listening', () => gateway.publishedPorts.length === 1);
   const send = async (publishedPort: number, servername: string, ALPNProtocols?: string[]) => {
     const options = {
       host: '127.0.0.1',
@@ -716,14 +710,10 @@ test('a TLS server on a published port cannot receive the session cookie', async
     return await readUntilClose(socket);
   };
   const browser = ['http/1.1'];
-  // Browsers send the session cookie to the node's IP address and host names.
-  assert.match(await send(port, '', browser), new RegExp(`404.*https://db\\.local:${port}`, 's'));
-  assert.match(await send(port, 'nas.local', browser), /404/);
-  assert.match(await send(other, ownName, browser), /404/);
-  // The service's own name, and clients that are not browsers, reach the program.
-  assert.equal(await send(port, 'db.local', browser), 'the program');
-  assert.equal(await send(port, '', ['mqtt']), 'the program');
-  assert.equal(await send(port, ''), 'the program');
+  assert.match(await send(port, 'wiki.local', browser), /^HTTP\/1.1 401/);
+  for (const name of ['db.local', 'nas.local', ''])
+    assert.equal(await send(port, name, browser), 'the program');
+  assert.equal(await send(port, 'wiki.local', ['mqtt']), 'the program');
 });
 
 test('a port that another program listens on with SO_REUSEPORT is not published', async (t) => {
@@ -790,6 +780,7 @@ test('other listen errors are reported and retried', async (t) => {
     ...deps,
     isPortTaken,
     isOwnHost: () => false,
+    protectedServiceAt: () => undefined,
     isGatewayHost: () => false,
     isGatewayPort: () => false,
   });

@@ -185,6 +185,12 @@ export class Gateway {
       failed: deps.publishFailed,
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) => this.#isOwnHost(host),
+      protectedServiceAt: (host) => {
+        const route = this.replicas.routeOfHost(host);
+        return route?.auth
+          ? route.name
+          : this.#gatewayOnly?.find((it) => it === serviceOfHost(host));
+      },
       isGatewayHost: (host) =>
         isGatewayHost(
           this.#routes,
@@ -526,15 +532,6 @@ export class Gateway {
   }
 
   #notFoundError(host: string): ProxyError {
-    const [, port = ''] = /:(\d+)$/.exec(host) ?? [];
-    const published = this.replicas.serviceAtPort(Number(port));
-    if (published !== undefined) {
-      return {
-        status: 404,
-        message: `Service ${published} must be accessed by its host name`,
-        suggestion: `Use https://${published}.local:${port} instead. At this address, your browser would send your Muster session cookie to the service.`,
-      };
-    }
     const name = serviceOfHost(host);
     if (name !== null && this.#gatewayOnly !== undefined) {
       const reason = this.#gatewayOnly.includes(name) ? 'requires sign-in' : 'has no replica here';

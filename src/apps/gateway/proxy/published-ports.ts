@@ -13,8 +13,7 @@ import { splice } from '../../../lib/net/splice.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../../lib/ports/network.ts';
 import type { GatewayReport } from '../model/access-log.ts';
-import { ClientHelloReader, exposesSessionCookie, isBrowser } from '../model/client-hello.ts';
-import { CookieRedactor } from '../model/cookie-redactor.ts';
+import { ClientHelloReader, isBrowser } from '../model/client-hello.ts';
 import { type PublishedPort, publishedPortKey, type ServiceReplica } from '../model/routes.ts';
 import { isWebPort } from '../model/web-ports.ts';
 import type { LoadBalancer } from './load-balancer.ts';
@@ -48,6 +47,8 @@ export interface PublishedPortsDeps {
   failed(port: number, problem: string): void;
   /** Returns whether a host name addresses this node's console. */
   isOwnHost(host: string): boolean;
+  /** Returns the service that a host name selects, if that service requires sign-in. */
+  protectedServiceAt(host: string): string | undefined;
   /** Returns whether the gateway serves a host name even if a service publishes the web ports. */
   isGatewayHost(host: string): boolean;
   /** Returns whether the gateway itself listens on a TCP port. */
@@ -194,7 +195,7 @@ export class PublishedPorts {
     const requested = await peekRequestedHost(socket, clock);
     if (requested === undefined) return;
     const { host, protocols, isTls } = requested;
-    // Over TLS, a browser sends the console's session cookie to the node's addresses and names.
+    // Over TLS, the node's own addresses and names belong to the console.
     const isForGateway =
       protocols.includes(tunnelProtocol) ||
       (host === null ? isBrowser(requested) : isGatewayHost(host) || (isTls && isOwnHost(host)));
@@ -221,19 +222,18 @@ export class PublishedPorts {
   }
 
   /**
-   * Inspects the ClientHello, and diverts a browser that would send its Muster session cookie to
-   * the service.
+   * Inspects the ClientHello, and diverts a browser that would send its sign-in cookie for another
+   * service, because cookies ignore ports.
    */
   #browserGuard(port: number, client: Socket): Guard {
-    const { replicas, isOwnHost, handOverToGateway } = this.#deps;
+    const { replicas, protectedServiceAt, handOverToGateway } = this.#deps;
     let reader: ClientHelloReader | null = new ClientHelloReader();
     return (bytes, unsplice) => {
       if (reader === null) return true;
       const hello = reader.read(bytes);
       if (hello === undefined) return true;
-      const isDiverted =
-        hello !== null &&
-        exposesSessionCookie(hello, replicas.serviceAtPort(port) ?? '', isOwnHost);
+      const owner = hello?.host && isBrowser(hello) ? protectedServiceAt(hello.host) : undefined;
+      const isDiverted = owner !== undefined && owner !== replicas.serviceAtPort(port);
       if (isDiverted) {
         unsplice();
         client.pause().unshift(reader.received);
@@ -296,14 +296,12 @@ async function proxyToReplica(
       if (client.destroyed) return void socket.destroy();
       replicas.acquire(replica.id);
       socket.once('close', () => replicas.release(replica.id));
-      const redactor = new CookieRedactor();
-      const unsplice = splice(client, socket, (bytes) => {
-        redactor.redact(bytes);
-        return guard(bytes, () => {
+      const unsplice = splice(client, socket, (bytes) =>
+        guard(bytes, () => {
           unsplice();
           socket.destroy();
-        });
-      });
+        }),
+      );
       return;
     } catch {
       replicas.markUnreachable(replica.id);

@@ -1,9 +1,12 @@
 /** Browser sessions and single-use sign-in links. */
+
 import { hash } from 'node:crypto';
 import { type ApiRole, type Creator, isCreatedBy } from '../../../domain/roles.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import type { Caller } from '../../../platform/http/api/caller.ts';
+import { needsSessionProof } from '../../../platform/http/model/session-cookie.ts';
+import { boundSecret } from '../../../platform/http/model/session-secret.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -68,6 +71,8 @@ interface SessionsDeps {
 export interface Secret {
   /** The URL-safe secret. It is returned only once, because only its hash is stored. */
   readonly secret: string;
+  /** Present for the session of a browser, which must send it with every request. */
+  readonly proof?: string;
   readonly record: SessionRecord;
 }
 
@@ -171,10 +176,20 @@ export class Sessions {
     extraSteps: readonly Step[],
   ): Promise<Secret> {
     const origin = { source, agent: agent?.slice(0, agentLengthMax) ?? null };
-    const session = this.#newSecret(holder, lifetimeMs, origin);
+    const unbound = this.#newSecret(holder, lifetimeMs, origin);
+    const session = needsSessionProof(agent) ? this.#withProof(unbound) : unbound;
     const steps = this.#sessions.add(hash('sha256', session.secret), session.record);
     await audit.commit(this.#deps.store, [], [...extraSteps, ...steps]);
     return session;
+  }
+
+  #withProof({ secret, record }: Secret): Secret {
+    const proof = this.#randomText();
+    return { secret: boundSecret(secret, proof), proof, record };
+  }
+
+  #randomText(): string {
+    return Buffer.from(this.#deps.random.bytes(secretBytes)).toString('base64url');
   }
 
   #newSecret(
@@ -182,7 +197,7 @@ export class Sessions {
     lifetimeMs: number,
     origin: Origin | null,
   ): Secret {
-    const secret = Buffer.from(this.#deps.random.bytes(secretBytes)).toString('base64url');
+    const secret = this.#randomText();
     const createdAt = this.#deps.clock.wallNow();
     const expiresAt = createdAt + lifetimeMs;
     return { secret, record: { name, user, role, maker, createdAt, expiresAt, origin } };

@@ -31,6 +31,26 @@ async function cookieFor(name: string): Promise<string> {
   return cookieOf(response);
 }
 
+test("a browser's session cookie is useless without the proof in its origin's storage", async () => {
+  await createUser('bea');
+  const browser = { 'user-agent': 'Mozilla/5.0' };
+  const response = await signIn({ name: 'bea', password }, browser);
+  const { proof }: { readonly proof: string } = response.json.data;
+  const bound = cookieOf(response);
+  const status = async (cookie: string, headers = {}, query = '') =>
+    (await client.call('GET', `/api/v1/session${query}`, { cookie, headers })).status;
+  const withProof = { ...browser, 'x-session-proof': proof };
+  assert.equal(await status(bound, withProof), 200);
+  assert.equal(await status(bound, browser, `?session_proof=${proof}`), 200);
+
+  const [stripped = '', proofHash = ''] = bound.split('.');
+  assert.equal(await status(bound), 401, 'a stolen cookie');
+  assert.equal(await status(stripped), 401, 'a cookie without its binding');
+  assert.equal(await status(bound, { 'x-session-proof': proofHash }), 401, 'a guessed proof');
+  assert.equal(await status('a=b', withProof), 401, 'a proof from a copied link');
+  assert.equal(await status(await cookieFor('bea'), withProof), 401, 'a planted cookie');
+});
+
 test('a user signs in with name and password, reads their identity and signs out', async () => {
   await createUser('alice');
   const response = await signIn({ name: 'alice', password }, { 'user-agent': 'a browser' });

@@ -2,11 +2,10 @@
 import { MusterError } from '../../../lib/errors.ts';
 import { Type } from '../../../lib/schema.ts';
 import type { App } from '../../../platform/http/app-types.ts';
-import { pageHeaders } from '../../../platform/http/browser-security.ts';
-import { localPath, localPathLengthMax, redirectPage } from '../../../platform/http/page.ts';
+import { localPath, localPathLengthMax } from '../../../platform/http/page.ts';
 import type { FailedSignins } from '../../../platform/http/signin-throttle.ts';
 import type { OidcSignin } from '../controller/oidc-signin.ts';
-import { sessionCookieOf } from './session-cookie.ts';
+import { sendSession } from './session-cookie.ts';
 
 const callbackPath = '/signin/oidc/callback';
 const flowCookieName = '__Host-muster_oidc';
@@ -66,12 +65,8 @@ export function oidcPages(app: App, oidc: OidcSignin | null, failedSignins: Fail
           headers['user-agent'] ?? null,
         ),
       );
-      // After a redirect, the browser would withhold the new cookie, because the provider started the
-      // navigation.
-      return reply
-        .headers(pageHeaders)
-        .header('set-cookie', [sessionCookieOf(session), setFlowCookie('', 0)])
-        .send(redirectPage('Signed in', localPath(Buffer.from(next, 'base64url').toString())));
+      reply.header('set-cookie', setFlowCookie('', 0));
+      return sendSession(reply, session, Buffer.from(next, 'base64url').toString());
     },
   );
 }

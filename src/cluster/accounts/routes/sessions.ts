@@ -21,7 +21,7 @@ import { sessionIdOf } from '../controller/sessions.ts';
 import type { Credentials, SigninOperations } from '../controller/signin.ts';
 import type { accountsModule } from '../controller-module.ts';
 import { oidcPages } from './oidc.ts';
-import { endedSessionCookie, sessionCookieOf } from './session-cookie.ts';
+import { endedSessionCookie, sendSession, sessionCookieOf } from './session-cookie.ts';
 
 const SigninBody = Type.Object(
   {
@@ -33,7 +33,15 @@ const SigninBody = Type.Object(
   },
   closed,
 );
-const SignedIn = Type.Object({ user: nullable(Type.String()), expires_at: Time });
+const SignedIn = Type.Object({
+  user: nullable(Type.String()),
+  expires_at: Time,
+  proof: Type.Optional(
+    Type.String({
+      description: 'For browsers: send this in the X-Session-Proof header of every request',
+    }),
+  ),
+});
 
 interface SessionOperations {
   readonly signin: SigninOperations;
@@ -82,8 +90,9 @@ function sessionRoutes(app: App, operations: SessionOperations, guard: SigninGua
       const signedIn = await signIn(request, operations, guard, submitted);
       reply.statusCode = 201;
       reply.header('set-cookie', sessionCookieOf(signedIn));
+      const { proof } = signedIn;
       const { user, expiresAt } = signedIn.record;
-      return success(request, { user, expires_at: isoTime(expiresAt) });
+      return success(request, { user, expires_at: isoTime(expiresAt), ...(proof && { proof }) });
     },
   );
   app.delete(
@@ -152,7 +161,7 @@ function signinPages(app: App, deps: SigninPageDeps): void {
       const session = await failedSignins.guard(caller.source, () =>
         operations.signin.redeem(caller, token, headers['user-agent'] ?? null),
       );
-      return reply.header('set-cookie', sessionCookieOf(session)).redirect(localPath(next), 303);
+      return sendSession(reply, session, next);
     },
   );
   app.post(
@@ -181,7 +190,7 @@ function signinPages(app: App, deps: SigninPageDeps): void {
       const { name, password, remember, next } = request.body;
       const submitted = { name: name.trim().toLowerCase(), password, remember: remember === 'yes' };
       const session = await signIn(request, operations, signinGuard, submitted);
-      return reply.header('set-cookie', sessionCookieOf(session)).redirect(localPath(next), 303);
+      return sendSession(reply, session, next);
     },
   );
   const schema = { hide, needs: 'guest' } as const;

@@ -1,8 +1,8 @@
-/** The error sender and the style sheet of server-rendered pages. */
+/** The error sender and the assets of server-rendered pages. */
 import type { App } from '../../../platform/http/app-types.ts';
 import { pageHeaders } from '../../../platform/http/browser-security.ts';
 import type { ErrorSender } from '../../../platform/http/error-handler.ts';
-import { errorPage } from '../../../platform/http/page.ts';
+import { errorPage, sessionProofScript } from '../../../platform/http/page.ts';
 
 const hide = true;
 const assetHeaders = { 'cache-control': 'public, max-age=300' };
@@ -11,13 +11,19 @@ const assetHeaders = { 'cache-control': 'public, max-age=300' };
 export const sendErrorPage: ErrorSender = (reply, error, { raw }) =>
   void reply.headers(pageHeaders).send(errorPage(error, raw.url ?? '/'));
 
-/** Registers the style sheet. */
+/** Registers the style sheet and the script. */
 export function pageRoutes(app: App): void {
   app.get(
     '/assets/page.css',
     { config: { open: true }, schema: { hide } },
     async (_request, reply) =>
       reply.headers(assetHeaders).type('text/css; charset=utf-8').send(styleSheet),
+  );
+  app.get(
+    sessionProofScript.path,
+    { config: { open: true }, schema: { hide } },
+    async (_request, reply) =>
+      reply.headers(assetHeaders).type('text/javascript').send(sessionProofScript.code),
   );
 }
 
