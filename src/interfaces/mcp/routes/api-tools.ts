@@ -32,7 +32,7 @@ const resources = [
   ] as const),
   ...(['secrets', 'services', 'taskInsights', 'tasks', 'timeouts', 'usage', 'volumes'] as const),
 ];
-/** These return credentials or the values of variables, give others access, or have a narrower tool. */
+/** These return credentials or source files, give others access, or have a narrower tool. */
 const excluded =
   /\/(source|history)$|\/receipts|^POST \/(memory\/access|grants|arrays)$|^POST \/(services|projects|schedules)(\/:id)?(\/plan|\/update|\/rollback\/plan)?$/;
 
@@ -75,13 +75,7 @@ async function call(context: ToolContext, isRead: boolean, route: string, input:
   );
   const client = await context.connect();
   // The route exists, and the API server validates the input.
-  const result = await client.request(route as Route, input);
-  const withoutValues = JSON.stringify(result, (key, value: unknown) =>
-    (key === 'env' || key === 'args') && value && !Array.isArray(value)
-      ? Object.keys(value)
-      : value,
-  );
-  return [json(JSON.parse(withoutValues))];
+  return [json(await client.request(route as Route, input))];
 }
 
 const listEndpoints = readOnlyTool({

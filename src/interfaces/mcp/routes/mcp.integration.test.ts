@@ -74,7 +74,7 @@ const call = async (client: Client, name: string, args: Record<string, unknown> 
   };
 };
 
-test('the endpoint tools keep to the role, the scopes and the schemas, and return no variables', async () => {
+test('the endpoint tools keep to the role, the scopes and the schemas', async () => {
   const client = await connectAs('admin');
   const text = async (tool: string, route: string, input = {}, by = client) =>
     (await call(by, tool, { route, input })).text;
@@ -87,7 +87,7 @@ test('the endpoint tools keep to the role, the scopes and the schemas, and retur
   const { id } = (
     await http.call('POST', '/api/v1/tasks', { key: await cluster.key('admin'), json: body })
   ).json.data;
-  assert.match(await text('read_endpoint', 'GET /tasks/:id', { id }), /"env":\["TOKEN"]/);
+  assert.match(await text('read_endpoint', 'GET /tasks/:id', { id }), /"TOKEN":/);
   assert.match(await text('read_endpoint', 'POST /tasks/:id/cancel', { id }), /^NOT_FOUND/);
   assert.match(
     await text('call_endpoint', 'POST /tasks/:id/cancel', { id, signal: 1 }),
