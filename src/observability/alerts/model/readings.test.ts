@@ -1,7 +1,7 @@
-/** Tests the sliding window counter. */
+/** Tests the sliding window counter and the readings of the virtual IP. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SlidingWindowCounter } from './readings.ts';
+import { SlidingWindowCounter, virtualIpReadings } from './readings.ts';
 
 test('events count only within the window, to the precision of one bucket', () => {
   const recent = new SlidingWindowCounter(900, 15);
@@ -12,4 +12,15 @@ test('events count only within the window, to the precision of one bucket', () =
   assert.equal(recent.count(1e9), 0);
   recent.add(1e9);
   assert.equal(recent.count(1e9), 1);
+});
+
+test('a virtual IP is lost if all of its candidates stand by', () => {
+  const valuesOf = (...states: readonly string[]) =>
+    virtualIpReadings(
+      states.map((state) => ({ virtualIp: `10.0.0.9: ${state}` })),
+      false,
+    ).map(({ value }) => value);
+  assert.deepEqual(valuesOf('standby', 'held'), [0]);
+  assert.deepEqual(valuesOf('standby', 'standby'), [1]);
+  assert.deepEqual(valuesOf('no gateway runs until a service has a port'), []);
 });

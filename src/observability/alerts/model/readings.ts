@@ -78,6 +78,7 @@ export function readingsOf(
   return [
     ...members.flatMap((node) => nodeReadings(node, inputs.isStarting)),
     ...(wrongResults ? members.map((node) => wrongResultReading(node, wrongResults)) : []),
+    ...virtualIpReadings(members, inputs.isStarting),
     failureReading(inputs.failures),
     copyReading(inputs.copy),
     backupReading(inputs.backup),
@@ -177,6 +178,30 @@ function gpuReadings({ id, name, state }: NodeStatus, gpu: Gpu): readonly Readin
       text: printable(gpuState === 'ok' ? `${label} works` : `${label} ${problem}${detail}`),
     },
   ];
+}
+
+/** VRRP is unauthenticated, so any machine on the LAN can win the election for an address. */
+export function virtualIpReadings(
+  nodes: readonly Pick<NodeStatus, 'virtualIp'>[],
+  isStarting: boolean,
+): Reading[] {
+  const reports = nodes.flatMap(({ virtualIp = '' }) => {
+    const [, address, state] = /^([\da-f.:]+): (held|standby)$/.exec(virtualIp) ?? [];
+    return address === undefined ? [] : { address, state };
+  });
+  return [...Map.groupBy(reports, ({ address }) => address)].map(([address, candidates]) => {
+    const isHeld = candidates.some(({ state }) => state === 'held');
+    return {
+      rule: 'virtual_ip_lost',
+      subject: address,
+      node: null,
+      nodeId: null,
+      value: isStarting ? null : Number(!isHeld),
+      text: isHeld
+        ? `a gateway holds the virtual IP ${address}`
+        : `no connected gateway holds the virtual IP ${address}; to find the machine that does, run: arping ${address}`,
+    };
+  });
 }
 
 function poolReading({ name, hasFailed }: NonNullable<ReadingInputs['pools']>[number]): Reading {

@@ -22,6 +22,7 @@ export const alertRuleNames = [
   'wrong_result',
   'pool_paused',
   'node_fault',
+  'virtual_ip_lost',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -133,6 +134,16 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     margin: 0,
     holdMs: 5 * minuteMs,
     recoveryMs: minuteMs,
+  },
+  virtual_ip_lost: {
+    about: 'gateways stand by for the virtual IP, but none holds it',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    // An election takes a few seconds.
+    holdMs: 15_000,
+    recoveryMs: 0,
   },
   certificate_ends: {
     about: 'an uploaded or ACME certificate expires within 14 days',
