@@ -331,7 +331,6 @@ export interface Launch {
   readonly ports?: readonly {
     readonly host: number;
     readonly container: number;
-    readonly isPublished?: boolean;
   }[];
   /** The ports on which the program in a microVM listens. QEMU forwards them to the guest. */
   readonly listeners?: readonly { readonly port: number; readonly protocol: 'tcp' | 'udp' }[];

@@ -117,9 +117,7 @@ const launch = fields({
     caches: Type.Record(AbsolutePath, Name),
     workdir: AbsolutePath,
     terminal: Flag,
-    ports: Type.Array(
-      fields({ host: Port, container: Port, ...optional({ name: Name, isPublished: Flag }) }),
-    ),
+    ports: Type.Array(fields({ host: Port, container: Port, ...optional({ name: Name }) })),
     listeners: Type.Array(fields({ port: Port, protocol: Type.Enum(['tcp', 'udp']) })),
     links: Type.Record(Name, Port),
     project: ProjectNetwork,

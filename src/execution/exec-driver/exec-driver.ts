@@ -12,7 +12,7 @@ import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { checkMountPaths } from '../mounts/check-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
-import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
+import type { AttemptNetworks } from '../network/network-namespaces.ts';
 import type {
   AttemptKey,
   Driver,
@@ -413,15 +413,12 @@ export class ExecDriver implements Driver, RuntimeImages {
       try {
         const { attempt, job } = await this.#prepare(joined, runner, events, shared?.sandbox);
         this.#attempts.set(name, attempt);
-        // Images expect that no client comes from loopback. A command gets loopback clients only from
-        // links and from the reverse proxy, which sends X-Forwarded-For.
-        const hasImage = launch.image !== undefined;
-        for (const { host: port, container, isPublished = false } of launch.ports ?? [])
+        for (const { host: port, container } of launch.ports ?? [])
           this.#options.networks?.mapPort(
             port,
             runner.pid,
             container,
-            joined.joinedNetwork?.address ?? (hasImage || isPublished ? loopbackTarget : undefined),
+            joined.joinedNetwork?.address,
           );
         if (launch.links) await this.#link(runner, launch.links);
         this.#parts.watch.wake();

@@ -74,12 +74,12 @@ export class AttemptNetworks implements NetworkAccess {
 
   /**
    * Maps node port `number` to `port` in the process's namespace, for the lifetime of the process.
-   * @param address The address to connect to, from `clientAddress`: that of a project's member, or
-   *   `loopbackTarget`. Without it, the program sees its clients as loopback clients.
+   * @param address The address to connect to, if the process is a member of a project. Connections come
+   *   from `clientAddress` in either case, because many programs trust loopback clients.
    */
-  mapPort(number: number, pid: number, port: number, address?: string): void {
+  mapPort(number: number, pid: number, port: number, address = loopbackTarget): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
-    this.#write(String(number), [pid, startTicks, port, ...(address ? [address] : [])].join(':'));
+    this.#write(String(number), [pid, startTicks, port, address].join(':'));
   }
 
   has(number: number): boolean {
@@ -222,12 +222,10 @@ export class AttemptNetworks implements NetworkAccess {
 
 /** Runs in the target's namespace. Outside a project, the program may listen on IPv4 or IPv6 loopback. */
 function connectTo(
-  { port, address }: PortTarget,
+  { port, address = loopbackTarget }: PortTarget,
   protocol: Protocol,
   client?: string,
 ): number | undefined {
-  if (address === undefined)
-    return socketTo(ipv4(port, loopbackTarget), protocol) ?? socketTo(ipv6(port), protocol);
   if (address !== loopbackTarget) {
     const own =
       client === undefined ? undefined : transparentSocket(client, address, port, protocol);

@@ -104,7 +104,7 @@ for (const [kind, address, setUp] of [
     const peerAt = async (port: number) => await text(await loopback.socket(port));
     assert.deepEqual(
       [await peerAt(20_003), await peerAt(20_004), await peerAt(20_005)],
-      [clientAddress.ipv4, clientAddress.ipv6, '127.0.0.1'],
+      [clientAddress.ipv4, clientAddress.ipv6, clientAddress.ipv4],
     );
     assert.equal(await shell('ip -o address'), ownAddresses);
   });

@@ -110,14 +110,12 @@ interface Port {
    * The port that the program listens on. It equals `host` unless the attempt has its own network.
    */
   readonly container: number;
-  readonly isPublished?: boolean;
 }
 
 function portsOf({ ports = {}, spec }: Assignment, hasOwnNetwork: boolean): readonly Port[] {
   return Object.entries(ports).map(([name, host]) => {
     const inside = hasOwnNetwork ? spec.ports?.[name]?.number : undefined;
-    const isPublished = spec.ports?.[name]?.publish !== undefined;
-    return { name, host, container: inside ?? host, ...(isPublished && { isPublished }) };
+    return { name, host, container: inside ?? host };
   });
 }
 
