@@ -248,6 +248,8 @@ export interface Launch {
    * The owning account; absent if unknown. Accounts share no uid and no runner.
    */
   readonly account?: string;
+  /** New limits for all attempts together, from the lending rules. Absent: they stay as they are. */
+  readonly totalLimits?: { readonly cpus?: number; readonly memoryBytes?: number };
   /**
    * Cached trees of the account, topmost first, to mount below the files in `work/`. Requires a runtime
    * with `mountsTrees`, and `FileProcessFacts.canMountTrees`.

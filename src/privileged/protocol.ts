@@ -131,8 +131,11 @@ const launch = fields({
     diskBytes: Amount,
     leaseMs: Amount,
   }),
-  // The daemon must not choose a namespace to join, or files of the host.
-} satisfies Record<Exclude<keyof Launch, 'joinedNetwork' | 'joinNetwork' | 'gpuBinds'>, TSchema>);
+  // The daemon must not choose a namespace to join, files of the host, or the owner's caps.
+} satisfies Record<
+  Exclude<keyof Launch, 'joinedNetwork' | 'joinNetwork' | 'gpuBinds' | 'totalLimits'>,
+  TSchema
+>);
 
 /** The privileged process stores an assignment for the next daemon, and reads only its key. */
 const assignment = Type.Unsafe<Assignment>(Type.Object({ taskId: TaskId, attempt: Count }));

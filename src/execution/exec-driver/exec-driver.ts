@@ -161,6 +161,8 @@ export class ExecDriver implements Driver, RuntimeImages {
   readonly #log: Log;
   readonly #volumes: VolumeDirectories;
   readonly #attempts = new Map<string, Attempt>();
+  /** False once the total limits are known to be unset, which saves system calls for each launch. */
+  #mayBeLimited = true;
   /** Names of attempts that are being launched or adopted. */
   readonly #starting = new Set<string>();
   /** Cleanup that is still in progress for ended attempts. */
@@ -407,6 +409,7 @@ export class ExecDriver implements Driver, RuntimeImages {
           joined = await joinNetwork(namespaces.use(await createContainerNetwork(host, uid)));
           return networkOf(host, joined);
         });
+      if (launch.totalLimits) this.#limitTotal(launch.totalLimits);
       const shared = await this.#acquireSandbox(launch);
       const runner =
         shared?.runner ?? (await this.#acquire(launch, network ?? networkOf(host, launch)));
@@ -428,6 +431,12 @@ export class ExecDriver implements Driver, RuntimeImages {
         throw error;
       }
     });
+  }
+
+  #limitTotal(limits: NonNullable<Launch['totalLimits']>): void {
+    const isLimited = (limits.cpus ?? limits.memoryBytes) !== undefined;
+    if (isLimited || this.#mayBeLimited) this.#parts.support.cgroups?.limitTotal(limits);
+    this.#mayBeLimited = isLimited;
   }
 
   async #acquire(launch: Launch, network: NetworkSource, sandboxKey?: string): Promise<Runner> {

@@ -18,8 +18,11 @@ import {
   readControl,
   removeEmptyGroups,
   removeGroup,
+  type TotalLimits,
   type UidMeter,
 } from './cgroups.ts';
+
+const unlimited = -1;
 
 type Controller = 'memory' | 'cpu' | 'pids';
 
@@ -60,6 +63,12 @@ export class CgroupsV1 implements Cgroups {
       void group.remove().catch(() => undefined);
       throw error;
     }
+  }
+
+  limitTotal({ cpus, memoryBytes = unlimited }: TotalLimits): void {
+    const { cpu, memory } = this.#directories;
+    setTotal(cpu, 'cpu.cfs_quota_us', cpus === undefined ? unlimited : cpuQuotaUs(cpus));
+    setTotal(memory, 'memory.limit_in_bytes', memoryBytes);
   }
 
   #limit(directories: ReadonlyMap<Controller, string>, limits: GroupLimits): void {
@@ -167,6 +176,18 @@ class V1Group implements AttemptGroup {
     await Promise.all(
       [...this.directories.values()].map((directory) => removeGroup(directory, this.#clock)),
     );
+  }
+}
+
+function setTotal(directory: string, file: string, value: number): void {
+  if (value === unlimited && !existsSync(directory)) return;
+  makeGroup(directory);
+  try {
+    writeFileSync(join(directory, file), String(value));
+  } catch (error) {
+    // The kernel rejects a limit below the CPU quota of a child, or below the memory in use.
+    const code = error instanceof Error && 'code' in error ? error.code : undefined;
+    if (code !== 'EINVAL' && code !== 'EBUSY') throw error;
   }
 }
 

@@ -18,6 +18,7 @@ import {
   readControl,
   removeEmptyGroups,
   removeGroup,
+  type TotalLimits,
   type UidMeter,
 } from './cgroups.ts';
 
@@ -67,6 +68,18 @@ export class CgroupsV2 implements Cgroups {
       void group.remove().catch(() => undefined);
       throw error;
     }
+  }
+
+  limitTotal({ cpus, memoryBytes }: TotalLimits): void {
+    makeBase(this.#directory, this.controllers);
+    const set = (controller: string, value: string) => {
+      if (this.controllers.includes(controller))
+        writeFileSync(join(this.#directory, `${controller}.max`), value);
+    };
+    set('cpu', `${cpus === undefined ? 'max' : cpuQuotaUs(cpus)} ${cpuPeriodUs}`);
+    const stat = readControl(this.#directory, 'memory.stat') ?? '';
+    const unreclaimableBytes = countOf(stat, 'anon') + countOf(stat, 'shmem');
+    if (unreclaimableBytes < (memoryBytes ?? Infinity)) set('memory', String(memoryBytes ?? 'max'));
   }
 
   open(name: string, ownerUid?: number): AttemptGroup | undefined {

@@ -34,6 +34,20 @@ test('v2: limits are written to the control files', async (t) => {
   );
 });
 
+test('v2: a total limit applies to the parent of all groups, unless it would kill an attempt', async (t) => {
+  const directory = join(await makeTree(t), 'muster');
+  const cgroups = new CgroupsV2(directory, clock);
+  const read = () =>
+    Promise.all(['cpu.max', 'memory.max'].map((name) => readFile(join(directory, name), 'utf8')));
+  cgroups.limitTotal({ cpus: 2, memoryBytes: 4000 });
+  assert.deepEqual(await read(), ['200000 100000', '4000']);
+  await writeFile(join(directory, 'memory.stat'), 'anon 3000\n');
+  cgroups.limitTotal({ cpus: 1, memoryBytes: 2000 });
+  assert.deepEqual(await read(), ['100000 100000', '4000']);
+  cgroups.limitTotal({});
+  assert.deepEqual(await read(), ['max 100000', 'max']);
+});
+
 test('v2: usage is read from the counters', async (t) => {
   const directory = join(await makeTree(t), 'muster');
   const group = new CgroupsV2(directory, clock).create('task.1', {});

@@ -18,6 +18,8 @@ export interface GroupLimits {
   readonly pids?: number;
 }
 
+export type TotalLimits = Omit<GroupLimits, 'pids'>;
+
 /** The kernel's counters for a group. A field is absent if the group does not track it. */
 export interface GroupUsage {
   readonly cpuMs?: number;
@@ -69,6 +71,13 @@ export interface Cgroups {
    * @throws The OS error, after cleaning up the partly created group.
    */
   create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup;
+  /**
+   * Limits the sum over all groups. A limit that running attempts already exceed is not applied, so that
+   * it kills none of them. Call this again before the next attempt starts.
+   *
+   * @throws The OS error.
+   */
+  limitTotal(limits: TotalLimits): void;
   /** Opens a group created by a previous daemon, if it still exists. */
   open(name: string, ownerUid?: number): AttemptGroup | undefined;
   /**

@@ -41,7 +41,7 @@ export class Admission {
     const closed = closedByClock(rules, wallMs, (atMs) => -new Date(atMs).getTimezoneOffset());
     if (closed !== null) throw notLent(closed);
     const { cpus: cpusMax, memory_bytes: bytesMax } = rules;
-    if (cpusMax === null && bytesMax === null) return launch;
+    if (cpusMax === null && bytesMax === null) return { ...launch, totalLimits: {} };
     // These are the smallest reservations that the scheduler makes for an attempt without limits.
     const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
     // Give a microVM without a memory limit the default size. If it got the whole cap, QEMU and the
@@ -67,17 +67,15 @@ export class Admission {
       reserved.delete(name);
       throw error;
     }
-    // A container engine treats a limit of 0 as no limit.
-    const hasCpuLimit = cpus > 0 || cpusMax === null || cpusMax >= this.#usable.cpus;
-    const hasMemoryLimit =
-      guest !== undefined ||
-      Boolean(launch.memoryBytes) ||
-      bytesMax === null ||
-      bytesMax >= this.#usable.memoryBytes;
+    const cpuCap = cpusMax !== null && cpusMax < this.#usable.cpus && { cpus: cpusMax };
+    const memoryCap = bytesMax !== null &&
+      bytesMax < this.#usable.memoryBytes && { memoryBytes: bytesMax };
     return {
       ...launch,
-      ...(!hasCpuLimit && { cpus: cpusMax }),
-      ...(!hasMemoryLimit && { memoryBytes: bytesMax }),
+      // A container engine treats a limit of 0 as no limit.
+      ...(!(cpus > 0) && cpuCap),
+      ...(guest === undefined && !launch.memoryBytes && memoryCap),
+      totalLimits: { ...cpuCap, ...memoryCap },
     };
   }
 

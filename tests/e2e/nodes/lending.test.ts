@@ -40,6 +40,21 @@ describe('lending', () => {
     await controller.untilTask(id, 'has run', ({ state }) => state === 'completed');
   });
 
+  test('the cap on memory limits all tasks together', async (t) => {
+    await laptop.expect('lend', 'set', '--memory', '600m');
+    t.after(() => laptop.expect('lend', 'set', '--memory', 'all'));
+    const hold = 'import time; data = b"x" * (400 << 20); time.sleep(600)';
+    const submit = () =>
+      controller.submit(['--node', 'laptop', '--cpus', '0.5'], 'python3', '-c', hold);
+    const ids = [await submit(), await submit()];
+    const { reason } = await until('one of the tasks fails', async () => {
+      const tasks = await Promise.all(ids.map((id) => controller.task(id)));
+      return tasks.find(({ state }) => state === 'failed');
+    });
+    assert.match(reason ?? '', /memory/);
+    for (const id of ids) await controller.muster(['tasks', 'cancel', id]);
+  });
+
   test('--when-closed pause suspends tasks while lending is off, even across a restart', async () => {
     await laptop.expect('lend', 'set', '--when-closed', 'pause');
     // Each line holds the time at which it was written, because its arrival may be delayed.
