@@ -1,12 +1,15 @@
-/** The admission steps for the services that a spec links to. */
+/** The admission steps for the services that a spec links to or copies. */
+
 import type { Authoriser } from '../../cluster/access/controller.ts';
 import {
   type AdmissionRequest,
   type CheckStep,
   ownerOf,
+  workOf,
 } from '../../core/tasks/admission/admission.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
+import type { Services } from './controller/services.ts';
 import { type SpecUsersDeps, specUsers } from './controller/spec-references.ts';
 import type { GrantedAccess } from './grants/controller.ts';
 
@@ -50,5 +53,23 @@ export function checkLinksOfOwner(deps: LinkStepDeps): CheckStep {
         suggestion: 'remove the link, or run this work under your own account',
       });
     }
+  };
+}
+
+/** Keeps the spec of a service from running as anyone else, even if the service was removed meanwhile. */
+export function checkCopyOwner({
+  services,
+}: {
+  readonly services: Pick<Services, 'find'>;
+}): CheckStep {
+  return ({ copy_of: name }, request) => {
+    if (name === undefined || services.find(name)?.ownerId === workOf(request).ownerId) return;
+    throw new MusterError(
+      'CONFLICT',
+      `a copy of the service ${name} can run only as the owner of that service`,
+      {
+        suggestion: `if the service still exists, run: muster exec --debug ${name}`,
+      },
+    );
   };
 }

@@ -2,7 +2,7 @@
 
 import { checkSecrets } from '../../apps/secrets/admission.ts';
 import type { Secrets } from '../../apps/secrets/controller.ts';
-import { checkLinks, checkLinksOfOwner } from '../../apps/services/admission.ts';
+import { checkCopyOwner, checkLinks, checkLinksOfOwner } from '../../apps/services/admission.ts';
 import type { TaskCreators } from '../../apps/services/controller/spec-references.ts';
 import {
   checkHostPaths,
@@ -74,6 +74,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkTaskInputs,
       checkReadVolumesExist(deps),
       checkSingleNode,
+      checkCopyOwner(deps),
       // Not an access step, because those also run for stored specs that the caller does not change.
       checkConfirmations(deps),
       checkHostPaths(deps),

@@ -284,6 +284,7 @@ export function createControllerModules(
     identities,
     taskCreators,
     isGranted: (caller, task) => granted.coversReplica(caller, task),
+    findService: (name) => resources.services.find(name),
   });
   const receipts = receiptsModule(context, {
     access,

@@ -664,6 +664,10 @@ export const TaskSpec = Type.Object(
           'Default: the emptiest node',
       }),
       priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
+      copy_of: text(
+        taskLimits.taskNameLengthMax,
+        'the service from which this one-off task was derived; the task belongs to the owner of that service',
+      ),
       preemptible: Type.Boolean({
         description:
           'an urgent task may stop this task, which is then queued again without using up a retry',

@@ -20,7 +20,6 @@ import { readProcessStat } from '../../lib/system/process-table.ts';
 import { clientAddress, presentableAddress } from './model.ts';
 import {
   ipv4,
-  ipv6,
   listenAt,
   socketFrom,
   socketTo,

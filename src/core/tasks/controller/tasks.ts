@@ -73,6 +73,7 @@ export interface TaskOperationsDeps {
   readonly access: Authoriser;
   /** Whether a grant gives the caller access to the task. */
   readonly isGranted: (caller: Actor, task: TaskRecord) => boolean;
+  readonly findService: (name: string) => Owned | undefined;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Queue;
@@ -111,9 +112,19 @@ export class TaskOperations {
     key?: string,
     stored: readonly TaskSpec[] = [],
   ): Promise<TaskView> {
-    const [task] = await this.#submit([spec], { caller, stored }, key);
+    const [task] = await this.#submit([spec], { ...this.#requestFor(caller, spec), stored }, key);
     if (task === undefined) throw new Error('the queue returned no task for a submission');
     return { ...this.view(task), ...this.policyWarnings(caller, [spec]) };
+  }
+
+  /** The copy of a service runs its owner's program, which must not get the caller's rights or caches. */
+  #requestFor(caller: AuthenticatedCaller, spec: TaskSpec): AdmissionRequest {
+    const { access, admission, findService } = this.#deps;
+    const work = spec.copy_of === undefined ? undefined : findService(spec.copy_of);
+    if (work === undefined || access.owns(caller, work)) return { caller };
+    access.require(caller, 'service.readSpec', work);
+    admission.check(['restart'], spec, { caller, work });
+    return { caller, work };
   }
 
   /** Returns the id that `submit` gives the caller's task with this idempotency key. */

@@ -27,6 +27,7 @@ export function oneOffSpec(
   return {
     ...spec,
     name,
+    copy_of: service.name,
     // A migration must not start again while its first attempt may still be running.
     on_disconnect: 'wait',
     ...(service.image && { image: service.image }),
