@@ -40,8 +40,11 @@ export interface VolumeRecord extends Owned {
   readonly isSuperseded?: boolean;
   /** The volume that had these files until a copy on another node, which may be older, replaced them. */
   readonly setAsideFrom?: string;
-  /** The id of the replication that may delete this set-aside volume. Cleared when a task mounts it. */
-  readonly rotatedBy?: string | undefined;
+  /**
+   * The replication that may delete this set-aside volume, and the mount whose data it preserves. Cleared
+   * when a task mounts the volume.
+   */
+  readonly rotatedBy?: { readonly id: string; readonly source: string } | undefined;
   /** When a restore, an import or a move last wrote all files, in wall-clock ms. */
   readonly replacedAt?: number;
   /** The writable host path that a promotion has replaced with this volume. */

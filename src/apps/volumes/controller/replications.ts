@@ -811,7 +811,7 @@ export class VolumeReplications {
     const warnings = await Array.fromAsync(plan.setAside, (it) => this.#setAside(id, it, signal));
     for (const version of plan.rotated) {
       warnings.push(await this.#setAside(id, version, signal, { isRotated: true }));
-      await this.#discardSurplus(record, version.part, signal);
+      await this.#discardSurplus(record, version, signal);
     }
     if (record.hold) await this.#update(id, { hold: undefined });
     return {
@@ -823,12 +823,19 @@ export class VolumeReplications {
     };
   }
 
-  async #discardSurplus({ id, toId }: ReplicationRecord, part: string, signal: AbortSignal) {
+  async #discardSurplus(
+    { id, toId }: ReplicationRecord,
+    { source }: DataVersion,
+    signal: AbortSignal,
+  ) {
     const { volumes, jobs, transfers, staleCopies } = this.#deps;
     const rotated = volumes.all
       .filter(
         (it) =>
-          it.rotatedBy === id && it.setAsideFrom === part && it.nodeId === toId && !it.replacedAt,
+          it.rotatedBy?.id === id &&
+          it.rotatedBy.source === source &&
+          it.nodeId === toId &&
+          !it.replacedAt,
       )
       .toSorted((a, b) => a.createdAt - b.createdAt);
     if (surplusOf(rotated, () => 0).length === 0) return;
@@ -886,7 +893,7 @@ export class VolumeReplications {
       ownerId,
       createdAt: clock.wallNow(),
       setAsideFrom: part,
-      ...(isRotated && { rotatedBy: id }),
+      ...(isRotated && { rotatedBy: { id, source } }),
     };
     if (volume.setAsideFrom !== part || volume.nodeId !== nodeId)
       throw new MusterError(

@@ -83,6 +83,12 @@ test('a read-only directory that is empty or new is set aside without a hold', (
     );
 });
 
+test('mounts in one enclosing directory are rotated separately', () => {
+  const inbox = { ...db, source: 'db/inbox', identity: 'c' };
+  const current = [{ ...db, epoch: 6 }, { ...inbox, epoch: 6 }, files];
+  assert.deepEqual(plan({ copied: [db, inbox, files], current }), rotating(db, inbox));
+});
+
 test('rotation keeps the first, the newest and the largest other volume', () => {
   assert.deepEqual(surplusOf([1, 2, 3], Number), []);
   assert.deepEqual(surplusOf([1, 4, 90, 3, 2], Number), [4, 3]);

@@ -109,12 +109,12 @@ export function planRound(facts: RoundFacts): RoundPlan {
   return {
     type: 'copy',
     setAside: onePerPart(setAside),
-    rotated: onePerPart(rotated).filter(({ part }) => !setAside.some((one) => one.part === part)),
+    rotated: rotated.filter(({ part }) => !setAside.some((one) => one.part === part)),
   };
 }
 
 /**
- * Returns the rotated volumes of one part that are deleted. The first, the newest and the largest other one
+ * Returns the rotated volumes of one mount that are deleted. The first, the newest and the largest other one
  * stay, so that repeated attempts to initialise a database do not displace its data.
  * @param volumes Oldest first.
  */
