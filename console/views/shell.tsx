@@ -205,8 +205,8 @@ function SignedOut() {
       </h1>
       <p>You are not signed in, or your session has expired.</p>
       <p>
-        To sign in, run this command on a cluster node and open the link:
-        <pre>muster signin-link</pre>
+        To sign in, run this command in a terminal:
+        <pre>muster console</pre>
       </p>
       <p>
         <a

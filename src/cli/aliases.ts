@@ -9,7 +9,7 @@ export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
   services: ['certificates'],
   nodes: ['top', 'gpus', 'shell', 'network', 'pools'],
   admin: [
-    ...['users', 'keys', 'sessions', 'signin-link', 'audit', 'ca', 'policy', 'usage', 'events'],
+    ...['users', 'keys', 'sessions', 'audit', 'ca', 'policy', 'usage', 'events'],
     ...[
       'alerts',
       'controllers',

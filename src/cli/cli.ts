@@ -79,9 +79,13 @@ export class Cli {
     return nodeSocketPath(this.home);
   }
 
-  /** Whether commands are sent to the local node. */
+  /** Whether commands go to the cluster of the caller's own node, which `localClient` reaches. */
   async isLocal(): Promise<boolean> {
-    return this.remoteCaller === null && 'socketPath' in (await this.#defaultOptions());
+    if (this.remoteCaller !== null || this.cluster !== undefined || this.env['MUSTER_SERVER'])
+      return false;
+    const { findLocalNode } = await import('../client/local-node.ts');
+    const node = findLocalNode(this.env, process.getuid?.());
+    return node ? node.isOwn : 'socketPath' in (await this.#defaultOptions());
   }
 
   async #defaultOptions(): Promise<ConnectOptions> {
@@ -114,7 +118,7 @@ export class Cli {
     return this.#remote;
   }
 
-  /** Returns a client for the local node, ignoring `MUSTER_SERVER`. */
+  /** Returns a client for the local node, without any login or API key. */
   async localClient(): Promise<MusterClient> {
     if (this.cluster !== undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'this command applies only to the local node', {

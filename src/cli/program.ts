@@ -34,9 +34,9 @@ export const files: readonly (readonly [commands: string, load: () => Promise<Co
   ['auto-backup recovery-key', () => import('./backups/commands.ts')],
   ['top gpus', () => import('./inventory/commands.ts')],
   ['alerts', () => import('./alerts/commands.ts')],
-  ['keys signin-link audit users sessions', () => import('./accounts/commands.ts')],
+  ['keys audit users sessions', () => import('./accounts/commands.ts')],
   ['ca', () => import('./ca/commands.ts')],
-  ['login logout clusters', () => import('./accounts/login-commands.ts')],
+  ['login logout whoami console clusters', () => import('./accounts/login-commands.ts')],
   ['setup upgrade signing-key uninstall daemon', () => import('./install/commands.ts')],
   ['up join down restart leave lab', () => import('./daemon/commands.ts')],
   ['shares', () => import('./shares/commands.ts')],
@@ -57,7 +57,7 @@ const sections = {
   'For any task, job array, service or project:': 'ps show logs why exec cp forward ssh wait stop',
   'Resources:': 'tasks arrays schedules services projects volumes secrets nodes mem',
   'Cluster:': 'status df prune export admin',
-  'This machine:': 'setup up join down login doctor system',
+  'This machine:': 'setup up join down login whoami console doctor system',
 };
 
 const helpFooter = `
@@ -73,8 +73,8 @@ optional: 'muster keys' is short for 'muster admin keys'.
 
 Environment variables:
   MUSTER_HOME      data directory of the local node
-  MUSTER_SERVER    address of a remote node, e.g. https://192.168.1.10:7443
-  MUSTER_API_KEY   API key for that node; create one with: muster keys create
+  MUSTER_SERVER    address of a controller, e.g. https://192.168.1.10:7443
+  MUSTER_API_KEY   API key to use instead of your login; see: muster keys create
   MUSTER_CA_FILE   CA certificate to trust instead of the one pinned by the API key
   NO_COLOR         disable colour
 

@@ -15,6 +15,7 @@ import { slurm } from '../apps/slurm/api.ts';
 import { volumes } from '../apps/volumes/api.ts';
 import { audit } from '../cluster/accounts/api/audit.ts';
 import { keys } from '../cluster/accounts/api/keys.ts';
+import { logins } from '../cluster/accounts/api/logins.ts';
 import { sessions } from '../cluster/accounts/api/sessions.ts';
 import { users } from '../cluster/accounts/api/users.ts';
 import { events } from '../cluster/events/api.ts';
@@ -86,6 +87,7 @@ export const apiResources = {
   schedules,
   secrets,
   services,
+  logins,
   sessions,
   state,
   tasks,

@@ -15,6 +15,7 @@ export type { GrantView } from '../apps/services/grants/api.ts';
 export type { VolumeView } from '../apps/volumes/api.ts';
 export type { AuditView } from '../cluster/accounts/api/audit.ts';
 export type { CreatedKeyView, KeyView } from '../cluster/accounts/api/keys.ts';
+export type { LoginView } from '../cluster/accounts/api/logins.ts';
 export type {
   IdentityView,
   SessionView,
@@ -44,7 +45,6 @@ export type {
   GpuView,
   HistoryView,
   LendingView,
-  LocalRoleView,
   NodeDetailView,
   NodeMetricsView,
   NodeView,

@@ -3,22 +3,20 @@
  * settings.
  */
 
-import { accessSync, constants, existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
+import type { LoginView } from '../cluster/accounts/api/logins.ts';
 import { parseApiKey } from '../cluster/accounts/model/api-key.ts';
 import { defaultHttpsPort } from '../domain/cluster/join-code.ts';
-import {
-  groupSocketPath,
-  membershipPath,
-  musterHome,
-  nodeSocketPath,
-} from '../lib/data-directory.ts';
+import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { parseTraceContext } from '../lib/request-context.ts';
-import { findLogin, readLogins, saveControllers } from './logins.ts';
+import { notSignedIn } from '../platform/http/api/caller.ts';
+import { forLogin } from './errors.ts';
+import { carriesCredentials, findLocalNode, type LocalNode, socketStateOf } from './local-node.ts';
+import { findLogin, loginNameFor, readLogins, saveControllers } from './logins.ts';
 import { MusterClient } from './muster-client.ts';
 import { firstToRespond } from './servers.ts';
-import { type Endpoint, Transport } from './transport.ts';
+import { apiPath, type Endpoint, Transport } from './transport.ts';
 
 /** Either the local node's Unix socket, or the address of any node and an API key. */
 export type ConnectOptions = {
@@ -29,8 +27,10 @@ export type ConnectOptions = {
   readonly tracestate?: string;
   /** Called before each wait for a request rate limit. */
   readonly onRateLimit?: (error: MusterError) => void;
+  /** The local name of the login that the key comes from, for error messages. */
+  readonly loginName?: string;
 } & (
-  | { readonly socketPath: string }
+  | { readonly socketPath: string; readonly apiKey?: string }
   | {
       /** `https://nas:7443`, or `nas:7443`, or `nas`. */
       readonly server: string;
@@ -78,12 +78,12 @@ async function trust(
   origin: string,
   options: { apiKey: string; caFile?: string },
   signal: AbortSignal,
-) {
+): Promise<NonNullable<Endpoint['tls']> & { readonly controllers?: readonly string[] }> {
   // Imported lazily because local connections need no certificates.
   const { fetchClusterCa, hasFingerprint, parseCertificates } = await import('./trust.ts');
   const fingerprint = keyFingerprint(options.apiKey);
   if (options.caFile === undefined) {
-    return { ca: await fetchClusterCa(origin, fingerprint, signal), skipHostnameCheck: true };
+    return { ...(await fetchClusterCa(origin, fingerprint, signal)), skipHostnameCheck: true };
   }
   const { readFile } = await import('node:fs/promises');
   const pem = await readFile(options.caFile, 'utf8').catch((error: unknown) => {
@@ -99,29 +99,24 @@ async function trust(
     : { ca: pem, skipHostnameCheck: false };
 }
 
-function isWritable(socketPath: string): boolean {
-  try {
-    accessSync(socketPath, constants.W_OK);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
 /** Returns the settings of a saved login, which keeps its list of controllers up to date. */
 function loginOptions(
   env: Readonly<Record<string, string | undefined>>,
   name: string,
 ): ConnectOptions {
   const login = findLogin(readLogins(env), name);
-  return { ...login, onControllers: (origins) => saveControllers(env, name, origins) };
+  return {
+    ...login,
+    loginName: name,
+    onControllers: (origins) => saveControllers(env, name, origins),
+  };
 }
 
 /**
  * Resolves the connection settings that the CLI uses, in order of precedence: the named cluster,
- * `MUSTER_SERVER` with `MUSTER_API_KEY`, the local node, and the current cluster from `muster
- * login`. The trace context comes from `TRACEPARENT` and `TRACESTATE`.
- * @throws UNAUTHENTICATED if there is no API key, NOT_FOUND or INVALID_CONFIG.
+ * `MUSTER_API_KEY`, the saved login, and the local node's socket.
+ * The trace context comes from `TRACEPARENT` and `TRACESTATE`.
+ * @throws UNAUTHENTICATED if there is no credential, NOT_FOUND or INVALID_CONFIG.
  */
 export function defaultConnectOptions(
   env: Readonly<Record<string, string | undefined>>,
@@ -143,31 +138,77 @@ function defaultTarget(
 ): ConnectOptions {
   if (cluster !== undefined) return loginOptions(env, cluster);
   const server = env['MUSTER_SERVER'];
-  if (!server) {
-    const home = musterHome(env, uid);
-    const local = { socketPath: nodeSocketPath(home) };
-    // Use the local node even while it is down, so that commands never go to another cluster by
-    // accident.
-    if (env['MUSTER_HOME'] || existsSync(membershipPath(home))) return local;
-    const logins = readLogins(env);
-    const isSignedIn = logins.current !== '';
-    // `groupSocketPath` is the socket of a node that runs as root. If this user cannot access it,
-    // prefer a saved login. Without a login, connect anyway, so that the user sees the permission
-    // error.
-    if (existsSync(groupSocketPath) && (!isSignedIn || isWritable(groupSocketPath))) {
-      return { socketPath: groupSocketPath };
-    }
-    return isSignedIn ? loginOptions(env, logins.current) : local;
-  }
   const apiKey = env['MUSTER_API_KEY'];
+  if (!server) return implicitTarget(env, uid, apiKey);
   if (!apiKey) {
     throw new MusterError('UNAUTHENTICATED', 'no API key is set for the server', {
       details: 'MUSTER_SERVER is set but MUSTER_API_KEY is not',
-      suggestion: 'create a key on any node of the cluster: muster keys create',
+      suggestion: 'an admin can create one with: muster keys create',
     });
   }
   const caFile = env['MUSTER_CA_FILE'];
   return { server, apiKey, ...(caFile ? { caFile } : {}) };
+}
+
+/**
+ * Returns the name of the login that commands use by default. The caller's own node selects the cluster even
+ * while it is down, so that commands never go to another cluster by accident.
+ */
+export function defaultLoginName(
+  env: Readonly<Record<string, string | undefined>>,
+  node: LocalNode | null,
+  logins = readLogins(env),
+): string | undefined {
+  const ofNode = node ? loginNameFor(logins, node.cluster.id) : undefined;
+  if (ofNode !== undefined || node?.isOwn || env['MUSTER_HOME']) return ofNode;
+  return logins.current === '' ? undefined : logins.current;
+}
+
+function implicitTarget(
+  env: Readonly<Record<string, string | undefined>>,
+  uid: number | undefined,
+  key: string | undefined,
+): ConnectOptions {
+  const node = findLocalNode(env, uid);
+  const logins = readLogins(env);
+  const loginName = defaultLoginName(env, node, logins);
+  const login = loginName === undefined ? null : { ...findLogin(logins, loginName), loginName };
+  if (login && (!node || login.clusterId !== node.cluster.id)) {
+    const { server, controllers = [] } = login;
+    return key ? { server, controllers, apiKey: key } : loginOptions(env, login.loginName);
+  }
+  const credential = key
+    ? { apiKey: key }
+    : login && { apiKey: login.apiKey, loginName: login.loginName };
+  if (node && credential && !carriesCredentials(node)) {
+    // The node keeps these addresses up to date.
+    return { ...credential, server: node.controllers[0] ?? '', controllers: node.controllers };
+  }
+  if (node && socketStateOf(node) === 'closed') throw notSignedIn();
+  return { ...credential, socketPath: nodeSocketPath(musterHome(env, uid)) };
+}
+
+/** Exchanges a password for a login at a controller of the local node's cluster. */
+export async function requestLogin(
+  { controllers, ca_pem: ca, node_id: nodeId }: LocalNode,
+  fields: { readonly user: string; readonly password: string; readonly device: string },
+): Promise<LoginView> {
+  const { fetchClusterCa, fingerprintOf } = await import('./trust.ts');
+  const [first = '', ...others] = controllers;
+  const transport = new Transport(
+    await firstToRespond(first, others, async (origin, signal) => ({
+      origin,
+      tls: {
+        ...(await fetchClusterCa(origin, fingerprintOf(ca), signal)),
+        skipHostnameCheck: true,
+      },
+    })),
+  );
+  try {
+    return await transport.post(apiPath('login'), { ...fields, node_id: nodeId });
+  } finally {
+    transport.close();
+  }
 }
 
 /** Creates a client over in-process connections whose caller is already authenticated. */
@@ -179,8 +220,8 @@ export function connectOver(open: () => Duplex): MusterClient {
  * Creates a client for the local node or a remote cluster, by default with the same settings as the
  * CLI.
  *
- * Over HTTPS, the server's certificate must be signed by the cluster's CA. The host name is not
- * checked in that case, because node addresses change.
+ * Over HTTPS, the server must have a controller's certificate from the cluster's CA. The host name is not
+ * checked, because node addresses change. The address of a worker only leads the client to the controllers.
  * @throws INVALID_CONFIG, UNAUTHENTICATED (the server belongs to another cluster), UNAVAILABLE or
  *   TIMEOUT.
  */
@@ -191,20 +232,25 @@ export async function connect(
   const common = {
     trace: parseTraceContext(options.traceparent, options.tracestate),
     onRateLimit: options.onRateLimit,
+    apiKey: options.apiKey,
+    loginName: options.loginName,
     ...(options.timeoutMs !== undefined && { responseTimeoutMs: options.timeoutMs }),
   };
   if ('socketPath' in options) {
     const { socketPath } = options;
     return new MusterClient(new Transport({ origin: 'http://localhost', socketPath, ...common }));
   }
-  const { apiKey, onControllers } = options;
-  const preferred = serverOrigin(options.server);
-  const alternatives = (options.controllers ?? []).map(serverOrigin);
-  const others = alternatives.filter((origin) => origin !== preferred);
-  const server = await firstToRespond(preferred, others, async (origin, signal) => ({
-    origin,
-    tls: await trust(origin, options, signal),
-  }));
-  const endpoint: Endpoint = { ...server, ...common, apiKey, alternatives, onControllers };
-  return new MusterClient(new Transport(endpoint));
+  const reach = ([preferred = '', ...others]: Iterable<string>) =>
+    firstToRespond(preferred, others, async (origin, signal) => ({
+      origin,
+      tls: await trust(origin, options, signal),
+    })).catch((error: unknown) => {
+      throw forLogin(toMusterError(error), options.loginName);
+    });
+  const known = (options.controllers ?? []).map(serverOrigin);
+  const first = await reach(new Set([serverOrigin(options.server), ...known]));
+  const { controllers: named = [] } = first.tls;
+  const [server, alternatives] = named.length > 0 ? [await reach(named), named] : [first, known];
+  const { onControllers } = options;
+  return new MusterClient(new Transport({ ...server, ...common, alternatives, onControllers }));
 }

@@ -1,7 +1,7 @@
 /** Converts network, HTTP and file system failures in the client to `MusterError`. */
 
 import { existsSync } from 'node:fs';
-import { groupSocketPath, rootHome } from '../lib/data-directory.ts';
+import { rootHome } from '../lib/data-directory.ts';
 import {
   type ErrorCode,
   type ErrorReason,
@@ -106,8 +106,7 @@ export function localFailure(error: unknown, socketPath: string): unknown {
     if (process.getuid?.() !== 0 && existsSync(rootHome)) {
       return new MusterError('UNAVAILABLE', 'no Muster node is running here for this user', {
         details: `nothing listens on ${socketPath}, but root has a node in ${rootHome}`,
-        suggestion:
-          "use sudo, or give a Unix group access with socket_group in that node's muster.toml",
+        suggestion: 'repeat the command with sudo',
         cause: error,
       });
     }
@@ -121,10 +120,7 @@ export function localFailure(error: unknown, socketPath: string): unknown {
   if (code === 'EACCES' || code === 'EPERM') {
     return new MusterError('PERMISSION_DENIED', 'the local node belongs to another user', {
       details: `permission denied on ${socketPath}`,
-      suggestion:
-        socketPath === groupSocketPath
-          ? "use sudo, or log in again if muster setup has just run; other users must join the socket_group of the node's muster.toml"
-          : 'run as the user who started the node, or use an API key: muster login',
+      suggestion: 'run the command as the user who started the node',
       cause: error,
     });
   }
@@ -222,5 +218,16 @@ export function fileError(error: unknown, local: string | Buffer): MusterError {
 export function notAFileError(local: string | Buffer): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'an input must be a regular file or a directory', {
     details: `${local} is another type of file`,
+  });
+}
+
+/** Words the rejection of a key for a user who knows it only as a saved login. */
+export function forLogin(error: MusterError, name: string | undefined): MusterError {
+  if (name === undefined || error.reason?.code !== 'invalid_key') return error;
+  return new MusterError('UNAUTHENTICATED', `your login for the cluster ${name} is not valid`, {
+    reason: error.reason,
+    details: error.details,
+    suggestion:
+      'run `muster logout`, then sign in with `muster login` or an invitation; on a controller, `sudo muster users invite NAME` prints one',
   });
 }

@@ -1,15 +1,16 @@
-/** Stores the server addresses and API keys saved by `muster login`. */
+/** Stores a user's logins in the user's home directory. Under sudo, that is the invoking user's. */
 
 import {
   chmodSync,
-  existsSync,
   mkdirSync,
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
+import type { LoginView } from '../cluster/accounts/api/logins.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { isWindows } from '../lib/operating-system.ts';
 import { suggestionFor } from '../lib/suggestions.ts';
@@ -19,6 +20,8 @@ type Environment = Readonly<Record<string, string | undefined>>;
 export interface Login {
   readonly server: string;
   readonly apiKey: string;
+  /** Matches the login to a node on this machine. */
+  readonly clusterId?: string;
   /** The origins of all controllers, which are tried if `server` is down. */
   readonly controllers?: readonly string[];
 }
@@ -30,9 +33,57 @@ export interface Logins {
   readonly clusters: Readonly<Record<string, Login>>;
 }
 
+/** The user who ran sudo, or null if this process does not run as root on another user's behalf. */
+function invokingUser(env: Environment): { readonly uid: number; readonly gid: number } | null {
+  const [uid, gid] = [Number(env['SUDO_UID']), Number(env['SUDO_GID'])];
+  // oxlint-disable-next-line eslint/no-restricted-properties -- only root acts for another user
+  return uid > 0 && gid >= 0 && process.getuid?.() === 0 ? { uid, gid } : null;
+}
+
+function homeOf(env: Environment): string | undefined {
+  const user = invokingUser(env);
+  if (user === null) return env['HOME'];
+  if (env['SUDO_HOME']) return env['SUDO_HOME'];
+  const homeIn = (passwd: string | null) =>
+    passwd
+      ?.split('\n')
+      .map((line) => line.split(':'))
+      .find((fields) => fields[2] === String(user.uid))?.[5];
+  // Accounts from LDAP are not in the file. On macOS, sudo keeps HOME.
+  return (
+    homeIn(readFileSync('/etc/passwd', 'utf8')) ??
+    homeIn(
+      process
+        .getBuiltinModule('node:child_process')
+        .spawnSync('getent', ['passwd', String(user.uid)], { encoding: 'utf8' }).stdout,
+    ) ??
+    env['HOME']
+  );
+}
+
+/**
+ * Runs synchronous file operations with the rights of the user who ran sudo. New files then belong to that
+ * user, and a symbolic link in the home directory leads only where that user could go.
+ */
+function asInvokingUser<Result>(env: Environment, work: () => Result): Result {
+  const user = invokingUser(env);
+  if (user === null) return work();
+  const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()];
+  try {
+    process.setgroups?.([user.gid]);
+    process.setegid?.(user.gid);
+    process.seteuid?.(user.uid);
+    return work();
+  } finally {
+    process.seteuid?.(0);
+    process.setegid?.(gid);
+    process.setgroups?.(groups);
+  }
+}
+
 /** Returns the path of the logins file. Throws INVALID_CONFIG if HOME is not set. */
 export function loginsPath(env: Environment): string {
-  const { XDG_CONFIG_HOME: config, HOME: home } = env;
+  const [config, home] = [env['XDG_CONFIG_HOME'], homeOf(env)];
   if (isWindows && env['APPDATA']) return `${env['APPDATA']}\\muster\\clusters.json`;
   if (config?.startsWith('/')) return `${config}/muster/clusters.json`;
   if (home) return `${home}/.config/muster/clusters.json`;
@@ -48,7 +99,19 @@ export function readLogins(env: Environment): Logins {
   const none = { current: '', clusters: {} };
   if (!env['XDG_CONFIG_HOME'] && !env['HOME'] && !(isWindows && env['APPDATA'])) return none;
   const path = loginsPath(env);
-  if (!existsSync(path)) return none;
+  // The effective user id does not apply to `existsSync`, and root cannot see into a home on NFS.
+  return asInvokingUser(env, () => (isFile(path) ? parseLogins(path) : none));
+}
+
+function isFile(path: string): boolean {
+  try {
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
+}
+
+function parseLogins(path: string): Logins {
   try {
     // Validated by hand because loading a schema validator would dominate a command's run time.
     const { current, clusters } = JSON.parse(readFileSync(path, 'utf8')) as Partial<Logins>;
@@ -63,7 +126,7 @@ export function readLogins(env: Environment): Logins {
   } catch (error) {
     throw new MusterError('INVALID_CONFIG', 'cannot read the saved cluster credentials', {
       details: `${path}: ${toMusterError(error).details ?? toMusterError(error).message}`,
-      suggestion: 'delete the file, and sign in again: muster login SERVER',
+      suggestion: 'delete the file, and sign in again: muster login',
       cause: error,
     });
   }
@@ -72,6 +135,10 @@ export function readLogins(env: Environment): Logins {
 /** Saves the logins atomically, in a file that only its owner can read. */
 export function writeLogins(env: Environment, logins: Logins): void {
   const path = loginsPath(env);
+  asInvokingUser(env, () => replaceFile(path, logins));
+}
+
+function replaceFile(path: string, logins: Logins): void {
   const temporary = `${path}.${crypto.randomUUID()}`;
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
   try {
@@ -82,6 +149,39 @@ export function writeLogins(env: Environment, logins: Logins): void {
   } finally {
     rmSync(temporary, { force: true });
   }
+}
+
+interface SaveOptions {
+  /** The origin at which this machine has reached the cluster. Default: the first controller. */
+  readonly server?: string | undefined;
+  /** Replaces any login of this name. Default: the cluster's name, with a suffix if another has it. */
+  readonly name?: string | undefined;
+  /** Whether commands on a machine without a node use this cluster from now on. Default: true. */
+  readonly isCurrent?: boolean;
+}
+
+/** Saves a login in place of an earlier one for the same cluster, and returns its local name. */
+export function saveLogin(
+  env: Environment,
+  { key, cluster, controllers }: Pick<LoginView, 'key' | 'cluster' | 'controllers'>,
+  { server = controllers[0] ?? '', name: chosen, isCurrent = true }: SaveOptions = {},
+): string {
+  const logins = readLogins(env);
+  let free = cluster.name;
+  for (let count = 2; Object.hasOwn(logins.clusters, free); count++)
+    free = `${cluster.name}-${count}`;
+  const name = chosen ?? loginNameFor(logins, cluster.id) ?? free;
+  const login = { server, apiKey: key, clusterId: cluster.id, controllers };
+  const current = isCurrent ? name : logins.current;
+  writeLogins(env, { current, clusters: { ...logins.clusters, [name]: login } });
+  return name;
+}
+
+/** Returns the name of the login for a cluster. Of several, the current one is preferred. */
+export function loginNameFor({ current, clusters }: Logins, clusterId: string): string | undefined {
+  return [current, ...Object.keys(clusters)].find(
+    (name) => clusters[name]?.clusterId === clusterId,
+  );
 }
 
 /** Updates the controllers of a saved login. Ignores failures, because the next command tries again. */

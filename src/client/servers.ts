@@ -121,3 +121,8 @@ export async function firstToRespond<Result>(
     done.abort();
   }
 }
+
+/** Parses the value of `controllersHeader`. */
+export function originsIn(header: string): readonly string[] {
+  return header.split(',').flatMap((address) => URL.parse(`https://${address}`)?.origin ?? []);
+}

@@ -8,6 +8,7 @@ import type { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ConnectionOptions } from 'node:tls';
 import type { WebSocket } from 'ws';
+import { checkController } from '../domain/cluster/certificates.ts';
 import { MusterError, reworded } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
 import { type TraceContext, traceHeaders } from '../lib/request-context.ts';
@@ -21,6 +22,7 @@ import {
 import {
   errorFromResponse,
   FailoverError,
+  forLogin,
   isConnectionReset,
   isResponseLost,
   isUnsent,
@@ -35,7 +37,7 @@ import {
   readBodyText,
 } from './http-connections.ts';
 import { retryDuringFailover } from './reconnecting.ts';
-import { Servers } from './servers.ts';
+import { originsIn, Servers } from './servers.ts';
 import { readSse, type SseEvent } from './sse.ts';
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
@@ -309,7 +311,10 @@ export class Transport {
 
   /** Builds the error for an unsuccessful response. */
   responseError(status: number, body: string, headers: IncomingHttpHeaders = {}): MusterError {
-    const error = errorFromResponse(status, body, this.#address);
+    const error = forLogin(
+      errorFromResponse(status, body, this.#address),
+      this.#endpoint.loginName,
+    );
     if (headers[rateLimitedHeader] === 'true') return rateLimitError(error, headers);
     return headers[shouldRetryHeader] === 'true' ? new FailoverError(error) : error;
   }
@@ -345,9 +350,7 @@ export class Transport {
     const { tls, onControllers } = this.#endpoint;
     if (tls === undefined || typeof listed !== 'string' || listed === this.#controllers) return;
     this.#controllers = listed;
-    const origins = listed
-      .split(',')
-      .flatMap((address) => URL.parse(`https://${address}`)?.origin ?? []);
+    const origins = originsIn(listed);
     this.#servers.setAlternatives(origins);
     onControllers?.(origins);
   }
@@ -411,13 +414,15 @@ function tlsOptions({ tls }: Endpoint): ConnectionOptions {
   return {
     ca: tls.ca,
     rejectUnauthorized: true,
-    ...(tls.skipHostnameCheck ? { checkServerIdentity: () => undefined } : {}),
+    ...(tls.skipHostnameCheck ? { checkServerIdentity: checkController } : {}),
   };
 }
 
 /** The server's address and the credentials to use. */
 export interface Endpoint extends Omit<HttpTarget, 'tls'> {
-  readonly apiKey?: string;
+  readonly apiKey?: string | undefined;
+  /** The local name of the login that `apiKey` comes from. */
+  readonly loginName?: string | undefined;
   /** The span on whose behalf all requests are sent. */
   readonly trace?: TraceContext | undefined;
   /** The origins to which the client may switch if its server fails. */
@@ -430,7 +435,7 @@ export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly responseTimeoutMs?: number;
   readonly tls?: {
     readonly ca: string;
-    /** Skips the host name check. Safe only if `ca` is the cluster's own CA. */
+    /** Checks for a controller's certificate instead of the host name. Safe only if `ca` is the cluster's own CA. */
     readonly skipHostnameCheck: boolean;
   };
 }

@@ -1,8 +1,10 @@
 /** Fetches a cluster's CA certificate and verifies it against the fingerprint in an API key. */
 import { createHash, X509Certificate } from 'node:crypto';
 import { MusterError } from '../lib/errors.ts';
+import { controllersHeader } from '../platform/http/model/failover.ts';
 import { networkFailure } from './errors.ts';
 import { HttpConnections } from './http-connections.ts';
+import { originsIn } from './servers.ts';
 
 const responseTimeoutMs = 10_000;
 const pemLengthMax = 64 << 10;
@@ -29,6 +31,11 @@ function certificatesIn(pem: string): readonly X509Certificate[] {
   return blocks.map((block) => new X509Certificate(block));
 }
 
+/** Returns the SHA-256 hash of a PEM certificate's DER encoding. */
+export function fingerprintOf(pem: string): Uint8Array {
+  return createHash('sha256').update(new X509Certificate(pem).raw).digest();
+}
+
 /** Returns whether the SHA-256 hash of the certificate's DER encoding starts with `fingerprint`. */
 export function hasFingerprint(certificate: X509Certificate, fingerprint: Uint8Array): boolean {
   const digest = createHash('sha256').update(certificate.raw).digest();
@@ -38,22 +45,23 @@ export function hasFingerprint(certificate: X509Certificate, fingerprint: Uint8A
 /**
  * Fetches the cluster's CA certificate in PEM format. It is accepted only if it matches the API
  * key's fingerprint or is cross-signed by the CA that does, which prevents a man-in-the-middle
- * attack. No secret is sent on this connection.
+ * attack. No secret is sent on this connection. `controllers` is empty unless the server is a worker.
  */
 export async function fetchClusterCa(
   origin: string,
   fingerprint: Uint8Array,
   signal?: AbortSignal,
-): Promise<string> {
-  const [current] = parseCertificates(
-    await fetchFile(origin, '/ca.pem', signal),
-    `${origin}/ca.pem`,
-  );
-  if (current && hasFingerprint(current, fingerprint)) return current.toString();
-  const history = certificatesIn(await fetchFile(origin, '/ca-history.pem', signal));
+): Promise<{ readonly ca: string; readonly controllers: readonly string[] }> {
+  const { pem, controllers } = await fetchFile(origin, '/ca.pem', signal);
+  const [current] = parseCertificates(pem, `${origin}/ca.pem`);
+  if (current && hasFingerprint(current, fingerprint))
+    return { ca: current.toString(), controllers };
+  const history = certificatesIn((await fetchFile(origin, '/ca-history.pem', signal)).pem);
   const known = history.find((certificate) => hasFingerprint(certificate, fingerprint));
-  if (current && known && leadsTo(known, current, history)) return current.toString();
+  if (current && known && leadsTo(known, current, history))
+    return { ca: current.toString(), controllers };
   throw new MusterError('UNAUTHENTICATED', "the server does not belong to this API key's cluster", {
+    reason: { code: 'invalid_key' },
     details: `the CA served by ${origin} does not match the fingerprint in the key`,
     suggestion:
       'check MUSTER_SERVER; if it is correct, the CA was compromised and replaced (create a new key), or the connection is being intercepted',
@@ -88,7 +96,7 @@ async function fetchFile(
   origin: string,
   path: string,
   signal: AbortSignal | undefined,
-): Promise<string> {
+): Promise<{ readonly pem: string; readonly controllers: readonly string[] }> {
   // TLS verification is off because the response is verified by its fingerprint.
   const connections = new HttpConnections({ origin, tls: { rejectUnauthorized: false } });
   try {
@@ -104,9 +112,10 @@ async function fetchFile(
     // With an encoding set, the stream yields strings.
     for await (const chunk of response.setEncoding('latin1') as AsyncIterable<string>) {
       pem += chunk;
-      if (pem.length > pemLengthMax) return '';
+      if (pem.length > pemLengthMax) return { pem: '', controllers: [] };
     }
-    return response.statusCode === 200 ? pem : '';
+    const controllers = originsIn(String(response.headers[controllersHeader] ?? ''));
+    return { pem: response.statusCode === 200 ? pem : '', controllers };
   } catch (error) {
     throw networkFailure(error, origin);
   } finally {

@@ -4,8 +4,6 @@
  */
 
 import { existsSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { hostSigninFacts } from '../cluster/accounts/pam/pam-accounts.ts';
 import type { DiscoveryView } from '../cluster/membership/discovery/api.ts';
@@ -34,9 +32,7 @@ import {
   type DoctorTools,
   runDoctorChecks as examineMachine,
 } from '../observability/doctor/node.ts';
-import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { textOf } from '../platform/config/model/config.ts';
-import { withSetting } from '../platform/config/model/edit.ts';
 import { ownHome, readArguments, readConfig } from '../platform/config/read-config.ts';
 import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
 import { isPostgresUrl } from '../platform/store/model.ts';
@@ -58,23 +54,6 @@ const scannerBytesMax = 512 << 20;
 async function runSelfTest() {
   if (portableSystem !== null) return null;
   return await (await import('./self-test.ts')).runSelfTest().catch(() => null);
-}
-
-/** Records an owner's decision in the configuration file, and returns its path. */
-export async function recordConsent(
-  home: string,
-  configPath: string | null,
-  key: 'socket_group',
-  value = 'on',
-): Promise<string> {
-  await assertDataFormat(home);
-  await mkdir(home, { recursive: true, mode: 0o700 });
-  const { path, text } = (await readConfigFile(home, configPath)) ?? {
-    path: join(home, 'muster.toml'),
-    text: '',
-  };
-  await replaceConfigFile(path, withSetting(text, key, value));
-  return path;
 }
 
 /**

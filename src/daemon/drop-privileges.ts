@@ -7,7 +7,6 @@
 import { readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { socketGroupId } from '../execution/unix-accounts.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { forbidTerminalInjection } from '../lib/linux/restrict-syscalls.ts';
@@ -26,11 +25,7 @@ import { exportSettings } from '../observability/export/model/export-settings.ts
 import { type Config, redirectsToConsole, textOf } from '../platform/config/model/config.ts';
 import { ownHome, readArguments, readConfig } from '../platform/config/read-config.ts';
 import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
-import {
-  assertNotPlanted,
-  divideDataDirectory,
-  prepareGroupSocket,
-} from '../privileged/startup/data-directory.ts';
+import { assertNotPlanted, divideDataDirectory } from '../privileged/startup/data-directory.ts';
 import { publicProgram } from '../privileged/startup/public-program.ts';
 import { replacePrivilegedProcess } from '../privileged/startup/supervisor.ts';
 import type { Host } from './host.ts';
@@ -58,13 +53,12 @@ export async function dropPrivileges(
   await assertNotPlanted(resolve(args.configPath ?? join(home, 'muster.toml')));
   const config = await readConfig(home, args);
   const store = storePath(textOf(config, 'store'), home);
-  const socketGid = await socketGroupId(config);
   const program = await publicProgram();
   await mkdir(home, { recursive: true, mode: 0o700 });
   const command = unprivilegedCommand(
     {
       uid: serviceUids.daemon,
-      groups: [...gpuGroups(), ...(socketGid === undefined ? [] : [socketGid])],
+      groups: gpuGroups(),
       bindsLowPorts: hasLowPort(config) || (redirectsToConsole(config) && canBindLowPorts()),
       home,
     },
@@ -74,7 +68,6 @@ export async function dropPrivileges(
   const unlock = await lockDataDirectory(home);
   try {
     await divideDataDirectory(home, store);
-    if (socketGid !== undefined) await prepareGroupSocket();
     const privileged = [...program, '__privileged', String(process.pid), ...daemonArguments];
     await replacePrivilegedProcess(home, privileged, createSystemClock());
   } finally {
@@ -126,10 +119,9 @@ export async function checkRestart(host: Host): Promise<void> {
   if (!host.isPrivileged) return;
   const isNewRedirect = redirectsToConsole(next) && !redirectsToConsole(host.config);
   const needsCapability = (hasLowPort(next) || isNewRedirect) && !canBindLowPorts();
-  const isNewGroup = next.socket_group.text !== host.config.socket_group.text;
-  if (!needsCapability && !isNewGroup) return;
+  if (!needsCapability) return;
   throw new MusterError('INVALID_CONFIG', 'a restart cannot apply the new configuration', {
-    details: `only root can ${isNewGroup ? 'change socket_group' : `permit ports below ${firstUnprivilegedPort}`}`,
+    details: `only root can permit ports below ${firstUnprivilegedPort}`,
     suggestion: 'stop and start the node as root: muster down && muster up',
   });
 }

@@ -16,7 +16,6 @@ import {
   metricsRetentionModule,
 } from '../core/nodes/controller/metrics-archive.ts';
 import { blobProtocol } from '../core/task-files/model/link-messages.ts';
-import { groupSocketOf } from '../execution/unix-accounts.ts';
 import { consoleDirectory } from '../interfaces/web/console-files.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { addressText, splitHostPort } from '../lib/ip-address.ts';
@@ -119,7 +118,7 @@ export class RunningNode {
     const { context } = this.#deps;
     const { membership, ports, log, identity } = context;
     try {
-      this.#api = await this.#createServer();
+      this.#api = this.#createServer();
       await this.#local.startIfSingle();
       await this.#api.server.start();
       ports.https = this.#api.server.port;
@@ -167,7 +166,7 @@ export class RunningNode {
     this.#stopped.resolve();
   }
 
-  async #createServer() {
+  #createServer() {
     const { home, context } = this.#deps;
     const { config, clock, log, credentials, membership, nodeLog } = context;
     const node = this.#node;
@@ -180,7 +179,6 @@ export class RunningNode {
       host: textOf(config, 'bind'),
       port: Number(textOf(config, 'ports.https')),
       socketPath: nodeSocketPath(home),
-      group: await groupSocketOf(config, membership().node.id),
       console: consoleDirectory(),
       channels: new WebSocketAcceptor(clock),
       controllerAddresses: () => membership().controllers.map(({ https }) => https),
@@ -189,6 +187,7 @@ export class RunningNode {
     const server = createForwardingServer({
       ...options,
       daemon: node,
+      isController: () => membership().node.roles.includes('controller'),
       nodeLog,
       self: () => membership().node,
       members: () => gossip.gossip.views(),
@@ -228,7 +227,8 @@ export class RunningNode {
     const { openPlaintextServer } = await import(
       '../interfaces/compat/hypercore/plaintext-server.ts'
     );
-    this.#hypercoreServer = await openPlaintextServer(Number(port), nodeSocketPath(home));
+    const apiKey = await this.#deps.host.readSecretSetting('hypercore_key_file');
+    this.#hypercoreServer = await openPlaintextServer(Number(port), nodeSocketPath(home), apiKey);
   }
 
   #credentialsChanged(): void {

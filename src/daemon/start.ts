@@ -9,13 +9,18 @@ import {
   assertNoRunningClone,
   resolveLocalIdentity,
 } from '../cluster/membership/identity/local-identity.ts';
-import { readMembership, saveMembership } from '../cluster/membership/identity/membership-file.ts';
+import {
+  publishNodeFile,
+  readMembership,
+  saveMembership,
+} from '../cluster/membership/identity/membership-file.ts';
 import { createMembershipState } from '../cluster/membership/identity/node/membership.ts';
 import type { ClusterContext, ClusterDeps } from '../cluster/membership/node.ts';
 import { assertNoInterruptedRestore } from '../core/high-availability/backups/backup.ts';
 import type { NodeIdentity } from '../domain/cluster/credentials.ts';
 import type { JoinAnswer } from '../domain/cluster/join-messages.ts';
 import { checkPorts } from '../execution/network/free-port.ts';
+import { currentUnixAccount } from '../execution/unix-accounts.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import { portableSystem } from '../lib/operating-system.ts';
@@ -107,6 +112,8 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     // keeps working if that fails.
     const store = isController && (stored?.controllers.length ?? 1) === 1 ? await open() : null;
     const membership = stored ?? (await createOrJoinCluster(options, machine, identity, store));
+    // A restored backup has no such file.
+    await publishNodeFile(home, membership);
     const context = await contextOf(options, machine, identity, membership);
     const { https, gossip, link } = context.ports;
     // Port 0 means any free port.
@@ -146,7 +153,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
 
 /** Creates a new cluster or joins an existing one. */
 async function createOrJoinCluster(
-  { home, config, join, log, report }: StartOptions,
+  { home, config, host, join, log, report }: StartOptions,
   machine: ClusterDeps,
   identity: NodeIdentity,
   store: ControllerStore | null,
@@ -172,7 +179,7 @@ async function createOrJoinCluster(
     try {
       membership = await createCluster(
         { ...machine, store, identity, makeAuthority: (...args) => authorities.first(...args) },
-        wantedCluster(config, machine.localAddresses),
+        { ...wantedCluster(config, machine.localAddresses), admin: startingAccount(host) },
       );
     } finally {
       await lease?.release();
@@ -191,6 +198,11 @@ async function createOrJoinCluster(
   }
   await saveMembership(home, identity, membership);
   return membership;
+}
+
+/** The Unix account of the person who started the daemon, which may since have given up root. */
+function startingAccount({ isPrivileged }: Host): string {
+  return isPrivileged ? (process.env['SUDO_USER'] ?? 'root') : currentUnixAccount().username;
 }
 
 function outboundNotice(cause: OutboundCause): string {

@@ -10,17 +10,6 @@ export type ClusterRole = (typeof clusterRoles)[number];
 /** All roles in ascending order. A guest can only sign in to services. */
 export const apiRoles = ['guest', ...clusterRoles] as const;
 export type ApiRole = (typeof apiRoles)[number];
-/** The cluster roles that a node's local users can have. `none` grants no access. */
-export const localRoles = ['none', ...clusterRoles] as const;
-
-/** Describes each local role. The text completes a sentence such as "local users may …". */
-export const localRoleText: Readonly<Record<(typeof localRoles)[number], string>> = {
-  none: 'do nothing in the cluster',
-  viewer: 'view the cluster',
-  submitter: 'submit work and manage their own',
-  operator: 'manage the work of all users',
-  admin: 'do everything',
-};
 
 const ranks: Readonly<Record<ApiRole, number>> = {
   guest: 0,
@@ -46,33 +35,8 @@ export function userOfActor(actor: string): string | null {
 }
 
 /**
- * Returns the name of a session that was opened with a sign-in link, such as `session:local`. A link with
- * the admin role acts as its creator. Any other link is a principal of its own, whose name has the role.
- * @param creator The actor that created the link.
- */
-export function linkActor(creator: string, role: ApiRole): string {
-  return role === 'admin' ? `session:${creator}` : `session:${creator}/${role}`;
-}
-
-/** The inverse of `linkActor`. Null for any other actor. */
-export function parseLinkActor(
-  actor: string,
-): { readonly creator: string; readonly role: ApiRole } | null {
-  if (!actor.startsWith('session:')) return null;
-  const role = apiRoles.find((one) => one !== 'admin' && actor.endsWith(`/${one}`));
-  const end = role === undefined ? undefined : actor.lastIndexOf('/');
-  return { creator: actor.slice('session:'.length, end), role: role ?? 'admin' };
-}
-
-/** Returns the user, key or node behind an actor, such as `node:rig` for `session:node:rig/group`. */
-export function baseActorOf(actor: string): string {
-  const link = parseLinkActor(actor);
-  return link ? baseActorOf(link.creator) : actor.replace(/^(node:[^/]+)\/.*/s, '$1');
-}
-
-/**
  * The creator of a key, session, sign-in link or join code: an API key, an account, or the node
- * that authenticated a local user. Removing the creator revokes everything that it created.
+ * that a login is saved on. Removing the creator revokes everything that it created.
  */
 export interface Creator {
   readonly kind: 'key' | 'user' | 'node';
@@ -87,10 +51,16 @@ interface CreatedCredential {
   readonly maker?: Creator | null;
   /** The account that the credential belongs to. Absent or null if there is none. */
   readonly user?: string | null;
+  /** The node that a login is saved on. */
+  readonly nodeId?: string;
 }
 
 /** Whether the credential must be revoked when this creator is removed. */
-export function isCreatedBy({ maker, user }: CreatedCredential, { kind, id }: Creator): boolean {
+export function isCreatedBy(
+  { maker, user, nodeId }: CreatedCredential,
+  { kind, id }: Creator,
+): boolean {
+  if (kind === 'node') return nodeId === id;
   return (kind === 'user' && user === id) || (maker?.kind === kind && maker.id === id);
 }
 
@@ -155,9 +125,11 @@ export interface OidcSubject {
 export interface UserRecord {
   readonly name: string;
   readonly role: ApiRole;
-  /** An account has either a password or an identity at the single sign-on provider. */
+  /** Absent if the user has set none, or signs in through single sign-on or PAM. */
   readonly password?: StoredPassword;
   readonly oidc?: OidcSubject;
+  /** The user signs in with the controller's Unix account of the same name, and gets its role from `pam.*`. */
+  readonly isHostAccount?: boolean;
   readonly createdAt: number;
   readonly passwordChangedAt: number;
   /** An earlier user had the same name. */
@@ -190,6 +162,15 @@ const userName = new RegExp(userNamePattern);
 
 export function isUserName(text: string): boolean {
   return userName.test(text);
+}
+
+/** Returns the user name for a Unix account, whose name may have other characters. */
+export function userNameFor(account: string): string {
+  const name = account
+    .toLowerCase()
+    .replace(/[^a-z0-9._-]/g, '-')
+    .slice(0, 32);
+  return isUserName(name) ? name : 'admin';
 }
 
 /** The limits that an admin sets for an account. */

@@ -43,14 +43,23 @@ function checked(home: string): string {
 /** Path of the node's cluster membership file. A failed start does not leave one behind. */
 export const membershipPath = (home: string) => `${home}/identity/membership.json`;
 
+/** Path of the empty file that makes a machine lent. */
+export const lentMarkerPath = (home: string) => `${home}/lent`;
+
 /** Data directory of a node that runs as root. */
 export const rootHome = '/var/lib/muster';
 
-/** Socket through which members of `socket_group` use the node that runs as root. */
-export const groupSocketPath = '/run/muster.sock';
+/** Path of the world-readable file from which clients learn the node's cluster. It holds a `NodeFile`. */
+export const nodeFilePath = (home: string) => `${home}/node.json`;
 
-/** The daemon cannot write to /run, so `groupSocketPath` is a link to the socket in this directory. */
-export const groupSocketDirectory = '/run/muster';
+export interface NodeFile {
+  readonly node_id: string;
+  readonly is_controller: boolean;
+  readonly cluster: { readonly id: string; readonly name: string };
+  readonly ca_pem: string;
+  /** The origins of the controllers, in the order in which to try them. */
+  readonly controllers: readonly string[];
+}
 
 const pipePrefix = '\\\\.\\pipe\\';
 

@@ -1,5 +1,5 @@
 /**
- * Principal ids. A name such as `user:anna`, `key:ci` or `node:rig` can be reused after its holder is
+ * Principal ids. A name such as `user:anna` or `key:ci` can be reused after its holder is
  * removed, so each holder of a name is a separate principal with its own id.
  */
 
@@ -25,3 +25,6 @@ export function ownedBy({ actor, id }: { readonly actor: string; readonly id: st
 export function principalId(name: string, since: number): string {
   return `${name}/${since}`;
 }
+
+/** The owner of resources that belong to no user or key, such as shares. No caller has this identity. */
+export const ownedByCluster: Ownership = { owner: 'cluster', ownerId: principalId('cluster', 0) };

@@ -30,7 +30,7 @@ import { NodeCharts } from './node-charts.tsx';
 import { NodeDisk } from './node-disk.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
-import { ChangeTrust, GatewayButton, MapLocalUser } from './node-trust.tsx';
+import { ChangeTrust, GatewayButton } from './node-trust.tsx';
 
 /** A node's actions, GPUs, tasks, charts, lending and system information. */
 export function NodePanel({ nodeId }: { readonly nodeId: string }) {
@@ -124,7 +124,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ['Addresses', node.addresses.join(', ')],
     ['Virtual IP', node.virtual_ip],
     ['Reach', node.outbound_only ? 'outbound-only: accepts no connections' : 'direct'],
-    ['Local user', node.local_user],
+    ['Admin logins', node.admin_logins?.join(', ')],
     ['Roles', node.roles.join(', ')],
     ['Drivers', node.drivers.join(', ')],
     ['MicroVMs', node.microvm ?? 'not available'],
@@ -289,11 +289,6 @@ function NodeActions({
       <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
         {(onClose) => <ChangeTrust {...{ node, onClose }} />}
       </DialogButton>
-      {node.trusted && (
-        <DialogButton label="Local user…" onClosed={onChanged}>
-          {(onClose) => <MapLocalUser {...{ node, onClose }} />}
-        </DialogButton>
-      )}
       {node.mode === 'managed' && !node.ephemeral && !node.roles.includes('controller') && (
         <GatewayButton {...{ node, onChanged }} />
       )}

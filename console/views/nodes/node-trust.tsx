@@ -3,25 +3,23 @@ import { type Signal, useSignal } from '@preact/signals';
 import type { NodeView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { Confirm, ConfirmButton, Dialog } from '../../components/dialog.tsx';
-import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { Checkbox, SelectField } from '../../components/form.tsx';
 import { sanitise } from '../../model/format.ts';
-import { type LocalRoleOption, localRoleOptions } from '../settings/role-options.ts';
 
 /** What an admin grants to a joining machine. The fields match those of the API. */
 export interface Admission {
   readonly untrusted: boolean;
-  readonly local_role: LocalRoleOption;
 }
 
-export const trustedAdmission: Admission = { untrusted: false, local_role: 'submitter' };
-const untrustedAdmission: Admission = { untrusted: true, local_role: 'none' };
+export const trustedAdmission: Admission = { untrusted: false };
+const untrustedAdmission: Admission = { untrusted: true };
 
 const trustOptions = [
   ['trusted', 'trusted: runs any work and receives secrets'],
   ['untrusted', 'untrusted (borrowed): runs only work that allows it'],
 ] as const;
 
-/** Selects the trust in a joining machine, and resets its local role to the matching default. */
+/** Selects the trust in a joining machine. */
 export function TrustField({ admission }: { readonly admission: Signal<Admission> }) {
   const value = {
     get value() {
@@ -32,23 +30,6 @@ export function TrustField({ admission }: { readonly admission: Signal<Admission
     },
   };
   return <SelectField label="Trust" value={value} options={trustOptions} />;
-}
-
-/** Selects the trust and the local role of a joining machine. */
-export function AdmissionFields({ admission }: { readonly admission: Signal<Admission> }) {
-  const options = localRoleOptions.filter(
-    ([role]) => !admission.value.untrusted || (role !== 'operator' && role !== 'admin'),
-  );
-  return (
-    <>
-      <TrustField admission={admission} />
-      <SelectField
-        label="Local role (for users of the node’s CLI)"
-        value={bindField(admission, 'local_role')}
-        options={options}
-      />
-    </>
-  );
 }
 
 /** The checkbox with which a task or service opts in to untrusted nodes. */
@@ -102,7 +83,7 @@ export function ChangeTrust({
       <p>
         {trusted
           ? 'The node will run any work, and receive secrets and certificates.'
-          : 'Work that requires trust is stopped on this node and rescheduled. The node gets no more secrets or certificates, stops acting as a gateway and loses its local role.'}
+          : 'Work that requires trust is stopped on this node and rescheduled. The node gets no more secrets or certificates, stops acting as a gateway and loses its logins.'}
       </p>
     </Confirm>
   );
@@ -131,39 +112,5 @@ export function GatewayButton({
         private keys of custom certificates, and can reach every private port.
       </p>
     </ConfirmButton>
-  );
-}
-
-/** Maps a node's local users to an account, or removes the mapping. */
-export function MapLocalUser({
-  node,
-  onClose,
-}: {
-  readonly node: NodeView & { readonly local_user?: string | null };
-  readonly onClose: () => void;
-}) {
-  const user = useSignal(node.local_user ?? '');
-  const save = () =>
-    request('POST /nodes/:id/local-user', { id: node.id, local_user: user.value.trim() || null });
-  return (
-    <Confirm
-      title={`Local user of ${sanitise(node.name)}`}
-      action="Save"
-      onClose={onClose}
-      onConfirm={save}
-    >
-      <p>
-        Commands that run on this node will control all of the user’s work, including secrets. The
-        user also takes over the work that was submitted from this node.
-      </p>
-      <TextField
-        label="User"
-        name="local_user"
-        value={user}
-        required={false}
-        maxLength={32}
-        hint="Leave empty to remove the mapping."
-      />
-    </Confirm>
   );
 }

@@ -20,7 +20,7 @@ import { NodeCards } from './node-cards.tsx';
 import { useNodeList } from './node-list.ts';
 import { NodePanel } from './node-panel.tsx';
 import { NodeTabs } from './node-tabs.tsx';
-import { AdmissionFields, trustedAdmission } from './node-trust.tsx';
+import { TrustField, trustedAdmission } from './node-trust.tsx';
 import { UpgradeNodes } from './upgrade-nodes.tsx';
 
 /** The node list, pending join requests and the button that adds a node. */
@@ -156,7 +156,7 @@ function DecisionDialog({
             Check that the machine shows the same verification digits:{' '}
             <b class="digits">{request.digits}</b>. It will join as a worker node.
           </p>
-          <AdmissionFields admission={admission} />
+          <TrustField admission={admission} />
         </>
       ) : (
         <p>The machine can send a new request.</p>

@@ -10,13 +10,12 @@ import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { QrCode } from '../../components/share.tsx';
 import { ago, until } from '../../model/format.ts';
 import { JoinCommands } from '../nodes/invite.tsx';
-import { AdmissionFields, trustedAdmission } from '../nodes/node-trust.tsx';
+import { TrustField, trustedAdmission } from '../nodes/node-trust.tsx';
 
 const columns: readonly PlainColumn<ActiveJoinCodeView>[] = [
   { title: 'Code', cell: ({ id }) => <code>{id}</code> },
   { title: 'Roles', cell: ({ roles }) => roles.join(', ') },
   { title: 'Trust', cell: ({ trusted }) => (trusted ? 'trusted' : 'untrusted') },
-  { title: 'Local role', cell: ({ local_role: role }) => role },
   { title: 'Created', cell: (code) => ago(code.created_at, Date.now()) },
   { title: 'Expires', cell: (code) => until(code.expires_at, Date.now()) },
 ];
@@ -106,7 +105,7 @@ function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
       }}
     >
       <SelectField label="Node roles" value={kind} options={kinds} />
-      <AdmissionFields admission={admission} />
+      <TrustField admission={admission} />
       <SelectField label="Valid for" value={lifetime} options={lifetimes} />
     </Confirm>
   );

@@ -9,13 +9,3 @@ export const roleOptions: readonly (readonly [ApiRole, string])[] = [
   ['operator', 'operator: manage all users’ tasks'],
   ['admin', 'admin: full access'],
 ];
-
-/** Roles for the local CLI users of a joining node. */
-export const localRoleOptions = [
-  ['submitter', 'submitter: submit tasks and manage their own'],
-  ['operator', 'operator: manage all users’ tasks'],
-  ['viewer', 'viewer: read-only access'],
-  ['none', 'none: no access'],
-  ['admin', 'admin: full access'],
-] as const;
-export type LocalRoleOption = (typeof localRoleOptions)[number][0];

@@ -7,7 +7,7 @@ import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
-import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
@@ -38,13 +38,7 @@ export function Users() {
       </div>
       <ErrorMessage error={error} />
       <PlainTable
-        empty={
-          <Empty title="No users yet">
-            <p>
-              To sign in without an account, create a link with <code>muster signin-link</code>.
-            </p>
-          </Empty>
-        }
+        empty={null}
         label="Users"
         columns={columnsFor((user, role) => void setRole(user, role), refresh)}
         rows={data.value}

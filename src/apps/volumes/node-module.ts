@@ -26,7 +26,7 @@ export interface VolumeAdapters {
 }
 
 export function volumeJobsModule(
-  { log, clock, config, identity }: NodeContext,
+  { log, clock, config }: NodeContext,
   { images, volumeJobs, sharedDirectories }: VolumeAdapters,
   {
     client,
@@ -93,7 +93,7 @@ export function volumeJobsModule(
     const isShared = config['worker.private_images'].text === 'everyone';
     const source = {
       ...{ name, account, login, isolationLevel: isolation, abort: stopped.signal },
-      isPublicOnly: !(isShared || mayUsePrivateImages(account, role, identity)),
+      isPublicOnly: !(isShared || mayUsePrivateImages(role)),
       ...(archive && {
         archive: {
           sha256: archive.sha256,

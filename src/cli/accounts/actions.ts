@@ -1,8 +1,8 @@
-/** Handlers for the `keys`, `signin-link`, `audit`, `users` and `sessions` commands. */
+/** Handlers for the `keys`, `audit`, `users` and `sessions` commands. */
 
 import type { AuditView } from '../../cluster/accounts/api/audit.ts';
 import type { CreatedKeyView, KeyView } from '../../cluster/accounts/api/keys.ts';
-import type { SessionView, SigninLinkView } from '../../cluster/accounts/api/sessions.ts';
+import type { SessionView } from '../../cluster/accounts/api/sessions.ts';
 import type { UserView } from '../../cluster/accounts/api/users.ts';
 import {
   type ApiRole,
@@ -27,8 +27,6 @@ export async function createKey(
   options: LimitFlags & {
     name: string;
     role: ApiRole;
-    user?: string;
-    personal?: boolean;
     scope?: readonly Scope[];
     expires?: number;
   },
@@ -37,8 +35,6 @@ export async function createKey(
   const key = await cli.request('POST /keys', {
     name,
     role,
-    user: options.user,
-    personal: options.personal,
     ...(scope && { scopes: scope }),
     ...(rateLimit !== undefined && { requests_per_minute: limit(rateLimit) }),
     ...(expires === undefined ? {} : { expires_in_ms: expires }),
@@ -60,14 +56,6 @@ export async function limitKey(
   }
   const input = { id, requests_per_minute: limit(rateLimit) };
   await cli.showOne(keyView, await cli.request('POST /keys/:id/limits', input));
-}
-
-export async function createSigninLink(
-  cli: Cli,
-  _: Arguments,
-  { role }: { readonly role?: ApiRole },
-): Promise<void> {
-  await cli.showOne(signinLinkView, await cli.request('POST /signin-links', { role }));
 }
 
 export async function showAudit(
@@ -101,7 +89,6 @@ const keyFields: Fields<KeyView> = {
   created_at: {},
   expires_at: { title: 'expires', as: fromNow, none: 'never' },
   user: [],
-  is_personal: [],
   acts_as: { title: 'acts as', isDroppable: true },
 };
 const keyView = viewOf<KeyView>('id', keyFields);
@@ -124,11 +111,6 @@ export const listKeys = listing(
 );
 export const removeKey = showing(keyView, (cli, id) => cli.request('DELETE /keys/:id', { id }));
 
-const signinLinkView = viewOf<SigninLinkView>('url', {
-  url: {},
-  expires_at: { title: 'expires', as: fromNow },
-});
-
 export async function createUser(
   cli: Cli,
   [name = '']: Arguments,
@@ -140,10 +122,10 @@ export async function createUser(
 }
 
 export async function setPassword(cli: Cli, [name = '']: Arguments): Promise<void> {
-  const { user } = await cli.request('GET /session');
+  const { user, has_password: hasPassword } = await cli.request('GET /session');
   // Require the current password, so that a stolen API key or session cannot lock out the owner.
   const { current, password } =
-    user === name
+    user === name && hasPassword
       ? await readOwnPassword(cli)
       : { current: undefined, password: await readNewPassword(cli) };
   const input = { name, password, current_password: current };
@@ -219,11 +201,7 @@ const userView = viewOf<UserView>('name', {
   password_changed_at: { title: 'password changed' },
 });
 
-export const listUsers = listing(
-  userView,
-  (cli) => cli.request('GET /users'),
-  'no users; create one with: muster users create NAME --role admin',
-);
+export const listUsers = listing(userView, (cli) => cli.request('GET /users'), 'no users');
 
 /** Removes a user. If the user has active work and `--work` is absent, prompts for what to do with it. */
 export async function removeUser(
@@ -247,13 +225,12 @@ export async function removeUser(
 
 const sessionView = viewOf<SessionView>('id', {
   id: {},
-  name: { mayShrink: true },
+  user: { mayShrink: true },
   role: {},
   source: {},
   created_at: {},
   expires_at: { title: 'expires', as: fromNow },
   agent: { title: 'browser', mayShrink: true },
-  user: [],
   is_current: [],
 });
 

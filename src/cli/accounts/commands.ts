@@ -18,7 +18,7 @@ const rateLimit = {
   parse: (text: string) => parseNumber(text, { min: 1, max: accountLimits.requestsPerMinuteMax }),
 } as const;
 
-/** Defines `keys`, `signin-link`, `audit`, `users` and `sessions`. */
+/** Defines `keys`, `audit`, `users` and `sessions`. */
 export function define(program: MusterCommand, run: Run): void {
   const keys = group(program, 'keys', 'manage API keys');
   const actions = () => import('./actions.ts');
@@ -29,15 +29,11 @@ export function define(program: MusterCommand, run: Run): void {
       'muster keys create --name grafana --role viewer --scope metrics',
       'limit the key to one scope',
     ],
-    ['muster keys create --name laptop --role admin --personal', 'your own key for muster login'],
-    ['muster keys create --name anna --role submitter --user anna', 'a personal key for a user'],
     ['muster keys create --name trial --role viewer --expires 90d', 'expire after 90 days'],
     ['export MUSTER_API_KEY=$(muster keys create --name me --role admin -q)', 'print only the key'],
   ])
     .requiredOption('--name <name>', 'name of the key')
     .addOption(choiceOption('--role <role>', 'role of the key', apiRoles).makeOptionMandatory())
-    .option('--personal', 'create a personal key, whose work belongs to you')
-    .option('--user <name>', 'create a personal key, whose work belongs to this user')
     .choices('--scope <scope>', 'restrict the key to this API scope (default: all)', [...scopes])
     .duration('--expires <duration>', 'time until the key expires (default: never)')
     .valueOrWord(
@@ -58,20 +54,13 @@ export function define(program: MusterCommand, run: Run): void {
     )
     .remoteAction(run(async () => (await actions()).limitKey));
 
-  leaf(keys, 'list', 'list API keys', [
+  leaf(keys, 'list', 'list API keys and logins', [
     ['muster keys list', 'secret values are not shown'],
   ]).remoteAction(run(async () => (await actions()).listKeys));
 
-  leaf(keys, 'remove <key>', 'revoke an API key', [
+  leaf(keys, 'remove <key>', 'revoke an API key or a login', [
     ['muster keys remove ci', 'by name or ID'],
   ]).remoteAction(run(async () => (await actions()).removeKey));
-
-  leaf(program, 'signin-link', 'create a single-use sign-in link for the console', [
-    ['muster signin-link', 'open the link in a browser'],
-    ['muster signin-link --role viewer', 'for read-only access'],
-  ])
-    .choice('--role <role>', 'role of the session (default: admin)', apiRoles)
-    .remoteAction(run(async () => (await actions()).createSigninLink));
 
   leaf(program, 'audit', 'show the audit log, newest first', [
     ['muster audit', 'the last 50 changes'],

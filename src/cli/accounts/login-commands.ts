@@ -1,18 +1,31 @@
-/** Command definitions for using a cluster from a machine that is not one of its nodes. */
+/** Command definitions for signing in and out. */
 import { group, leaf, type MusterCommand, type Run } from '../command.ts';
 
-/** Defines `login`, `logout` and `clusters`. */
+/** Defines `login`, `logout`, `whoami`, `console` and `clusters`. */
 export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./login.ts');
 
-  leaf(program, 'login <server>', 'sign in to a remote cluster', [
-    ['muster login 192.168.1.10', 'prompt for an API key (see: muster keys create)'],
-    ['muster login nas --cluster home < KEY-FILE', 'save as "home"; read the key from stdin'],
-  ]).action(run(async () => (await actions()).login));
+  leaf(program, 'login [server]', 'sign in to a cluster', [
+    ['muster login', 'on a node: prompt for your password'],
+    ['muster login --user anna < FILE', 'read the password from stdin'],
+    ['muster login nas --cluster home < KEY-FILE', 'elsewhere: save an API key as "home"'],
+  ])
+    .option('--user <name>', 'your user name in the cluster (default: your Unix user name)')
+    .action(run(async () => (await actions()).login));
 
-  leaf(program, 'logout [cluster]', 'remove the saved API key of a cluster', [
+  leaf(program, 'logout [cluster]', 'revoke and remove your saved login', [
+    ['muster logout', 'the login that commands use'],
     ['muster logout home', 'use the name from: muster clusters'],
   ]).action(run(async () => (await actions()).logout));
+
+  leaf(program, 'whoami', 'show your user and role', [
+    ['muster whoami', 'prints a line such as "anna (admin)"'],
+  ]).remoteAction(run(async () => (await actions()).whoami));
+
+  leaf(program, 'console', 'open the web console, signed in as you', [
+    ['muster console', 'print a single-use link, and open it on a desktop'],
+    ['muster console -q', 'only print the link'],
+  ]).action(run(async () => (await actions()).openConsole));
 
   const clusters = group(program, 'clusters', 'manage the clusters that you are signed in to');
   leaf(clusters, 'list', 'list saved clusters', [

@@ -1,53 +1,164 @@
-/** Handlers for the `login`, `logout` and `clusters` commands. */
+/** Handlers for the `login`, `logout`, `whoami`, `console` and `clusters` commands. */
 
-import { connect, serverOrigin } from '../../client/connect.ts';
-import { findLogin, type Login, readLogins, writeLogins } from '../../client/logins.ts';
-import { parseApiKey } from '../../cluster/accounts/model/api-key.ts';
+import { spawn } from 'node:child_process';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { hostname, userInfo } from 'node:os';
+import { dirname, join } from 'node:path';
+import {
+  connect,
+  defaultConnectOptions,
+  defaultLoginName,
+  requestLogin,
+  serverOrigin,
+} from '../../client/connect.ts';
+import { findLocalNode } from '../../client/local-node.ts';
+import {
+  findLogin,
+  type Login,
+  loginNameFor,
+  loginsPath,
+  readLogins,
+  saveLogin,
+  writeLogins,
+} from '../../client/logins.ts';
+import type { IdentityView, SigninLinkView } from '../../cluster/accounts/api/sessions.ts';
+import { userNameFor, userOfActor } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
-import { readSecret } from '../prompt.ts';
-import { viewOf } from '../render/column.ts';
+import { canPrompt, readSecret } from '../prompt.ts';
+import { columnsOf, fromNow, type View, viewOf } from '../render/column.ts';
 
 type Arguments = readonly string[];
 
-/**
- * Verifies an API key against a server and saves both for later commands. The key contains the
- * cluster's CA fingerprint, so the client can detect a man-in-the-middle attack.
- */
-export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
-  const origin = serverOrigin(server);
-  const apiKey = (await readSecret(cli, 'API key', `muster login ${server}`)).trim();
-  let saved: Login = { server: origin, apiKey };
-  const onControllers = (controllers: readonly string[]) => {
-    saved = { ...saved, controllers };
+const localNodeOf = (cli: Cli) => findLocalNode(cli.env, process.getuid?.());
+
+export async function login(
+  cli: Cli,
+  [server]: Arguments,
+  { user }: { readonly user?: string },
+): Promise<void> {
+  if (server !== undefined && user === undefined) return await saveKey(cli, server);
+  const node = server === undefined ? localNodeOf(cli) : null;
+  if (node === null) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'a password works only for the cluster of a node on this machine',
+      {
+        details: 'without the CA of that node, the client cannot verify who receives the password',
+        suggestion:
+          'paste the line that `muster users invite NAME` prints on another machine, or save an API key: muster login SERVER',
+      },
+    );
+  }
+  const sudoUser = process.getuid?.() === 0 ? cli.env['SUDO_USER'] : undefined;
+  const name = user ?? userNameFor(sudoUser ?? userInfo().username);
+  const password = await readSecret(cli, `Password of ${name}`, `muster login --user ${name}`);
+  const issued = await requestLogin(node, { user: name, password, device: hostname() });
+  const saved = save(cli, issued);
+  await cli.note(`signed in to ${saved} as ${issued.user} (${issued.role})`);
+}
+
+function save(cli: Cli, issued: Parameters<typeof saveLogin>[1], server?: string): string {
+  const { env, cluster: name } = cli;
+  if (name !== undefined)
+    assertSameCluster(name, readLogins(env).clusters[name], issued.cluster.id);
+  return saveLogin(env, issued, { server, name });
+}
+
+/** The key contains the cluster's CA fingerprint, so the client can detect a man-in-the-middle attack. */
+async function saveKey(cli: Cli, address: string): Promise<void> {
+  const server = serverOrigin(address);
+  const key = (await readSecret(cli, 'API key', `muster login ${address}`)).trim();
+  let controllers: readonly string[] = [];
+  const onControllers = (origins: readonly string[]) => {
+    controllers = origins;
   };
-  const client = await connect({ ...saved, onControllers });
+  const client = await connect({ server, apiKey: key, onControllers });
   try {
-    const { actor, role } = await client.request('GET /session');
-    const name = cli.cluster ?? (await client.request('GET /status')).cluster.name;
-    const logins = readLogins(cli.env);
-    assertSameCluster(name, logins.clusters[name], apiKey);
-    const clusters = { ...logins.clusters, [name]: saved };
-    writeLogins(cli.env, { current: name, clusters });
-    const use = (await cli.isLocal()) ? `; to use it, pass --cluster ${name}` : '';
-    await cli.note(`signed in to ${name} as ${actor} (${role})${use}`);
-    if (actor.startsWith('key:')) {
-      await cli.note(
-        'this key owns its work separately; to own the same work on every machine, use a personal key: muster keys create --personal',
-      );
-    }
+    const identity = await client.request('GET /session');
+    const name = save(cli, { key, cluster: identity.cluster, controllers }, server);
+    const isDefault = defaultLoginName(cli.env, localNodeOf(cli)) === name;
+    const use = isDefault ? '' : `; to use it, pass --cluster ${name}`;
+    await cli.note(`signed in to ${name} as ${identityText(identity)}${use}`);
   } finally {
     await client.close();
   }
 }
 
-/** Throws CONFLICT if `name` is already saved for a cluster with a different CA. */
-function assertSameCluster(name: string, known: Login | undefined, apiKey: string): void {
-  const fingerprint = (key: string) => {
-    const parsed = parseApiKey(key);
-    return parsed.ok ? String(parsed.value.caFingerprint) : '';
-  };
-  if (known === undefined || fingerprint(known.apiKey) === fingerprint(apiKey)) return;
+/**
+ * Saves a login of the oldest admin through the local controller's socket, unless the user has a login for
+ * that cluster. Does nothing on a worker.
+ */
+export async function ensureOwnerLogin(cli: Cli): Promise<void> {
+  const { env } = cli;
+  const node = localNodeOf(cli);
+  const logins = readLogins(env);
+  if (!node?.is_controller || loginNameFor(logins, node.cluster.id) !== undefined) return;
+  // Fail before a login exists that could not be saved.
+  writeLogins(env, logins);
+  const client = await cli.localClient();
+  const user = userOfActor((await client.request('GET /session')).actor) ?? '';
+  const issued = await client.request('POST /logins', {
+    user,
+    device: hostname(),
+    node_id: node.node_id,
+  });
+  // A cluster with the same name at this machine's address has been deleted.
+  const isStale = logins.clusters[node.cluster.name]?.server === issued.controllers[0];
+  const name = isStale ? node.cluster.name : undefined;
+  saveLogin(env, issued, { name, isCurrent: !env['MUSTER_HOME'] });
+}
+
+const nameOf = ({ actor }: IdentityView) => userOfActor(actor) ?? actor;
+
+const identityText = (identity: IdentityView) =>
+  printable(`${nameOf(identity)} (${identity.role})`);
+
+const identityView: View<IdentityView> = {
+  id: nameOf,
+  columns: columnsOf<IdentityView>({ actor: {}, role: {}, kind: {} }),
+};
+
+export async function whoami(cli: Cli): Promise<void> {
+  const identity = await cli.request('GET /session');
+  if (cli.quiet || cli.format !== 'table') return await cli.showOne(identityView, identity);
+  await cli.out.write(`${identityText(identity)}\n`);
+}
+
+const linkView = viewOf<SigninLinkView>('url', {
+  url: {},
+  expires_at: { title: 'expires', as: fromNow },
+});
+
+export async function openConsole(cli: Cli): Promise<void> {
+  const link = await cli.request('POST /signin-links');
+  await cli.showOne(linkView, link);
+  if (canPrompt(cli) && cli.out.isTty && !cli.quiet && cli.format === 'table')
+    await openInBrowser(cli, link.url);
+}
+
+/** Passes the link in a private file, because all users of the machine can read a browser's arguments. */
+async function openInBrowser({ env }: Cli, link: string): Promise<void> {
+  const { platform } = process;
+  const hasDesktop =
+    platform === 'linux' ? (env['DISPLAY'] ?? env['WAYLAND_DISPLAY']) : !env['SSH_TTY'];
+  const url = URL.parse(link);
+  if (!hasDesktop || process.getuid?.() === 0 || url?.protocol !== 'https:') return;
+  const path = join(dirname(loginsPath(env)), 'console.html');
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+  const page = `<meta http-equiv="refresh" content="0;url=${url.href.replaceAll('"', '%22')}">\n`;
+  await writeFile(path, page, { mode: 0o600 });
+  const opener = platform === 'win32' ? 'explorer' : 'open';
+  // Without an opener, the printed link remains.
+  spawn(platform === 'linux' ? 'xdg-open' : opener, [path], { stdio: 'ignore', detached: true })
+    .on('error', () => {})
+    .unref();
+}
+
+/** Throws CONFLICT if `name` is already saved for another cluster. */
+function assertSameCluster(name: string, known: Login | undefined, clusterId: string): void {
+  if (known === undefined || known.clusterId === clusterId) return;
   throw new MusterError('CONFLICT', `a different cluster is already saved as ${name}`, {
     details: `the saved cluster uses the server ${known.server}`,
     suggestion: `choose another name with --cluster NAME, or remove the saved one: muster logout ${name}`,
@@ -56,14 +167,29 @@ function assertSameCluster(name: string, known: Login | undefined, apiKey: strin
 
 export async function logout(cli: Cli, [given]: Arguments): Promise<void> {
   const logins = readLogins(cli.env);
-  const name = given ?? cli.cluster ?? logins.current;
+  const defaultName = defaultLoginName(cli.env, localNodeOf(cli));
+  const name = given ?? cli.cluster ?? defaultName;
+  if (name === undefined) return await cli.note('you are not signed in');
   findLogin(logins, name);
+  const isRevoked = await revoke(cli, name === defaultName ? undefined : name).catch(() => false);
   const { [name]: _removed, ...clusters } = logins.clusters;
   const current = logins.current === name ? (Object.keys(clusters)[0] ?? '') : logins.current;
   writeLogins(cli.env, { current, clusters });
   await cli.note(
-    `removed the saved API key for ${name}; revoke it on the cluster with: muster keys remove`,
+    isRevoked
+      ? `signed out of ${name}`
+      : `removed the saved key for ${name}; if it is still valid, an admin can revoke it: muster keys remove`,
   );
+}
+
+async function revoke(cli: Cli, name: string | undefined): Promise<boolean> {
+  const env = { ...cli.env, MUSTER_SERVER: undefined, MUSTER_API_KEY: undefined };
+  const client = await connect(defaultConnectOptions(env, process.getuid?.(), name));
+  try {
+    return (await client.request('DELETE /login')).revoked;
+  } finally {
+    await client.close();
+  }
 }
 
 export async function useCluster(cli: Cli, [name = '']: Arguments): Promise<void> {
@@ -85,12 +211,12 @@ const clusterView = viewOf<ClusterLine>('name', {
 });
 
 export async function listClusters(cli: Cli): Promise<void> {
-  const { current, clusters } = readLogins(cli.env);
-  const isLocal = await cli.isLocal();
+  const { clusters } = readLogins(cli.env);
+  const current = defaultLoginName(cli.env, localNodeOf(cli));
   const lines = Object.entries(clusters).map(([name, { server }]) => ({
     name,
     server,
-    is_used: name === current && !isLocal,
+    is_used: name === current,
   }));
-  await cli.showList(clusterView, lines, 'not signed in to any cluster; run: muster login SERVER');
+  await cli.showList(clusterView, lines, 'not signed in to any cluster; run: muster login');
 }

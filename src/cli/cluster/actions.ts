@@ -325,7 +325,7 @@ const statusView: View<StatusView> = {
 /** Without a controller, only this node knows why one of its services does not respond. */
 async function warnOfLocalReplicas(cli: Cli): Promise<void> {
   if (!(await cli.isLocal())) return;
-  const local = await cli.request('GET /node/replicas').catch(() => null);
+  const local = await (await cli.localClient()).request('GET /node/replicas').catch(() => null);
   for (const { service, task_id: id, reason } of local?.replicas ?? [])
     if (reason !== null) await cli.note(printable(`${service ?? id} on this node: ${reason}`));
 }

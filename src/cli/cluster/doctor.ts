@@ -61,8 +61,7 @@ async function writeReport(cli: Cli, { findings }: DoctorReport): Promise<void> 
 
 /** Queries the local node. Returns null if it does not respond. */
 async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
-  // The local daemon may run as root, and be accessible to this user through its socket's group.
-  const client = await ((await cli.isLocal()) ? cli.client() : cli.localClient());
+  const client = await cli.localClient();
   const timeout = after(responseTimeoutMs, null, { ref: false });
   // These promises never reject, so it is safe to leave them unawaited.
   const statusRequest = client.request('GET /status').then(() => 'ok' as const, toMusterError);
@@ -77,7 +76,8 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
     const [members, network] = responses;
     const selfTest = await Promise.race([selfTestRequest, timeout]);
     const status = await Promise.race([statusRequest, timeout]);
-    if (status === 'ok') {
+    // On a worker, this error comes from a controller that has accepted the node's certificate.
+    if (status === 'ok' || status?.reason?.code === 'not_signed_in') {
       const { warnings = [], controllers = [] } =
         (await Promise.race([controllersRequest, timeout])) ?? {};
       return {

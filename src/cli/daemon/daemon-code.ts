@@ -74,13 +74,6 @@ interface CommandsModule {
   restrictModes(home: string): Promise<void>;
   copySecretFiles(copy: string, home: string, uid: number): Promise<void>;
   externalAttemptsDirectory(home: string): string;
-  /** Changes a setting, by default to `on`, and returns the path of the configuration file. */
-  recordConsent(
-    home: string,
-    configPath: string | null,
-    key: 'socket_group',
-    value?: string,
-  ): Promise<string>;
   localBuildPublicKey(home: string): Promise<string | null>;
   /** Verifies an executable without running it. Rejects with INVALID_ARGUMENT. */
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;

@@ -117,12 +117,8 @@ async function startOne(
   await startInBackground(cli, {
     home,
     args: ['--bind', `127.0.0.${number}`, '--name', `lab-${number}`, ...labPorts],
-    // Override inherited settings: the first node must create a cluster even if MUSTER_JOIN is set,
-    // and the socket group belongs to the machine's real node.
-    secrets: {
-      MUSTER_JOIN: started.code ?? '',
-      MUSTER_SOCKET_GROUP: undefined,
-    },
+    // Override inherited settings: the first node must create a cluster even if MUSTER_JOIN is set.
+    secrets: { MUSTER_JOIN: started.code ?? '' },
     timeoutMs: readyMs,
     // Only the lab process should receive Ctrl-C; it then stops the nodes and their tasks.
     detached: true,

@@ -4,6 +4,8 @@ import { readFile, stat } from 'node:fs/promises';
 import { join as joinPath } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { defaultLoginName } from '../../client/connect.ts';
+import { findLocalNode } from '../../client/local-node.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import type { SigninLinkView } from '../../cluster/accounts/api/sessions.ts';
 import type { JoinCodeView } from '../../cluster/membership/enrolment/api.ts';
@@ -12,9 +14,10 @@ import { stopAllMsMax } from '../../core/worker/model/stop-order.ts';
 import type { DaemonReport } from '../../daemon/model/start-report.ts';
 import { defaultTiming } from '../../domain/tasks/timing.ts';
 import { membershipPath, rootHome } from '../../lib/data-directory.ts';
-import { MusterError, reworded, succeeds, toMusterError } from '../../lib/errors.ts';
+import { errorText, MusterError, reworded, succeeds, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { runtimeFlags } from '../../lib/subprocess.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { digitsText } from '../nodes/views.ts';
 import { confirm } from '../prompt.ts';
@@ -53,8 +56,7 @@ function rejectSecondNode({ env, home }: Cli): void {
   if (!existsSync(rootHome)) return;
   throw new MusterError('CONFLICT', 'root already has a node on this machine', {
     details: `that node uses ${rootHome}; starting your own node would create a separate cluster`,
-    suggestion:
-      'use root’s node through sudo or its socket_group, or set MUSTER_HOME to run your own',
+    suggestion: 'sign in to its cluster with `muster login`, or set MUSTER_HOME to run your own',
   });
 }
 
@@ -103,6 +105,13 @@ export async function startNode(
     if ('ready' in report) ({ created, node, warning } = report);
   };
   const welcome = async (stop: string): Promise<void> => {
+    // A node that root started in the foreground has given up access to every home directory.
+    if (created && process.getuid?.() !== serviceUids.daemon) {
+      const { ensureOwnerLogin } = await import('../accounts/login.ts');
+      await ensureOwnerLogin(cli).catch((error: unknown) =>
+        cli.note(`no login was saved, so commands use the node's socket: ${errorText(error)}`),
+      );
+    }
     await showWelcome(cli, {
       node,
       invite: options.welcome === true || created,
@@ -371,8 +380,8 @@ interface Welcome {
   readonly node: string;
   /** The cluster's name, or null if the controller is unreachable. */
   readonly cluster: string | null;
-  /** The role of this machine's users, if it does not let them run tasks. */
-  readonly limitedRole?: 'none' | 'viewer';
+  /** Set if the user has no login for the cluster of a worker. */
+  readonly isSignedOut?: boolean;
   /** The features that `muster setup` would add. */
   readonly unavailable?: readonly string[];
   readonly signin?: SigninLinkView;
@@ -396,22 +405,18 @@ export async function gatherWelcome(
       return await request;
     } catch (error) {
       if (!(error instanceof MusterError) || error.code === 'INTERNAL') throw error;
-      if (error.code !== 'PERMISSION_DENIED') problems.add(error.message);
+      if (error.code !== 'PERMISSION_DENIED' && error.reason?.code !== 'not_signed_in')
+        problems.add(error.message);
       return undefined;
     }
   };
-  const role = await client.request('GET /session').then(
-    (identity) => identity.role,
-    (error: unknown) => (toMusterError(error).code === 'PERMISSION_DENIED' ? 'none' : null),
-  );
-  const limited = role === 'none' || role === 'viewer' ? ({ limitedRole: role } as const) : {};
   const cluster = (await ifPossible(client.request('GET /cluster')))?.name ?? null;
   const signin = invite ? await ifPossible(client.request('POST /signin-links')) : undefined;
   const join = invite
     ? await ifPossible(client.request('POST /join/codes', { allow_upgrades: true }))
     : undefined;
   const invitation = { ...(signin && { signin }), ...(join && { join }) };
-  return { node, cluster, ...limited, ...invitation, problems: [...problems] };
+  return { node, cluster, ...invitation, problems: [...problems] };
 }
 
 async function unavailableFeatures(client: MusterClient): Promise<readonly string[]> {
@@ -431,7 +436,7 @@ export function welcomeText(
   {
     node,
     cluster,
-    limitedRole,
+    isSignedOut,
     signin,
     join,
     recovery_key: recoveryKey,
@@ -457,18 +462,12 @@ export function welcomeText(
     );
   }
   const status = `${commandName()} status`;
-  if (limitedRole === undefined)
-    lines.push(['Try', `${commandName()} run -- uname -a`], ['', status]);
-  else {
-    lines.push(
-      ['Try', limitedRole === 'viewer' ? status : `${commandName()} lend show`],
-      [
-        'Access',
-        `users of this machine cannot run tasks, because its local role is ${limitedRole}`,
-      ],
-      ['', `an admin can change that: muster nodes local-role ${node} submitter`],
-    );
-  }
+  if (isSignedOut)
+    lines.push([
+      'Sign in',
+      `${commandName()} login  (or paste an invitation from: muster users invite)`,
+    ]);
+  else lines.push(['Try', `${commandName()} run -- uname -a`], ['', status]);
   if (unavailable.length > 0)
     lines.push(['Setup', `sudo ${commandName()} setup  (adds ${unavailable.join(', ')})`]);
   lines.push(['Stop', stop]);
@@ -504,7 +503,12 @@ async function showWelcome(
   const recovery = options.isCreated && { recovery_key: shown?.recovery_key ?? null };
   const { warning } = options;
   const problems = warning === undefined ? found.problems : [warning, ...found.problems];
-  const welcome = { ...found, ...recovery, problems };
+  const local = findLocalNode(cli.env, process.getuid?.());
+  const worker = local?.is_controller === false && {
+    cluster: local.cluster.name,
+    isSignedOut: defaultLoginName(cli.env, local) === undefined,
+  };
+  const welcome = { ...found, ...worker, ...recovery, problems };
   if (cli.format === 'table') {
     const unavailable = await unavailableFeatures(client);
     return cli.out.write(welcomeText({ ...welcome, unavailable }, options.stop, Date.now()));

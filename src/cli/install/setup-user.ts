@@ -1,14 +1,13 @@
 /** Plans the changes of `muster setup` for the user who ran sudo: adoption of their node, and access. */
 import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, readdir, rename, rm, rmdir, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { connect } from '../../client/connect.ts';
 import { membershipPath, musterHome, nodeSocketPath } from '../../lib/data-directory.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { programArguments } from '../../lib/subprocess.ts';
-import { findProgram, helperEnvironment, runProgram } from '../../lib/system/programs.ts';
-import type { Config } from '../../platform/config/model/config.ts';
+import { helperEnvironment, runProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
 import { untilDaemonExits } from '../daemon/up-down.ts';
 import {
@@ -18,7 +17,7 @@ import {
   recordOrigin,
   stagingPath,
 } from './adoption-record.ts';
-import { applyReversible, type Change } from './setup-machine.ts';
+import { type Change } from './setup-machine.ts';
 import { unitDirectory, unitName } from './systemd.ts';
 
 export interface User {
@@ -177,32 +176,4 @@ export async function adoption(cli: Cli, user: User, from: string): Promise<Chan
     );
   const description = `adopt the node of ${user.name}: stop its workloads and memory regions, copy it and its secret files to ${cli.home}, and keep the original as ${kept}; its existing work is then managed with sudo muster`;
   return { description, apply };
-}
-
-export async function accessChanges(
-  cli: Cli,
-  { name }: User,
-  config: Config,
-): Promise<readonly Change[]> {
-  const { text: configured } = config.socket_group;
-  const group = configured ?? 'muster';
-  const isMember = (await runProgram('id', ['-Gn', name])).split(/\s/).includes(group);
-  if (isMember && configured !== null) return [];
-  const apply = async () => {
-    const isBusyBox = findProgram('gpasswd') === undefined;
-    if (!(await succeeds(runProgram('getent', ['group', group]))))
-      await runProgram(isBusyBox ? 'addgroup' : 'groupadd', ['--system', group]);
-    if (!isMember)
-      await applyReversible({
-        apply: isBusyBox ? ['addgroup', name, group] : ['gpasswd', '--add', name, group],
-        undo: isBusyBox ? ['delgroup', name, group] : ['gpasswd', '--delete', name, group],
-      });
-    await mkdir(cli.home, { recursive: true, mode: 0o700 });
-    // The members read the file in `muster doctor`.
-    const path = join(cli.home, 'muster.toml');
-    if (await succeeds(writeFile(path, '', { flag: 'wx' }))) await chmod(path, 0o644);
-    await (await cli.daemonCode.commands()).recordConsent(cli.home, null, 'socket_group', group);
-  };
-  const description = `let ${name} submit work without sudo after the next login, as a member of the group ${group}`;
-  return [{ description, needsRestart: () => configured === null, apply }];
 }

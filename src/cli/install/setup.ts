@@ -20,13 +20,7 @@ import {
   packageRepairs,
   refuseNixos,
 } from './setup-machine.ts';
-import {
-  accessChanges,
-  adoption,
-  invokingUser,
-  isNodeRunning,
-  resumedAdoption,
-} from './setup-user.ts';
+import { adoption, invokingUser, isNodeRunning, resumedAdoption } from './setup-user.ts';
 import { installService, restartService, serviceRemovals, serviceState } from './system-service.ts';
 import { createSystemctl, unitName } from './systemd.ts';
 
@@ -69,7 +63,6 @@ export async function setup(
     await assertCanStart(cli, adopted ?? cli.home);
     if (interrupted) node.push(await resumedAdoption(cli, interrupted));
     else if (user && adopted) node.push(await adoption(cli, user, adopted));
-    if (user) node.push(...(await accessChanges(cli, user, config)));
     node.push(await startChange(cli, [...machine, ...node], { isNew: !isMember && !adopted }));
     if (user?.nodeHome && user.nodeHome !== adopted)
       await cli.note(`root already has a node, so the node in ${user.nodeHome} stays separate`);
@@ -91,7 +84,7 @@ export async function setup(
   const status = start ? await runDoctorCommand(cli, [], {}) : 0;
   if (start && !isMember && !adopted)
     await cli.note(
-      `open the console: sudo ${commandName()} signin-link; save the key of the backups: sudo ${commandName()} recovery-key show`,
+      `open the console: ${commandName()} console; save the key of the backups: sudo ${commandName()} recovery-key show`,
     );
   if (failures.length === 0) return status;
   throw new MusterError('UNSATISFIABLE', 'the setup is incomplete', {

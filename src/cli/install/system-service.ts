@@ -186,7 +186,7 @@ function requirePrivilege(scope: ServiceScope): void {
 async function requireNoOtherNode(cli: Cli, scope: ServiceScope): Promise<void> {
   const { state } = await inspectUnit(unitLocation(cli, scope));
   if (state?.activeState === 'active') return;
-  const isUp = await succeeds((await cli.localClient()).request('GET /status'));
+  const isUp = await succeeds((await cli.localClient()).request('GET /node/ready'));
   if (!isUp) return;
   throw new MusterError('CONFLICT', 'the node is already running outside systemd', {
     details: cli.home,

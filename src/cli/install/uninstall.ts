@@ -9,7 +9,7 @@ import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { shellWords } from '../../lib/command-text.ts';
-import { groupSocketPath, rootHome } from '../../lib/data-directory.ts';
+import { nodeFilePath, rootHome } from '../../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { pinnedKeyPath } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
@@ -69,7 +69,12 @@ export async function uninstall(
     ...program.removals,
   ];
   const isOtherUser = cli.home !== rootHome && !cli.env['MUSTER_HOME'];
-  if (removals.length === 0 && !hasData && isOtherUser && (await succeeds(stat(groupSocketPath))))
+  if (
+    removals.length === 0 &&
+    !hasData &&
+    isOtherUser &&
+    (await succeeds(stat(nodeFilePath(rootHome))))
+  )
     throw new MusterError('PERMISSION_DENIED', 'the node on this machine was installed by root', {
       suggestion: 'repeat the command with sudo',
     });

@@ -6,17 +6,10 @@ import type {
   JoinCodeView,
   JoinRequestView,
 } from '../../cluster/membership/enrolment/api.ts';
-import { defaultLocalRoleFor } from '../../cluster/membership/identity/model/trust.ts';
-import type {
-  LocalRoleView,
-  LocalUserView,
-  NodeTrustView,
-  NodeView,
-} from '../../core/nodes/api/nodes.ts';
+import type { NodeTrustView, NodeView } from '../../core/nodes/api/nodes.ts';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
 import type { NodeState } from '../../domain/nodes/liveness.ts';
-import type { LocalRole, NodeRole } from '../../domain/nodes/node-roles.ts';
-import { localRoles, localRoleText } from '../../domain/roles.ts';
+import type { NodeRole } from '../../domain/nodes/node-roles.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
@@ -83,18 +76,16 @@ export async function inviteNode(
     gateway?: boolean;
     allowUpgrades?: boolean;
     allowUnisolated?: boolean;
-    localRole?: LocalRole;
     untrusted?: boolean;
   },
 ): Promise<void> {
-  const { ttl, role, gateway, allowUpgrades, localRole, untrusted } = options;
+  const { ttl, role, gateway, allowUpgrades, untrusted } = options;
   const code = await cli.request('POST /join/codes', {
     ttl_ms: ttl,
     roles: role,
     gateway,
     allow_upgrades: allowUpgrades,
     allow_unisolated: options.allowUnisolated,
-    local_role: localRole,
     untrusted,
   });
   await cli.showOne(joinCodeView, code);
@@ -132,7 +123,7 @@ async function findRequest(client: MusterClient, selected?: string): Promise<Joi
 export async function approveRequest(
   cli: Cli,
   [selected]: Arguments,
-  options: { digits?: string; yes?: boolean; localRole?: LocalRole; untrusted?: boolean },
+  options: { digits?: string; yes?: boolean; untrusted?: boolean },
 ): Promise<number> {
   const client = await cli.client();
   const request = await findRequest(client, selected);
@@ -141,12 +132,10 @@ export async function approveRequest(
   const machine = `${printable(request.name)} at ${printable(request.address)}`;
   const untrusted =
     options.untrusted ?? (!isConfirmed && canPrompt(cli) && (await promptIsBorrowed(machine)));
-  const localRole = options.localRole ?? defaultLocalRoleFor(untrusted);
   if (!isConfirmed) {
     const question =
       `${machine} should show the verification digits ${digitsText(request.digits)}. ` +
-      `It will join as ${untrusted ? 'an untrusted' : 'a trusted'} node. ` +
-      `Its local users will be able to ${localRoleText[localRole]} (--local-role). Approve?`;
+      `It will join as ${untrusted ? 'an untrusted' : 'a trusted'} node. Approve?`;
     // If the user cannot be prompted, require the request to be named. The only pending request is
     // not necessarily the one that the user expects.
     if (selected === undefined && !canPrompt(cli)) throw requestNotNamed(request);
@@ -155,7 +144,6 @@ export async function approveRequest(
   const approved = await client.request('POST /nodes/requests/:id/approve', {
     id: request.id,
     ...(digits !== undefined && { digits }),
-    local_role: localRole,
     untrusted,
   });
   await cli.showOne(joinRequestView, approved);
@@ -240,31 +228,6 @@ export async function renameNode(cli: Cli, [oldName = '', name = '']: Arguments)
   await cli.showOne(nodeView, node);
 }
 
-export async function setLocalRole(cli: Cli, [name = '', selected]: Arguments): Promise<void> {
-  const role = localRoles.find((one) => one === selected);
-  if (role === undefined) {
-    throw new MusterError('INVALID_ARGUMENT', 'unknown local role', {
-      details: `expected one of ${localRoles.join(', ')}`,
-    });
-  }
-  const set = await cli.request('POST /nodes/:id/local-role', { id: name, local_role: role });
-  await cli.showOne(localRoleView, set);
-}
-
-export async function setLocalUser(
-  cli: Cli,
-  [id = '', user]: Arguments,
-  { clear = false }: { readonly clear?: boolean },
-): Promise<void> {
-  if (clear === (user !== undefined)) {
-    throw new MusterError('INVALID_ARGUMENT', 'specify either a user name or --clear', {
-      suggestion: `to see the current mapping, run: muster nodes show ${id}`,
-    });
-  }
-  const set = await cli.request('POST /nodes/:id/local-user', { id, local_user: user ?? null });
-  await cli.showOne(localUserView, set);
-}
-
 export async function removeNode(
   cli: Cli,
   [name = '']: Arguments,
@@ -284,34 +247,19 @@ export const listRequests = listing(
   'no pending join requests',
 );
 
-const localRole = {
-  title: 'local role',
-  as: (role: LocalRole) => `${role} (local users may ${localRoleText[role]})`,
-} as const;
-
 const joinCodeView = viewOf<JoinCodeView>('code', {
   id: [],
   code: {},
   command: {},
   trusted: { as: yesNo },
-  local_role: localRole,
   install_command: { title: 'install command' },
   powershell_command: { title: 'on Windows' },
   expires_at: { title: 'expires', as: fromNow },
 });
 
-const localRoleView = viewOf<LocalRoleView>('node', { node: {}, local_role: localRole });
-
-const localUserView = viewOf<LocalUserView>('node', {
-  node: {},
-  local_user: { title: 'local user' },
-  local_role: localRole,
-});
-
 const trustView = viewOf<NodeTrustView>('node', {
   node: {},
   trusted: { as: yesNo },
-  local_role: localRole,
   tasks_stopped: {},
   notes: [],
 });
@@ -319,7 +267,6 @@ const trustView = viewOf<NodeTrustView>('node', {
 const openJoinCodeView = viewOf<ActiveJoinCodeView>('id', {
   id: {},
   roles: { value: (code) => code.roles.join(' ') },
-  local_role: {},
   trusted: { as: yesNo },
   created_at: {},
   expires_at: { title: 'expires', as: fromNow },

@@ -2,8 +2,7 @@
 import { Option } from 'commander';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { nodeStates } from '../../domain/nodes/liveness.ts';
-import { localRoles } from '../../domain/roles.ts';
-import { choiceOption, group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { group, leaf, type MusterCommand, type Run } from '../command.ts';
 import { defineMetrics } from '../inventory/commands.ts';
 
 /** Removed nodes are never listed. */
@@ -75,32 +74,12 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster nodes rename n2 rig', 'running tasks are not affected'],
   ]).remoteAction(run(async () => (await actions()).renameNode));
 
-  leaf(
-    nodes,
-    'local-role <node> <role>',
-    'set the role of a node’s local users, with immediate effect',
-    [['muster nodes local-role laptop operator', `one of ${localRoles.join(', ')}`]],
-  ).remoteAction(run(async () => (await actions()).setLocalRole));
-
-  leaf(nodes, 'local-user <node> [user]', 'map a trusted node’s local users to an account', [
-    ['muster nodes local-user rig anna', 'commands on rig control all of anna’s work'],
-    ['muster nodes local-user rig --clear', 'the node is a separate owner again'],
-  ])
-    .option('--clear', 'remove the mapping')
-    .remoteAction(run(async () => (await actions()).setLocalUser));
-
   leaf(nodes, 'remove <node>', 'remove a node from the cluster and revoke its certificate', [
     ['muster nodes remove laptop', 'prompt for confirmation'],
     ['muster nodes remove laptop --yes', 'skip the prompt'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).removeNode));
-}
-
-function localRoleOption(): Option {
-  const description =
-    'role of the node’s local users (default: submitter, limited to their own tasks; none with --untrusted)';
-  return choiceOption('--local-role <role>', description, [...localRoles]);
 }
 
 const untrustedHelp =
@@ -133,7 +112,6 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
       'include the owner’s consent to work that the node cannot isolate',
     )
     .option('--gateway', 'add the gateway role, to serve public domains and services with --auth')
-    .addOption(localRoleOption())
     .option('--untrusted', untrustedHelp)
     .remoteAction(run(async () => (await actions()).inviteNode));
 
@@ -153,9 +131,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
     ['muster nodes approve', 'approve the only request, after comparing the digits'],
     ['muster nodes approve laptop', 'by node name or request ID'],
     ['muster nodes approve laptop --digits 123456', 'approve only if the digits match'],
-    ['muster nodes approve nas --local-role admin', 'make its local users cluster admins'],
   ])
-    .addOption(localRoleOption())
     .option('--untrusted', untrustedHelp)
     .option('--digits <digits>', 'the six verification digits shown on the joining machine')
     .option('-y, --yes', 'skip the confirmation prompt')

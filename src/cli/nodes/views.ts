@@ -51,6 +51,9 @@ function isNotLending({ state: now, lending }: NodeView): boolean {
   return now === 'online' && lending?.is_open === false;
 }
 
+const adminLogins = ({ admin_logins: users = [] }: NodeView) =>
+  users.length === 0 ? null : users.join(' ');
+
 const oneDecimal = (value: number): string => String(Math.round(value * 10) / 10);
 
 export const nodeListView: View<NodeView> = {
@@ -75,6 +78,7 @@ export const nodeListView: View<NodeView> = {
       align: 'right',
     },
     tasks_running: { title: 'tasks', align: 'right' },
+    admin_logins: { title: 'admin login', value: adminLogins },
     version: { isDroppable: true },
     id: { mayShrink: true, isDroppable: true },
   }),
@@ -88,6 +92,7 @@ const nodeFields: Fields<NodeView> = {
   draining: { as: yesNo },
   mode: {},
   trusted: { as: yesNo },
+  admin_logins: { title: 'admin logins', value: adminLogins },
   ephemeral: { as: yesNo },
   outbound_only: { title: 'outbound-only', as: yesNo },
   lending: [
@@ -326,7 +331,6 @@ export const machineView = viewOf<NodeDetailView>('name', {
     }),
   ),
   addresses: {},
-  local_user: { title: 'local user' },
   signed_state: [],
   // Hidden here, because `muster nodes metrics` shows the load of each attempt.
   loads: [],

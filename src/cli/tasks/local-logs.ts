@@ -19,7 +19,7 @@ export async function replicasWithoutController(
 ): Promise<readonly LocalReplicaView[]> {
   if (!(await cli.isLocal())) return [];
   // Only the owner of the node may use this endpoint.
-  const local = await cli.request('GET /node/replicas').catch(() => null);
+  const local = await (await cli.localClient()).request('GET /node/replicas').catch(() => null);
   const replicas = local?.replicas.filter(isMatch) ?? [];
   const [first] = replicas;
   if (first === undefined) return [];
@@ -48,7 +48,12 @@ export async function readLocalChunk(
   offset = 0,
 ) {
   const tail = tailBytes !== undefined && { tail_bytes: tailBytes };
-  const chunk = await cli.request('GET /node/replicas/:id/output', { id, stream, offset, ...tail });
+  const chunk = await (await cli.localClient()).request('GET /node/replicas/:id/output', {
+    id,
+    stream,
+    offset,
+    ...tail,
+  });
   const bytes = Buffer.from(chunk.base64, 'base64');
   return { bytes, end: chunk.offset + bytes.length };
 }

@@ -3,11 +3,7 @@
 import { type ApiRole, apiRoles } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
-import {
-  type AuthenticatedCaller,
-  permissionDenied,
-  sudoSuggestion,
-} from '../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller, permissionDenied } from '../../platform/http/api/caller.ts';
 import { owner } from './model/conditions.ts';
 import { allows, type Owners, type Subject } from './model/decide.ts';
 import { type Action, type FactsOf, rules } from './model/rules.ts';
@@ -55,9 +51,7 @@ export class Authoriser {
       'reading logs, outputs and specs requires ownership, a grant or the operator role',
       {
         details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}`,
-        suggestion:
-          sudoSuggestion({ actor }) ??
-          `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
+        suggestion: `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
       },
     );
   }
@@ -83,10 +77,8 @@ export class Authoriser {
 
 /** Returns the command that gives an actor the operator role. */
 export function promotionOf(actor: string): string {
-  const [kind, name, group] = actor.split(/[:/]/);
+  const [kind, name] = actor.split(':');
   if (kind === 'user') return `muster users role ${name} operator`;
-  // The role of a node's socket group is fixed.
-  if (kind === 'node' && group === undefined) return `muster nodes local-role ${name} operator`;
   return 'muster keys create --name NAME --role operator';
 }
 

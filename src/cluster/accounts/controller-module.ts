@@ -1,11 +1,14 @@
 /** Controller module for users, API keys, sessions, host accounts and the audit log. */
 
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
-import { type ApiRole, lesserRole, parseLinkActor, userOfActor } from '../../domain/roles.ts';
+import { type ApiRole, type UserRecord, userOfActor } from '../../domain/roles.ts';
+import { MusterError, succeeds } from '../../lib/errors.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import type { AuditedCommit } from '../../platform/store/controller/collection.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
 import { keys as keyEndpoints } from './api/keys.ts';
+import { logins as loginEndpoints } from './api/logins.ts';
 import { sessions as sessionEndpoints } from './api/sessions.ts';
 import { users as userEndpoints } from './api/users.ts';
 import { Audit, auditOperations } from './controller/audit.ts';
@@ -14,6 +17,7 @@ import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
 import { Identities } from './controller/identities.ts';
 import { keyOperations } from './controller/key-operations.ts';
 import { Keys } from './controller/keys.ts';
+import { Logins, loginOperations } from './controller/logins.ts';
 import { OidcSignin } from './controller/oidc-signin.ts';
 import { RequestRates } from './controller/request-rates.ts';
 import { type SessionDeps, sessionOperations } from './controller/session-operations.ts';
@@ -25,7 +29,7 @@ import {
   userOperations,
   workLeftBy,
 } from './controller/user-operations.ts';
-import { Users } from './controller/users.ts';
+import { type NewUser, Users } from './controller/users.ts';
 import type { OidcProvider, Passwords } from './ports.ts';
 
 export interface AccountsAdapters {
@@ -40,8 +44,9 @@ interface AccountsDeps {
   readonly ca: { readonly fingerprint: string };
   readonly enrolment: {
     node(id: string): NodeRecord | undefined;
-    listNodes(): readonly NodeRecord[];
   };
+  /** The `host:port` addresses of the controllers. */
+  controllerAddresses(this: void): readonly string[];
   /** Called when a key, a session or a user has changed. */
   onCredentialsChanged(this: void): void;
   /** Returns the name of a service that admits this user by name. */
@@ -55,13 +60,14 @@ export function accountsModule(
   {
     ca,
     enrolment,
+    controllerAddresses,
     onCredentialsChanged: onChange,
     serviceAdmitting,
     onLimitsChanged,
     later,
   }: AccountsDeps,
 ) {
-  const { store, clock, random, node, passwords, hostAccounts, consoleOrigin } = context;
+  const { store, clock, random, passwords, hostAccounts, consoleOrigin } = context;
   const audit = new Audit(store, clock);
   const keys = new Keys({ store, clock, random, authority: ca, onChange });
   const sessions = new Sessions({ store, clock, random, onChange });
@@ -71,27 +77,43 @@ export function accountsModule(
     new HostSignins({
       ...hostAccounts,
       clock,
-      // Host accounts are named `user@node`. Use the node's original name even after a rename,
-      // because tasks and keys record their owner under that name.
-      node: () => enrolment.node(node().id)?.formerNames?.at(-1) ?? node().name,
-      isClusterUser: (name) => users.find(name) !== undefined,
-      dependents: () =>
-        [
-          ...sessions.list().map(({ record }) => record.user),
-          ...keys.list().map(({ user }) => user),
-          ...later().work.owners().map(userOfActor),
-        ].flatMap((user) => user ?? []),
+      users: () => users.list().flatMap((user) => (user.isHostAccount ? user.name : [])),
+      async admit(name, role, source) {
+        if (users.find(name)?.isHostAccount) return;
+        requireNoLeftovers(name);
+        const commit = byPam('user.create', name, role, source);
+        await users.createExternal({ name, role, isHostAccount: true }, commit);
+      },
+      async recordRole(name, role) {
+        const user = users.find(name);
+        if (!user?.isHostAccount || user.role === role) return;
+        // The role in memory already applies, and the next refresh stores it again.
+        await succeeds(users.change(name, { role }, byPam('user.role', name, role, 'local')));
+      },
     });
-  const identities = new Identities(keys, sessions, users, hostSignins, {
-    ownId: () => node().id,
-    node: (id) => enrolment.node(id),
-    listNodes: () => enrolment.listNodes(),
-  });
+  const identities = new Identities(keys, sessions, users, hostSignins, context.controllerIds);
+  const cluster = { id: context.cluster.id, name: context.cluster.name };
+  const logins = new Logins({ keys, users, identities, cluster, controllerAddresses });
   const grants = new Grants({ store, clock, keys, users });
-  const signin = new SigninOperations({ sessions, users, hostSignins, audit });
+  const signin = new SigninOperations({ sessions, users, hostSignins, audit, logins });
   const { oidcProvider: provider } = context;
   const oidc =
     provider && new OidcSignin({ provider, users, sessions, identities, audit, reservationOf });
+
+  function byPam(action: string, subject: string, role: ApiRole, source: string): AuditedCommit {
+    const change = { action, subject, details: `${role}, by PAM` };
+    return audit.auditedCommit({ principal: null, source }, change);
+  }
+
+  function requireNoLeftovers(name: string): void {
+    const leftovers = users.find(name) === undefined ? leftoversOf(name) : undefined;
+    if (leftovers) throw new MusterError('CONFLICT', `the name ${name} is still in use`, leftovers);
+  }
+
+  async function createUser(user: NewUser, commit: AuditedCommit): Promise<UserRecord> {
+    requireNoLeftovers(user.name);
+    return await users.create(user, commit);
+  }
 
   async function reservationOf(name: string): Promise<string | undefined> {
     // Reserve the name of a host account, which could no longer sign in if a cluster user took its
@@ -112,37 +134,21 @@ export function accountsModule(
     return workLeftBy(later().work, `user:${name}`);
   }
 
-  /**
-   * Maps an owner such as `key:ci` to the id of its account. The id includes a creation time or node id, so
-   * that a reused name is a new account.
-   */
+  /** Maps an owner such as `key:ci` to the id of its account. A reused name is a new account. */
   function accountOf(owner: string): string {
-    const [, kind, name = ''] = /^(user|key|node):(.*)$/s.exec(owner) ?? [];
-    switch (kind) {
-      case 'user':
-        return `${owner}/${users.find(name)?.createdAt ?? 0}`;
-      case 'key':
-        return `${owner}/${keys.findByName(name)?.createdAt ?? 0}`;
-      case 'node':
-        return `node:${enrolment.listNodes().findLast((one) => one.name === name)?.id ?? name}`;
-      default:
-        return owner;
-    }
+    return identities.principalIdOf(owner);
   }
 
   /** Returns the name of the user behind an owner, or '' if the owner belongs to no user. */
   function userNameOf(owner: string): string {
-    const link = parseLinkActor(owner);
-    return link ? userNameOf(link.creator) : (userOfActor(owner) ?? '');
+    return userOfActor(owner) ?? '';
   }
 
   /**
    * Returns the role with which an owner's tasks are placed. Work outlives its owner, and then has
-   * the lowest role that can submit. An expired sign-in link keeps the role of its creator.
+   * the lowest role that can submit.
    */
   function workloadRoleOf(owner: string): ApiRole {
-    const link = parseLinkActor(owner);
-    if (link) return lesserRole(link.role, workloadRoleOf(link.creator));
     return identities.roleOfAnyOwner(owner) ?? 'submitter';
   }
 
@@ -166,14 +172,15 @@ export function accountsModule(
     addEndpoints: (endpoints) =>
       endpoints
         .add(auditEndpoints, auditOperations(store))
+        .add(loginEndpoints, loginOperations(logins, keys))
         .add(keyEndpoints, keyOperations({ work: later().work, keys, identities }))
         .add(
           sessionEndpoints,
-          sessionOperations({ ...later(), sessions, identities, consoleOrigin }),
+          sessionOperations({ ...later(), sessions, identities, users, cluster, consoleOrigin }),
         )
         .add(
           userEndpoints,
-          userOperations({ ...later(), leftoversOf, onLimitsChanged, users, sessions, identities }),
+          userOperations({ ...later(), createUser, onLimitsChanged, users, sessions, identities }),
         ),
   };
   return {
@@ -182,6 +189,8 @@ export function accountsModule(
     keys,
     sessions,
     users,
+    createUser,
+    logins,
     identities,
     grants,
     requestRates: new RequestRates(keys, users, clock),

@@ -4,6 +4,8 @@
 export const accountLimits = {
   /** API keys in the cluster. Further keys are rejected with HTTP 429. */
   apiKeysMax: 10_000,
+  /** Logins of one user. Further sign-ins are rejected with HTTP 429. */
+  loginsPerUserMax: 1000,
   /** Length of an API key name. */
   keyNameLengthMax: 64,
   /** Highest request rate limit that an API key or account can have, per minute. */

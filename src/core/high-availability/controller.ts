@@ -9,7 +9,6 @@ import {
 } from '../../domain/cluster/controller-set.ts';
 import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
-import { defaultLocalRole } from '../../domain/nodes/node-record.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -226,16 +225,12 @@ export class Controllers {
     this.#stored = set;
   }
 
-  /** The owner of a controller's machine can read the CA key, so its local role is admin. */
   async #updateRoles(): Promise<void> {
     const { enrolment } = this.#deps;
     for (const { id, roles, state } of enrolment.listNodes()) {
       const isController = includesNode(this.#stored, id);
       if (state !== 'active' || roles.includes('controller') === isController) continue;
-      const change = {
-        roles: withControllerRole(roles, isController),
-        localRole: isController ? 'admin' : defaultLocalRole,
-      } as const;
+      const change = { roles: withControllerRole(roles, isController) };
       await enrolment.updateNode(id, () => change, commitWith());
     }
   }

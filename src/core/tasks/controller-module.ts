@@ -9,7 +9,6 @@ import type { Identities } from '../../cluster/accounts/controller/identities.ts
 import type { Users } from '../../cluster/accounts/controller/users.ts';
 import type { Events } from '../../cluster/events/controller.ts';
 import type { ClusterEvent } from '../../cluster/events/model/event-log.ts';
-import type { Enrolment } from '../../cluster/membership/enrolment/controller/enrolment.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import type { ProcessMonitor } from '../../lib/ports/process.ts';
@@ -104,7 +103,6 @@ interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted' | 'findService'
   readonly links: Links;
   readonly queue: Queue;
   readonly events: Events;
-  readonly enrolment: Enrolment;
   readonly identities: Identities;
   readonly admission: Admission;
   readonly taskCreators: {
@@ -117,7 +115,7 @@ interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted' | 'findService'
 /** Serves tasks with their files, logs, images and standard input, and prunes their history. */
 export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDeps) {
   const { store, clock, log, node, blobs, fileRetention, stdinDirectory } = context;
-  const { nodeDirectory, links, queue, events, enrolment, identities } = deps;
+  const { nodeDirectory, links, queue, events, identities } = deps;
 
   function neededFiles(): ReadonlySet<string> {
     const { services, arrays, schedules } = taskCreators;
@@ -215,8 +213,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
       tasks,
       dispatcher: queue.dispatcher,
       clock,
-      node,
-      record: (nodeId) => enrolment.node(nodeId),
+      identities,
     }),
     liveTasks: new LiveTaskOperations({
       clock,

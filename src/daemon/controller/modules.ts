@@ -172,6 +172,7 @@ export function createControllerModules(
   });
   const controllerStates = () => controllerSet.controllers.view();
   const accounts = accountsModule(context, {
+    controllerAddresses: () => joining.joinAddresses(),
     ca,
     enrolment,
     onCredentialsChanged: () => gateway.access.refresh(),
@@ -280,7 +281,6 @@ export function createControllerModules(
     links,
     queue,
     events,
-    enrolment,
     identities,
     taskCreators,
     isGranted: (caller, task) => granted.coversReplica(caller, task),

@@ -70,7 +70,7 @@ export class Node implements Host {
   }
 
   changeLending(change: LendingChange): Promise<LendingState> {
-    return this.#lending().change(change, { isOwner: true, actor: 'local' });
+    return this.#lending().change(change, { isOwner: true, actor: 'root' });
   }
 
   #lending() {

@@ -1,6 +1,6 @@
 /**
- * The HTTP application of a node that is not a controller. It serves local endpoints and forwards
- * the rest.
+ * The HTTP application of a node that is not the leader. It serves local endpoints and forwards the
+ * rest, except that a worker redirects clients on the network to a controller.
  */
 
 import { createHash } from 'node:crypto';
@@ -27,10 +27,10 @@ import {
   type Forwarder,
   isDuplex,
   joinSockets,
-  localRoleHeader,
   relayResponse,
 } from '../../platform/http/forwarder.ts';
 import { nodeStreamPath } from '../../platform/http/live-stream.ts';
+import { controllersHeader } from '../../platform/http/model/failover.ts';
 import type { LiveListEvent } from '../../platform/http/model/live-table.ts';
 import { rateLimitedHeader } from '../../platform/http/model/rate-limit.ts';
 import { sessionOf } from '../../platform/http/model/session-secret.ts';
@@ -45,6 +45,9 @@ import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
 
 interface ForwardingAppDeps extends AppDeps {
   readonly forwarder: Forwarder;
+  isController(): boolean;
+  /** The `host:port` addresses at which this node reaches the leader. */
+  leaderAddresses(): readonly string[];
   /** The id of the local node. */
   readonly nodeId: string;
   /** Endpoints that concern only this machine. */
@@ -61,6 +64,14 @@ interface ForwardingAppDeps extends AppDeps {
 
 export function createForwardingApp(deps: ForwardingAppDeps): App {
   const app = createApp(deps);
+  app.addHook('onRequest', (request, reply, done) => {
+    if (deps.isController() || request.caller.source === 'local') return done();
+    const addresses = new Set([...deps.leaderAddresses(), ...app.controllerAddresses()]);
+    reply.raw.setHeader(controllersHeader, [...addresses].join(','));
+    if (workerPaths.test(request.url)) return done();
+    const [address = ''] = addresses;
+    redirect(request, reply, `https://${address}`);
+  });
   app.register(async (api: App) => endpointRoutes(api, deps.localEndpoints, deps.stopping), {
     prefix: '/api/v1',
   });
@@ -70,6 +81,22 @@ export function createForwardingApp(deps: ForwardingAppDeps): App {
   siteRoutes(app, deps.console);
   streamingRoutes(app, (scope) => forwardRest(scope, deps));
   return app;
+}
+
+/** What a worker serves to the network. None of it takes a user's credentials. */
+const workerPaths =
+  /^\/(health|ready|ca(-history)?\.(pem|crt)|api\/v1\/join\/(?!codes)[\w/.-]+)(\?|$)/;
+
+/** Redirects a browser. A program gets an error, because it would send its key to this worker every time. */
+function redirect(request: FastifyRequest, reply: FastifyReply, origin: string): void {
+  rejectOtherNodes(request);
+  const { method, url, headers } = request;
+  const hasKey = (headers.authorization ?? headers['x-api-key']) !== undefined;
+  if ((method === 'GET' || method === 'HEAD') && url.startsWith('/') && !hasKey)
+    return void reply.redirect(origin + url, 307);
+  throw new MusterError('PERMISSION_DENIED', 'this node is a worker, and accepts no credentials', {
+    suggestion: `send the request to the controller at ${origin}`,
+  });
 }
 
 function forwardRest(app: App, deps: ForwardingAppDeps): void {
@@ -123,7 +150,12 @@ async function forward(
   rejectOtherNodes(request);
   const { source } = request.caller;
   const signal = requestAbortSignal(reply, stopping);
-  const response = await forwarder.send(request.raw, source, addedHeaders(request), signal);
+  const response = await forwarder.send(
+    request.raw,
+    source,
+    [forwardedIdHeader, request.id],
+    signal,
+  );
   reply.hijack();
   // If the controller responded early, it does not need the rest of the body.
   if (!isDuplex(response)) bodies.discard(request.raw);
@@ -143,19 +175,6 @@ function rejectOtherNodes({ raw: { socket } }: FastifyRequest): void {
   });
 }
 
-function addedHeaders({ id, caller }: FastifyRequest): readonly string[] {
-  return [forwardedIdHeader, id, ...localRoleHeaders(caller.source)];
-}
-
-/**
- * Returns the header that requests a role for a caller on one of this node's Unix sockets. The
- * controller may grant a lower role.
- */
-function localRoleHeaders(source: string): readonly string[] {
-  if (source === 'group') return [localRoleHeader, 'submitter'];
-  return source === 'local' ? [localRoleHeader, 'admin'] : [];
-}
-
 /**
  * Forwards a WebSocket to the controller by joining the two sockets, without inspecting the data.
  */
@@ -170,7 +189,12 @@ async function forwardUpgrade(
   request.raw.socket.once('close', () => closed.abort());
   if (request.raw.socket.destroyed) closed.abort();
   const signal = AbortSignal.any([closed.signal, stopping]);
-  const response = await forwarder.sendUpgrade(request.raw, source, addedHeaders(request), signal);
+  const response = await forwarder.sendUpgrade(
+    request.raw,
+    source,
+    [forwardedIdHeader, request.id],
+    signal,
+  );
   if (response.kind === 'accepted') return joinSockets(upgradeOf(request, reply), response);
   const { statusCode = 502, headers } = response.response;
   reply.hijack();

@@ -10,7 +10,6 @@ import { localReplicas } from '../../core/worker/api.ts';
 import { localReplicaOperations } from '../../core/worker/node/local-replicas.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
-import { principalId } from '../../lib/principals.ts';
 import { LocalLogOperations } from '../../observability/logs/controller.ts';
 import { EndpointHandlers, roleCheckMiddleware } from '../../platform/http/api/handlers.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
@@ -39,6 +38,8 @@ export interface ForwardingServerOptions extends ApiServerOptions {
   members(): readonly MemberView[];
   /** The nodes whose beacons arrive on this node's local networks. */
   network(): NetworkView;
+  /** Whether this node is one of the controllers, which alone accept credentials from the network. */
+  isController(this: void): boolean;
   readonly nodeLog: NodeLog;
   self(): { readonly id: string; readonly name: string };
   /** The latest measurement of this machine, or null if there is none. */
@@ -68,15 +69,13 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
         clock,
         failedSignins: new FailedSignins(clock),
         peers: new Peers(rejectNodes),
-        identities: {
-          findByKey: rejectCredentials,
-          findBySession: rejectCredentials,
-          principalIdOf: (name) => principalId(name, 0),
-        },
+        identities: null,
         refused: () => {},
       }),
       bodies,
       forwarder,
+      isController: options.isController,
+      leaderAddresses: () => options.controllers().map(({ https }) => https),
       nodeId: options.self().id,
       localEndpoints: new EndpointHandlers(roleCheckMiddleware)
         .add(host, hostOperations(options.daemon))
@@ -113,17 +112,6 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
       forwarder.stop();
     },
   });
-}
-
-/** Rejects API keys and sessions, which only a controller can verify. */
-function rejectCredentials(): never {
-  throw new MusterError(
-    'PERMISSION_DENIED',
-    'this operation is available only on the local socket of the node',
-    {
-      suggestion: 'run the command on that machine, as the user that runs muster there',
-    },
-  );
 }
 
 /** Rejects node certificates, because only a controller knows the current members. */

@@ -11,6 +11,7 @@ import { type Applicant, joinByCode } from '../../cluster/membership/enrolment/n
 import { audit, testApplicant, testServer } from '../../cluster/membership/enrolment/testing.ts';
 import type { MemberView } from '../../cluster/membership/gossip/api.ts';
 import type { Authority } from '../../cluster/membership/identity/ports.ts';
+import { createCertificateRequest } from '../../cluster/membership/pki/x509/certificate-request.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { NodeMetrics } from '../../core/nodes/controller/metrics.ts';
 import type { Queue } from '../../core/tasks/controller/queue.ts';
@@ -19,7 +20,6 @@ import { decodeJoinCode } from '../../domain/cluster/join-code.ts';
 import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import type { LendingChange } from '../../domain/nodes/lending-change.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
-import type { LocalRole } from '../../domain/nodes/node-roles.ts';
 import type { ApiRole } from '../../domain/roles.ts';
 import { consoleDirectory } from '../../interfaces/web/console-files.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -71,8 +71,12 @@ export interface TestCluster {
   link(connection: LineConnection): LineHandlers;
   /** Creates an API key with the role. */
   key(role: ApiRole): Promise<string>;
+  /** Returns a login of a user, who is created with the role if necessary. The first admin is `owner`. */
+  login(user: string, role?: ApiRole, nodeId?: string): Promise<string>;
+  /** Enrols a node that counts as a standby controller. */
+  joinStandby(name: string): Promise<JoinedNode>;
   /** Enrols a new node. */
-  join(name: string, localRole?: LocalRole, isUntrusted?: boolean): Promise<JoinedNode>;
+  join(name: string, isUntrusted?: boolean): Promise<JoinedNode>;
   /** Enrols a trusted ephemeral worker. */
   joinEphemeral(name: string): Promise<JoinedNode>;
   stop(): Promise<void>;
@@ -142,7 +146,6 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     host: '127.0.0.1',
     port: 0,
     socketPath: join(home, 'muster.sock'),
-    group: { ...testGroup(home), nodeId: membership.node.id },
     timing,
     channels: new WebSocketAcceptor(clock),
     console: consoleFiles,
@@ -179,11 +182,26 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
       const name = `${role}-${randomBytes(4).toString('hex')}`;
       return (await keys.create({ name, role, expiresInMs: null }, audit)).key;
     },
-    join: (name, localRole, isUntrusted = false) =>
-      joined({ enrolment, authority }, testApplicant(name), localRole, isUntrusted),
+    async login(user, role = 'submitter', nodeId) {
+      const { users, logins } = modules.accounts;
+      if (!users.find(user)) await users.create({ name: user, role }, audit);
+      return (await logins.issue({ user, nodeId }, audit)).key;
+    },
+    async joinStandby(name) {
+      const applicant = testApplicant(name);
+      const node = await joined({ enrolment, authority }, applicant, false);
+      const { nodeId } = node;
+      fixture.standbys.push({ ...address, node_id: nodeId });
+      const request = await createCertificateRequest(applicant.identity.tlsKeys);
+      const subject = { nodeId, name, addresses: ['127.0.0.1'], isController: true };
+      const { pem: certificatePem } = await authority.issue(request.pem, subject);
+      return { ...node, credentials: { ...node.credentials, certificatePem } };
+    },
+    join: (name, isUntrusted = false) =>
+      joined({ enrolment, authority }, testApplicant(name), isUntrusted),
     joinEphemeral: (name) => {
       const reach = { outbound: 'setting', ephemeral: true } as const;
-      return joined({ enrolment, authority }, { ...testApplicant(name), reach }, undefined, false);
+      return joined({ enrolment, authority }, { ...testApplicant(name), reach }, false);
     },
     stop: async () => {
       await apiServer.stop();
@@ -194,12 +212,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
   };
 }
 
-/** The options for a group socket that belongs to the group of the test process. */
-export function testGroup(home: string, name = '') {
-  return { path: join(home, `group${name}.sock`), gid: process.getgid?.() ?? 0 };
-}
-
-/** Starts the API server of a member that is not a controller. */
+/** Starts the API server of a member that is not the leader. */
 export async function testForwardingServer(
   cluster: TestCluster,
   node: JoinedNode,
@@ -218,12 +231,12 @@ export async function testForwardingServer(
     host: at.host ?? '127.0.0.1',
     port: at.port ?? 0,
     socketPath,
-    group: { ...testGroup(cluster.home, node.nodeId.slice(0, 4)), nodeId: node.nodeId },
     credentials: () => node.credentials,
     authorities: () => node.membership,
     console: cluster.console,
     channels: new WebSocketAcceptor(createSystemClock()),
     daemon: hostOf(hostCalls),
+    isController: () => cluster.modules.accounts.identities.isController(node.nodeId),
     members: () => [testMember],
     network: () => testNetwork,
     nodeLog: testNodeLog,
@@ -242,14 +255,10 @@ export async function testForwardingServer(
 async function joined(
   controller: { enrolment: Enrolment; authority: Authority },
   applicant: Applicant,
-  localRole: LocalRole | undefined,
   isUntrusted: boolean,
 ): Promise<JoinedNode> {
   const addresses = ['127.0.0.1:7443'];
-  const { code } = await controller.enrolment.createJoinCode(
-    { addresses, isUntrusted, ...(localRole && { localRole }) },
-    audit,
-  );
+  const { code } = await controller.enrolment.createJoinCode({ addresses, isUntrusted }, audit);
   const decoded = decodeJoinCode(code);
   if (!decoded.ok) return raise(decoded.problem);
   const membership = await joinByCode(applicant, decoded.value, testServer(controller));

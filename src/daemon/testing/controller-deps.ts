@@ -61,6 +61,7 @@ export async function testControllerDeps(
   const home = await mkdtemp(join(tmpdir(), 'controller-deps-'));
   const { membership, authority, keyPem } = await newCluster(store, clock);
   const address = { node_id: membership.node.id, https: '127.0.0.1:0', link: '127.0.0.1:0' };
+  const standbys: ControllerAddress[] = [];
   const log = testLog();
   const blobs = new FileBlobs(join(home, 'blobs'), clock);
   await blobs.start();
@@ -107,7 +108,7 @@ export async function testControllerDeps(
     }),
     listener: () => ({ port: 0, start: async () => {}, stop: async () => {} }),
     address: () => address,
-    leadership: singleController(address),
+    leadership: singleController(address, standbys),
     holdsLease: () => true,
     nameResponder: () => assert.fail('a single controller publishes no name'),
     gossipCounts: () => testGossipCounts,
@@ -123,15 +124,18 @@ export async function testControllerDeps(
     ownProcess.stop();
     await rm(home, { recursive: true });
   };
-  return { controllerDeps, home, log, membership, authority, keyPem, address, release };
+  return { controllerDeps, home, log, membership, authority, keyPem, address, standbys, release };
 }
 
 /** The leadership of a controller that cannot add others. The end-to-end tests cover the real one. */
-function singleController(address: ControllerAddress): Leadership {
+function singleController(
+  address: ControllerAddress,
+  standbys: readonly ControllerAddress[],
+): Leadership {
   const unsupported = () => Promise.reject(new Error('this controller has no replication'));
   return {
     engine: () => 'sqlite',
-    knownSet: () => ({ generation: 0, revision: 0, controllers: [address] }),
+    knownSet: () => ({ generation: 0, revision: 0, controllers: [address, ...standbys] }),
     adoptSet: async () => {},
     statusOf: () => leaderStatus,
     fileStatus: () => ({ singleCopies: 0, problems: new Map() }),
@@ -160,6 +164,7 @@ async function newCluster(store: Store, clock: Clock) {
     },
     {
       name: 'home',
+      admin: 'owner',
       nodeName: 'first',
       addresses: ['127.0.0.1'],
       link: '127.0.0.1:7947',

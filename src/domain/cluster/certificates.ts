@@ -13,7 +13,7 @@ import { clusterLimits } from './limits.ts';
  * or nothing.
  */
 export interface PeerCertificate {
-  readonly subject?: { readonly CN?: unknown; readonly OU?: unknown };
+  readonly subject?: { readonly CN?: unknown; readonly OU?: unknown; readonly O?: unknown };
   readonly subjectaltname?: string | undefined;
   readonly serialNumber?: string;
 }
@@ -77,6 +77,29 @@ export function checkNodeIdentity(
       suggestion: 'check the address; it may have been assigned to another machine',
     });
   };
+}
+
+/** The organisation (O) in the certificate of a controller's daemon, and in no other certificate. */
+export const controllerMark = 'controller';
+
+export function hasControllerMark({ subject }: PeerCertificate): boolean {
+  return subject?.O === controllerMark;
+}
+
+/** A `checkServerIdentity` function that ends the handshake before any other server sees a credential. */
+export function checkController(
+  host: string,
+  certificate: PeerCertificate,
+): MusterError | undefined {
+  if (hasControllerMark(certificate)) return undefined;
+  return new MusterError(
+    'UNAUTHENTICATED',
+    `the server at ${printable(host)} is not a controller`,
+    {
+      details: 'credentials are sent only to controllers',
+      suggestion: 'use the address of a controller',
+    },
+  );
 }
 
 /** A stored revocation (collection `revocations`, keyed by node id). Times are wall-clock ms. */

@@ -6,7 +6,7 @@ import { decodeBase32, encodeBase32 } from '../../lib/base32.ts';
 import { concatBytes, copyOf, equalBytes, fromHex, uint32Bytes } from '../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../lib/errors.ts';
 import { isServerAddress } from '../../lib/ip-address.ts';
-import type { LocalRole, NodeRole } from '../nodes/node-roles.ts';
+import type { NodeRole } from '../nodes/node-roles.ts';
 import type { Creator } from '../roles.ts';
 import { clusterLimits } from './limits.ts';
 
@@ -132,7 +132,6 @@ export interface JoinCodeRecord {
   readonly usedBy: string | null;
   /** Roles granted to the joining node. */
   readonly roles: readonly NodeRole[];
-  readonly localRole: LocalRole;
   /** Whether the joining node is untrusted. Absent means false. */
   readonly isUntrusted?: boolean;
   /** Set in the code of a pool worker. See `Grant`. */

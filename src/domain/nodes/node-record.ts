@@ -2,12 +2,10 @@
 
 import type { OutboundCause } from '../../lib/reach.ts';
 import type { CaState } from '../cluster/ca-rotation.ts';
-import type { LocalRole, NodeRole } from './node-roles.ts';
+import type { NodeRole } from './node-roles.ts';
 
 /** Default roles of a joining node. */
 export const defaultRoles: readonly NodeRole[] = ['worker', 'memory'];
-/** Default local role of a trusted node. */
-export const defaultLocalRole: LocalRole = 'submitter';
 
 /** A node in the store (collection `nodes`, keyed by id). Times are in Unix ms. */
 export interface NodeRecord {
@@ -19,13 +17,6 @@ export interface NodeRecord {
    * admin gives that name to another node.
    */
   readonly formerNames?: readonly string[];
-  /**
-   * When the node was last renamed to a name that it had never had. Absent if that was at
-   * `joinedAt`. A reference to the name from before this time does not mean this node.
-   */
-  readonly namedAt?: number;
-  /** Set if the node has taken a name that another node had before. */
-  readonly isSuccessor?: boolean;
   readonly roles: readonly NodeRole[];
   /** Removal is permanent: every endpoint rejects a removed node's certificates. */
   readonly state: 'active' | 'removed';
@@ -44,12 +35,6 @@ export interface NodeRecord {
   readonly removedAt: number | null;
   /** A draining node accepts no new work, but its running work continues. */
   readonly draining: boolean;
-  readonly localRole: LocalRole;
-  /**
-   * The account that the node's local users act as. `createdAt` is that of the account, so that a later
-   * account of the same name is not mapped.
-   */
-  readonly localUser?: { readonly name: string; readonly createdAt: number } | undefined;
   /** Set only by an admin, never from a node's own reports. Absent means that the node is trusted. */
   readonly isUntrusted?: boolean;
   /** Absent for a managed node. It is never cleared, and every untrusted node and pool worker has it. */

@@ -8,22 +8,21 @@ import { randomUUID } from 'node:crypto';
 import { lstatSync } from 'node:fs';
 import { mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { lentMarkerPath } from '../data-directory.ts';
 import { syncPath, writePrivateFile } from './private-files.ts';
 import { isDivided, serviceUids } from './service-users.ts';
 
 export const lendingFileName = 'lending.json';
 export const lendingFileBytesMax = 16 << 20;
-const markerName = 'lent';
 
-const entryOf = (home: string, name: string) =>
-  lstatSync(join(home, name), { throwIfNoEntry: false });
+const entryOf = (path: string) => lstatSync(path, { throwIfNoEntry: false });
 
 export function isLentMachine(home: string): boolean {
-  return entryOf(home, markerName) !== undefined;
+  return entryOf(lentMarkerPath(home)) !== undefined;
 }
 
 export function rootOwnsLendingRules(home: string): boolean {
-  return entryOf(home, lendingFileName)?.uid === 0;
+  return entryOf(join(home, lendingFileName))?.uid === 0;
 }
 
 /** Makes the machine lent. Idempotent. Call it as the user who starts the node. */
@@ -31,7 +30,7 @@ export async function markLent(home: string): Promise<void> {
   if (isLentMachine(home)) return;
   await mkdir(home, { recursive: true, mode: 0o700 });
   if (process.getuid?.() === 0 && (await isDivided(home))) await takeLendingRules(home);
-  await writePrivateFile(join(home, markerName), '');
+  await writePrivateFile(lentMarkerPath(home), '');
 }
 
 /** Gives the rules to root. It writes a new file, because the daemon may have the old one open. */

@@ -13,11 +13,21 @@ const fileMode = 0o600;
 
 /** Writes a file atomically and durably. A crash leaves either the old content or the new. */
 export async function writePrivateFile(path: string, text: string): Promise<void> {
+  await writeAtomically(path, text, fileMode);
+}
+
+/** Like `writePrivateFile`, for a file that all users can read. */
+export async function writePublicFile(path: string, text: string): Promise<void> {
+  await writeAtomically(path, text, 0o644);
+}
+
+async function writeAtomically(path: string, text: string, mode: number): Promise<void> {
   const temporary = `${path}.${randomBytes(6).toString('hex')}.new`;
   try {
     const file = await open(temporary, 'wx', fileMode);
     try {
       await file.writeFile(text);
+      if (mode !== fileMode) await file.chmod(mode);
       await file.sync();
     } finally {
       await file.close();

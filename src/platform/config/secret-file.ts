@@ -12,6 +12,7 @@ export const secretFileSettings = [
   'store_password_file',
   'files.s3_credentials_file',
   'otlp.headers_file',
+  'hypercore_key_file',
 ] as const;
 export type SecretFileSetting = (typeof secretFileSettings)[number];
 

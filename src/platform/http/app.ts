@@ -168,13 +168,11 @@ function isStillAuthorised(
   caller: Caller,
 ): boolean {
   if (caller.principal === null) return true;
-  const { role, actor, credential } = caller.principal;
+  const { role } = caller.principal;
   try {
     const { principal, isStillAuthorised: recheck } = authenticator.caller(raw);
     // An in-process request depends on the permissions of the request that started it.
     if (recheck?.() === false) return false;
-    // Check that the actor is unchanged, because the node may since have been mapped to another user.
-    if (credential !== undefined && principal?.actor !== actor) return false;
     return principal !== null && (role === null || hasRole(principal.role, role));
   } catch {
     return false;

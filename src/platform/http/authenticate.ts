@@ -6,7 +6,6 @@ import { type Duplex, duplexPair } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { PeerCertificate } from '../../domain/cluster/certificates.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
-import { apiRoles, lesserRole, linkActor } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { principalId } from '../../lib/principals.ts';
@@ -14,26 +13,20 @@ import { tlsError } from '../../lib/tls-errors.ts';
 import { type Caller, type CredentialKind, type NamedPrincipal } from './api/caller.ts';
 import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
-import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
+import { forwardedForHeader } from './forwarder.ts';
 import { sessionOf } from './model/session-secret.ts';
-import type { IdentitySource, LocalUser } from './ports.ts';
+import type { IdentitySource } from './ports.ts';
 import type { FailedSignins } from './signin-throttle.ts';
 
 interface AuthenticatorDeps {
   readonly clock: Clock;
   readonly peers: Peers;
   readonly failedSignins: FailedSignins;
-  readonly identities: IdentitySource;
+  /** Null on a node that is not the leader, which can identify only the owner of its socket. */
+  readonly identities: IdentitySource | null;
   /** Called when a credential is rejected, for the audit log. */
   refused(source: string, what: CredentialKind): void;
 }
-
-interface NamedCaller {
-  readonly principal: NamedPrincipal | null;
-  readonly source: string;
-}
-
-const local: NamedPrincipal = { kind: 'local', actor: 'local', role: 'admin' };
 
 /** Determines the caller of a request. */
 export class Authenticator {
@@ -54,65 +47,59 @@ export class Authenticator {
   }
 
   /**
-   * Identifies the caller by the first of these that applies: local socket, API key, session
-   * cookie, a role asserted by a forwarding node, node certificate.
+   * Identifies the caller by the first of these that applies: API key or login, session cookie, the
+   * socket of a controller, node certificate. A worker never asserts a user.
    * @throws UNAUTHENTICATED for invalid credentials, or RESOURCE_EXHAUSTED after too many of them.
-   * @throws PERMISSION_DENIED for a cross-site request with a session cookie, or for a local user of
-   *   a node whose local role is `none`.
+   * @throws PERMISSION_DENIED for a cross-site request with a session cookie.
    */
   caller(request: IncomingMessage): Caller {
     const assigned = assignedCallerOf(request);
     if (assigned !== undefined) return assigned;
-    const { principal, source } = this.#namedCaller(request);
-    if (principal === null) return { principal, source };
-    const id = this.#deps.identities.principalIdOf(principal.actor);
-    return { principal: { ...principal, id }, source };
+    const { identities } = this.#deps;
+    if (identities === null) return socketOwner(request);
+    const forwarder = this.#forwarder(request);
+    const source = this.#source(request, forwarder);
+    const named = this.#principalOf(request, identities, forwarder, source);
+    const principal = named && { ...named, id: identities.principalIdOf(named.actor) };
+    const socket = forwarder && isFromSocket(request) && { socketNodeId: forwarder.id };
+    return { principal, source, ...socket };
   }
 
-  #namedCaller(request: IncomingMessage): NamedCaller {
-    if (!(request.socket instanceof TLSSocket)) {
-      const user = this.#deps.identities.localUserOf?.();
-      return { principal: actingAs(user && `user:${user.name}`, local), source: 'local' };
-    }
+  #principalOf(
+    request: IncomingMessage,
+    identities: IdentitySource,
+    forwarder: NodeRecord | null,
+    source: string,
+  ): NamedPrincipal | null {
     const { headers } = request;
     const key = keyOf(headers);
     const session = sessionOf(request);
-    const forwarder = this.#forwarder(request);
     if (forwarder?.isUntrusted && (key ?? session) !== undefined)
       throw untrustedForwarder(forwarder);
-    const source = this.#source(request, forwarder);
-    if (key !== undefined) return this.#byKey(source, key);
-    const found = session === undefined ? undefined : this.#deps.identities.findBySession(session);
+    if (key !== undefined) return this.#byKey(identities, source, key);
+    const found = session === undefined ? undefined : identities.findBySession(session);
     if (found !== undefined) {
       requireSameOrigin(request);
-      const principal = {
-        kind: 'session',
-        actor: found.name === found.user ? `user:${found.name}` : linkActor(found.name, found.role),
-        role: found.role,
-        user: found.user,
-        sessionId: found.sessionId,
-        maker: found.maker,
-      } as const;
-      return { principal: actingAs(found.actsAs, principal), source };
+      return { kind: 'session', actor: `user:${found.user}`, ...found };
     }
     if (session !== undefined) this.#deps.refused(source, 'session');
-    if (forwarder !== null) {
-      const user = this.#deps.identities.localUserOf?.(forwarder.id);
-      return { principal: forwardedPrincipal(forwarder, headers, user), source };
-    }
-    return { principal: this.#byCertificate(request), source };
+    const isRoot = forwarder
+      ? isFromSocket(request) && identities.isController(forwarder.id)
+      : source === 'local';
+    if (isRoot) return { kind: 'local', actor: identities.rootActor(), role: 'admin' };
+    return forwarder ? null : this.#byCertificate(request);
   }
 
-  #byKey(source: string, key: string): NamedCaller {
-    const found = this.#deps.identities.findByKey(key);
+  #byKey(identities: IdentitySource, source: string, key: string): NamedPrincipal {
+    const found = identities.findByKey(key);
     if (found !== undefined) {
-      const { name, keyId, role, user, scopes } = found;
-      const principal = { kind: 'key', actor: `key:${name}`, keyId, role, user, scopes } as const;
-      return { principal: actingAs(found.actsAs, principal), source };
+      const { name, keyId, role, user, scopes, actsAs = `key:${name}` } = found;
+      return { kind: 'key', actor: actsAs, keyId, role, user, scopes };
     }
     this.#deps.refused(source, 'key');
     this.#deps.failedSignins.count(source);
     throw new MusterError('UNAUTHENTICATED', 'invalid API key', {
+      reason: { code: 'invalid_key' },
       details: 'the key is unknown, revoked or expired',
       suggestion: 'create a key with: muster keys create --role viewer --name NAME',
     });
@@ -164,8 +151,7 @@ export class Authenticator {
     // The forwarding node may lie about the client's address. Validate the value, so that the node
     // cannot append " via OTHER" and blame another node.
     const claimed = String(request.headers[forwardedForHeader]);
-    const original =
-      ['local', 'group'].includes(claimed) || isIP(claimed) !== 0 ? claimed : 'unknown';
+    const original = claimed === 'local' || isIP(claimed) !== 0 ? claimed : 'unknown';
     return `${original} via ${forwarder.name}`;
   }
 }
@@ -178,58 +164,26 @@ function untrustedForwarder({ name }: NodeRecord): MusterError {
     {
       reason: { code: 'untrusted_node' },
       suggestion:
-        'connect to a trusted node, and replace any API key or password that you sent to this one',
+        'connect to a controller, and replace any API key or password that you sent to this one',
     },
   );
 }
 
-function actingAs(actor: string | undefined, principal: NamedPrincipal): NamedPrincipal {
-  return actor === undefined ? principal : { ...principal, actor, credential: principal.actor };
+function isFromSocket({ headers }: IncomingMessage): boolean {
+  return headers[forwardedForHeader] === 'local';
 }
 
-function forwardedPrincipal(
-  forwarder: NodeRecord,
-  headers: IncomingHttpHeaders,
-  user: LocalUser | undefined,
-): NamedPrincipal | null {
-  const role = apiRoles.find((one) => one === headers[localRoleHeader]);
-  if (role === undefined) return null;
-  if (forwarder.localRole === 'none') {
-    const { name } = forwarder;
+/** The caller of an endpoint that a node serves without the leader. It has no role in the cluster. */
+function socketOwner({ socket }: IncomingMessage): Caller {
+  if (socket instanceof TLSSocket) {
     throw new MusterError(
       'PERMISSION_DENIED',
-      `local users of node ${name} have no access to the cluster`,
-      {
-        details: 'the local role of the node is none',
-        suggestion: `use another node, or have an admin run: muster nodes local-role ${name} submitter`,
-      },
+      'this operation is available only on the local socket of the node',
+      { suggestion: 'run the command on that machine, as the user that runs muster there' },
     );
   }
-  const isGroup = headers[forwardedForHeader] === 'group';
-  // The local users of all controllers share the actor `local`, so that they still own their work after
-  // the leader changes.
-  const isController = !isGroup && forwarder.roles.includes('controller');
-  const principal = {
-    kind: 'forwarded',
-    // Users of the node's group socket get a separate actor, so that they do not own the tasks that
-    // root submitted on that node.
-    actor: isController ? 'local' : `node:${forwarder.name}${isGroup ? '/group' : ''}`,
-    // Cap the group socket at `submitter`. A user mapping does not apply to that socket, so a mapped
-    // node could otherwise claim a higher role through it.
-    role: lesserRole(isGroup ? lesserRole(role, 'submitter') : role, forwarder.localRole),
-    nodeId: forwarder.id,
-  } as const;
-  if (user === undefined || isGroup) return principal;
-  if (isController) return actingAs(`user:${user.name}`, principal);
-  if (user.role === null) {
-    throw new MusterError(
-      'PERMISSION_DENIED',
-      `local users of node ${forwarder.name} act as the user ${user.name}, who is disabled or was removed`,
-      { suggestion: `have an admin run: muster nodes local-user ${forwarder.name} --clear` },
-    );
-  }
-  const limited = { ...principal, user: user.name, role: lesserRole(principal.role, user.role) };
-  return actingAs(`user:${user.name}`, limited);
+  const id = principalId('root', 0);
+  return { principal: { kind: 'local', id, actor: 'root', role: 'admin' }, source: 'local' };
 }
 
 /** Reads the API key from `Authorization: Bearer KEY` or `X-API-Key: KEY`. */
@@ -257,16 +211,6 @@ function addressOf(request: IncomingMessage): string {
 
 /** Callers assigned within this process, keyed by socket object so that they cannot be forged. */
 const callers = new WeakMap<object, Caller>();
-
-/**
- * Marks a connection as coming from the group socket, on which members of the `socket_group` Unix
- * group submit tasks. All members share one identity.
- */
-export function registerGroupSocket(socket: Socket, nodeId: string): void {
-  const id = principalId('group', 0);
-  const principal = { kind: 'forwarded', id, actor: 'group', role: 'submitter', nodeId } as const;
-  callers.set(socket, { principal, source: 'group' });
-}
 
 /** Returns the caller that this process assigned to the connection, if any. */
 function assignedCallerOf({ socket }: IncomingMessage): Caller | undefined {

@@ -480,11 +480,6 @@ export interface ForwardTarget {
 
 /** The address of the original caller, or `local`. Its presence marks a request as forwarded. */
 export const forwardedForHeader = 'x-muster-forwarded-for';
-/**
- * The role of the user on the node's local socket. The controller limits it to the node's
- * `localRole`.
- */
-export const localRoleHeader = 'x-muster-local';
 /** A random per-process token on every forwarded request. It is sent only to controllers. */
 const tokenHeader = 'x-muster-seal';
 

@@ -65,7 +65,7 @@ export function errorPage(error: MusterError, path = '/'): string {
   const suggestion =
     error.code === 'UNAUTHENTICATED'
       ? html`<p><a href="/signin?next=${encodeURIComponent(localPath(path))}">Sign in</a> with your name and password,
-or run <code>muster signin-link</code> on a node and open the link in this browser.</p>`
+or run <code>muster console</code> and open the link in this browser.</p>`
       : html`<p>${error.suggestion ?? ''}</p>`;
   const content = html`<main>
 <h1>${error.message}</h1>
@@ -143,8 +143,7 @@ ${errorNotice}${singleSignOn}
 <p><label><input type="checkbox" name="remember" value="yes"> Remember me on this device for 30 days</label></p>
 <p><button type="submit">Sign in</button></p>
 </form>
-<p class="muted">No account yet? On any node, run <code>muster signin-link</code> to get a single-use
-sign-in link, or <code>muster users create NAME --role admin</code> to create an account.</p>
+<p class="muted">No password? Run <code>muster console</code> on a machine where you are signed in.</p>
 <p class="muted">Does your browser show a certificate warning? <a href="/trust">Trust the cluster CA</a>.</p>
 </main>`;
   return page('Sign in · Muster', content);

@@ -12,25 +12,18 @@ export interface Identity {
 /** The identity behind an API key, which can be limited to parts of the API. */
 export interface KeyIdentity extends Identity {
   readonly keyId: string;
-  /** The principal of a personal key, such as `user:anna`. Absent if the key is its own principal. */
+  /** The principal of a login, such as `user:anna`. Absent if the key is its own principal. */
   readonly actsAs?: string | undefined;
   /** Absent if the key can use the whole API. */
   readonly scopes?: readonly Scope[] | undefined;
 }
 
-export interface SessionIdentity extends Identity {
+export interface SessionIdentity {
   readonly sessionId: string;
-  /** The creator of a sign-in link with the admin role. Absent for other sessions. */
-  readonly actsAs?: string | undefined;
+  readonly user: string;
+  readonly role: ApiRole;
   /** The principal that created the session. Null if it was created locally on a controller. */
   readonly maker: Creator | null;
-}
-
-/** The account that a node's local users are mapped to. */
-export interface LocalUser {
-  readonly name: string;
-  /** Null if the account is disabled or was removed. */
-  readonly role: ApiRole | null;
 }
 
 /**
@@ -42,8 +35,9 @@ export interface IdentitySource {
   findBySession(secret: string): SessionIdentity | undefined;
   /** Returns the id of the principal that has a name such as `key:ci` now. */
   principalIdOf(name: string): string;
-  /** Implemented only on the active controller. The default node is the controller's own. */
-  localUserOf?(nodeId?: string): LocalUser | undefined;
+  /** The principal that the owner of a controller's socket acts as, such as `user:anna`. */
+  rootActor(): string;
+  isController(nodeId: string): boolean;
 }
 
 /** The limit that rejects a request. */

@@ -1,11 +1,8 @@
-/**
- * The API server's listeners: HTTPS (HTTP/1.1 and HTTP/2), the local Unix socket, and an optional
- * second Unix socket for the members of a Unix group.
- */
+/** The API server's listeners: HTTPS (HTTP/1.1 and HTTP/2) and the local Unix socket. */
 
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { chmod, chown, rm } from 'node:fs/promises';
+import { chmod, rm } from 'node:fs/promises';
 import {
   createServer,
   type Server as HttpServer,
@@ -32,7 +29,6 @@ import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import { platformLimits } from '../limits.ts';
 import type { App } from './app-types.ts';
-import { registerGroupSocket } from './authenticate.ts';
 import { failure } from './envelope.ts';
 import type { Http2Sessions } from './http2-sessions.ts';
 import { oneAtATime } from './pipelining.ts';
@@ -74,13 +70,12 @@ interface ServerDeps extends ServedApp {
   /** 0 selects a free port. */
   readonly port: number;
   readonly socketPath: string;
-  readonly group?: GroupSocket | undefined;
   readonly credentials: TlsCredentials;
   readonly timing: ServerTiming;
   readonly otherProtocols?: OtherProtocols;
 }
 
-/** Serves one app to the network over TLS and to local users on Unix sockets. */
+/** Serves one app to the network over TLS and to the node's owner on a Unix socket. */
 export class ApiServer {
   readonly #deps: ServerDeps;
   /** All accepted TCP and Unix sockets. */
@@ -100,8 +95,6 @@ export class ApiServer {
    * itself.
    */
   #http1: HttpServer | null = null;
-  /** Listens on the group socket. */
-  #group: Server | null = null;
   /** Listens on the named pipe that replaces the Unix socket on Windows. */
   #pipe: Server | null = null;
   #http2: Http2Sessions | null = null;
@@ -146,7 +139,6 @@ export class ApiServer {
     this.#installSniCertificates(credentials);
     try {
       await this.#listenLocally(this.#http1, socketPath);
-      if (this.#deps.group) await this.#listenToGroup(this.#deps.group);
       const isDualStack = host === '0.0.0.0' && hasIPv6();
       if (isDualStack) this.#tls.on('connection', rejectGlobalIPv6);
       await this.#listen(this.#tls, { host: isDualStack ? '::' : host, port });
@@ -266,9 +258,7 @@ export class ApiServer {
 
   async #stop(): Promise<void> {
     for (const app of [this.#deps, this.#replacement?.served]) app?.stopping.abort(shutdownError());
-    const servers = [this.#tls, this.#http1, this.#group, this.#pipe].filter(
-      (server) => server !== null,
-    );
+    const servers = [this.#tls, this.#http1, this.#pipe].filter((server) => server !== null);
     // Close connections that have never sent a byte, because `closeIdleConnections` skips them.
     for (const socket of this.#established) if (socket.bytesRead === 0) socket.destroy();
     // Connections with other protocols, such as control links, never become idle.
@@ -308,17 +298,6 @@ export class ApiServer {
     await rm(path, { force: true });
     await this.#listen(http1, { path });
     await chmod(path, 0o600);
-  }
-
-  async #listenToGroup({ path, gid, nodeId }: GroupSocket): Promise<void> {
-    await rm(path, { force: true });
-    this.#group = createSocketServer((socket) => {
-      registerGroupSocket(socket, nodeId);
-      this.#http1?.emit('connection', socket);
-    });
-    await this.#listen(this.#group, { path });
-    await chown(path, process.getuid?.() ?? 0, gid);
-    await chmod(path, 0o660);
   }
 
   async #listen(
@@ -447,14 +426,6 @@ function createBadRequestHandler(clock: Clock) {
   };
 }
 
-/** A Unix socket on which members of a Unix group can submit tasks without being root. */
-export interface GroupSocket {
-  readonly path: string;
-  readonly gid: number;
-  /** The ID of this node. */
-  readonly nodeId: string;
-}
-
 /** The addresses, credentials and dependencies of an API server. */
 export interface ApiServerOptions {
   /** Whether successful reads are logged too, at debug level. Default: false. */
@@ -466,7 +437,6 @@ export interface ApiServerOptions {
   readonly port: number;
   /** `<MUSTER_HOME>/muster.sock`. */
   readonly socketPath: string;
-  readonly group?: GroupSocket | undefined;
   /** Returns this node's current certificate and key. */
   credentials(): TlsCredentials;
   /** Returns the cluster CAs that this node knows. */

@@ -9,20 +9,8 @@
  * entry that root owns may come from the daemon, which can create root-owned files by running a
  * container.
  */
-import {
-  chmod,
-  chown,
-  lchown,
-  lstat,
-  mkdir,
-  readdir,
-  rm,
-  stat,
-  symlink,
-  writeFile,
-} from 'node:fs/promises';
+import { chmod, chown, lchown, lstat, mkdir, readdir, stat, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { groupSocketDirectory, groupSocketPath } from '../../lib/data-directory.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { isDivided, serviceUids } from '../../lib/system/service-users.ts';
@@ -36,7 +24,7 @@ const { daemon } = serviceUids;
  * their owner.
  */
 const daemonEntries =
-  /^(identity(\.(old|new)-.*)?|ca|etcd|disk-check|superseded-\d+|secrets|backups|backup-staging|former-settings|controller-watch\.json|blobs|stdin|metrics|cache|image-(cache|ids)|share-mounts\.json|programs|services|replicas|start-reserve|lending\.json|members\.snapshot|(muster|files)\.sock)$/;
+  /^(identity(\.(old|new)-.*)?|ca|etcd|disk-check|superseded-\d+|secrets|backups|backup-staging|former-settings|controller-watch\.json|blobs|stdin|metrics|cache|image-(cache|ids)|share-mounts\.json|programs|services|replicas|start-reserve|lending\.json|node\.json|members\.snapshot|(muster|files)\.sock)$/;
 
 /**
  * Root's directories: name, group and mode. They are created before the daemon starts, so that it
@@ -129,13 +117,4 @@ async function giveToDaemon(path: string, isTrusted: boolean): Promise<void> {
   if (isTrusted) await parent.chownTree(name, daemon);
   // Unlike `chownTree`, `changeTree` skips files that have a hard link outside the tree.
   else await parent.changeTree(name, () => ({ uid: daemon }));
-}
-
-/** Prepares the location of the socket for members of `socket_group`. */
-export async function prepareGroupSocket(): Promise<void> {
-  await mkdir(groupSocketDirectory, { recursive: true });
-  await chown(groupSocketDirectory, daemon, daemon);
-  await chmod(groupSocketDirectory, 0o755);
-  await rm(groupSocketPath, { force: true });
-  await symlink(join(groupSocketDirectory, basename(groupSocketPath)), groupSocketPath);
 }

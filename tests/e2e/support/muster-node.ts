@@ -9,6 +9,13 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import type { MusterClient } from '../../../src/client/client.ts';
 import { connect } from '../../../src/client/connect.ts';
+import {
+  carriesCredentials,
+  type LocalNode,
+  readLocalNode,
+} from '../../../src/client/local-node.ts';
+import { saveLogin } from '../../../src/client/logins.ts';
+import type { LoginView } from '../../../src/cluster/accounts/api/logins.ts';
 import { certificatesOf } from '../../../src/cluster/membership/identity/node/membership.ts';
 import { processKeysOf } from '../../../src/cluster/membership/identity/process-keys.ts';
 import type { NodeView } from '../../../src/core/nodes/api/nodes.ts';
@@ -52,14 +59,22 @@ export interface StartOptions {
   readonly uid?: number;
 }
 
-/** A real daemon on a test machine, with helpers for the CLI and the API. */
+type LoginSource = (clusterId: string) => Promise<LoginView | undefined>;
+
+/**
+ * A real daemon on a test machine, with helpers for the CLI and the API. On a managed worker, the helpers use
+ * the first admin's login. Pass `HOME` to run a command as someone who is not signed in.
+ */
 export class MusterNode {
   readonly machine: Machine;
   readonly home: string;
   #daemon: ChildProcess | undefined;
   #client: MusterClient | undefined;
+  #login: LoginView | undefined;
+  readonly #loginFor: LoginSource;
 
-  constructor(machine: Machine) {
+  constructor(machine: Machine, loginFor: LoginSource) {
+    this.#loginFor = loginFor;
     this.machine = machine;
     this.home = join(machine.disk?.directory ?? machine.directory, 'home');
   }
@@ -75,6 +90,36 @@ export class MusterNode {
   /** The log is never on a machine's own disk, where a power cut would discard its last lines. */
   get logPath(): string {
     return join(this.machine.directory, 'home', 'logs', 'muster.log');
+  }
+
+  /** The environment in which a client finds this node and its login. */
+  get env(): Readonly<Record<string, string>> {
+    const config = join(this.machine.directory, 'config');
+    return { MUSTER_HOME: this.home, ...(this.#login && { XDG_CONFIG_HOME: config }) };
+  }
+
+  /** The data directory through the machine's root, because it may be on a private mount. */
+  get #reachableHome(): string {
+    return join(`/proc/${this.machine.firstPid}/root`, this.home);
+  }
+
+  localNode(): LocalNode | null {
+    try {
+      return readLocalNode(this.#reachableHome, true);
+    } catch {
+      // The machine is off.
+      return null;
+    }
+  }
+
+  async #signIn(): Promise<void> {
+    const node = this.localNode();
+    if (!node || node.is_controller || node.cluster.id === this.#login?.cluster.id) return;
+    const login = carriesCredentials(node) ? await this.#loginFor(node.cluster.id) : undefined;
+    if (login === undefined) return;
+    this.#login = login;
+    this.#client = undefined;
+    saveLogin(this.env, login);
   }
 
   /** Starts the daemon without waiting until it is ready. */
@@ -111,7 +156,7 @@ export class MusterNode {
     closeSync(log);
     this.#daemon = daemon;
     const reports: DaemonReport[] = [];
-    const ready = untilReady(daemon, reports, this.logPath);
+    const ready = untilReady(daemon, reports, this.logPath).then(() => this.#signIn());
     ready.catch(() => {});
     return { reports, ready };
   }
@@ -175,13 +220,14 @@ export class MusterNode {
 
   /** Starts a CLI command on this machine. */
   start(args: readonly string[], options: ExecuteOptions = {}): Running {
-    const env = { ...lightweightEnv, MUSTER_HOME: this.home, ...options.env };
+    const own = options.env?.['HOME'] ? { MUSTER_HOME: this.home } : this.env;
+    const env = { ...lightweightEnv, ...own, ...options.env };
     return this.machine.start(program, [...entry, ...args], { ...options, env });
   }
 
   /** Starts a CLI command in a terminal, so that it can prompt. All its output goes to `stdout`. */
   startAtTerminal(args: readonly string[]): Running {
-    const env = { ...lightweightEnv, MUSTER_HOME: this.home, TERM: 'dumb' };
+    const env = { ...lightweightEnv, ...this.env, TERM: 'dumb' };
     const line = [...musterCommand, ...args].join(' ');
     const options = { env, stdin: '', keepStdinOpen: true };
     return this.machine.start('script', ['-qec', line, '/dev/null'], options);
@@ -192,10 +238,16 @@ export class MusterNode {
    * node's socket is reachable.
    */
   async muster(args: readonly string[], options?: ExecuteOptions): Promise<Ended> {
+    await this.#signIn();
+    const node = this.localNode();
+    const usesNetwork = this.#login !== undefined && node !== null && !carriesCredentials(node);
     const isInProcess =
-      options === undefined && canRunInProcess(args) && existsSync(nodeSocketPath(this.home));
+      options === undefined &&
+      !usesNetwork &&
+      canRunInProcess(args) &&
+      existsSync(nodeSocketPath(this.home));
     if (!isInProcess) return await this.start(args, options).ended;
-    const env = { ...userEnvironment(), MUSTER_HOME: this.home };
+    const env = { ...userEnvironment(), ...this.env };
     return { ...(await runCliInProcess(args, env)), signal: null };
   }
 
@@ -242,9 +294,9 @@ export class MusterNode {
 
   /** Returns an API client that is connected to the node's local socket. */
   async client(): Promise<MusterClient> {
-    // Go through the machine's root, because the data directory may be on a private mount.
-    const root = `/proc/${this.machine.firstPid}/root`;
-    this.#client ??= await connect({ socketPath: join(root, this.home, 'muster.sock') });
+    await this.#signIn();
+    const socketPath = join(this.#reachableHome, 'muster.sock');
+    this.#client ??= await connect({ socketPath, ...(this.#login && { apiKey: this.#login.key }) });
     return this.#client;
   }
 

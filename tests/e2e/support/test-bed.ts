@@ -3,8 +3,10 @@ import { chmod, mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before } from 'node:test';
+import type { LoginView } from '../../../src/cluster/accounts/api/logins.ts';
 import { findDaemonCgroups } from '../../../src/execution/exec-driver/host/daemon-cgroups.ts';
 import { createSystemClock } from '../../../src/lib/system/clock.ts';
+import { ownerLogin } from '../../support/logins.ts';
 import { until } from '../../support/until.ts';
 import { Disk } from './disk.ts';
 import { Lan } from './lan.ts';
@@ -24,6 +26,8 @@ export class TestBed {
   readonly lan: Lan;
   readonly nodes: MusterNode[] = [];
   readonly #machines: Machine[] = [];
+  /** By cluster id. */
+  readonly #logins = new Map<string, LoginView>();
 
   private constructor(directory: string, lan: Lan) {
     this.directory = directory;
@@ -56,9 +60,20 @@ export class TestBed {
 
   /** Adds a machine with a node that has not been started. */
   async node(name: string, options: MachineOptions = {}): Promise<MusterNode> {
-    const node = new MusterNode(await this.machine(name, options));
+    const node = new MusterNode(await this.machine(name, options), (id) => this.#loginFor(id));
     this.nodes.push(node);
     return node;
+  }
+
+  /** Returns the first admin's login, which all workers of a cluster share. Undefined without a controller. */
+  async #loginFor(clusterId: string): Promise<LoginView | undefined> {
+    for (const node of this.nodes) {
+      const local = this.#logins.has(clusterId) ? null : node.localNode();
+      if (!local?.is_controller || local.cluster.id !== clusterId) continue;
+      const login = await ownerLogin(await node.client()).catch(() => undefined);
+      if (login) this.#logins.set(clusterId, login);
+    }
+    return this.#logins.get(clusterId);
   }
 
   /**
@@ -76,9 +91,7 @@ export class TestBed {
       await prepare(node);
       const [first] = nodes;
       if (first) {
-        // Tests run operator commands on every node.
-        const codeOptions = { local_role: 'operator' } as const;
-        const { code } = await (await first.client()).request('POST /join/codes', codeOptions);
+        const { code } = await (await first.client()).request('POST /join/codes');
         await node.up({ ...options, join: code });
       } else await node.up(options);
       nodes.push(node);

@@ -4,7 +4,6 @@ import type { Identities } from '../../../cluster/accounts/controller/identities
 import type { Keys } from '../../../cluster/accounts/controller/keys.ts';
 import type { ListedSession, Sessions } from '../../../cluster/accounts/controller/sessions.ts';
 import type { SecretBox } from '../../../cluster/membership/identity/ports.ts';
-import { linkActor, userOfActor } from '../../../domain/roles.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -17,7 +16,6 @@ import {
   type Credential,
   callbackPath,
   emptyAccessTable,
-  identityLengthMax,
 } from '../model/access.ts';
 import { issueTicket } from './signin-tokens.ts';
 
@@ -138,7 +136,7 @@ export class ServiceAccess {
       const { id, name, hash, user = null, scopes, expiresAt } = key;
       const role = identities.roleOf({ user, role: key.role });
       if (role === undefined || scopes?.includes('gateway') === false) return [];
-      const actsAs = userOfActor(identities.actorOfKey(key) ?? '');
+      const actsAs = key.isLogin ? user : null;
       const names = { name: actsAs ?? `key:${name}`, key: `key:${name}` };
       return { id, verifier: hash, ...names, role, ...(expiresAt && { expires_at: expiresAt }) };
     });
@@ -148,12 +146,9 @@ export class ServiceAccess {
   #sessionCredential({ id, record }: ListedSession): readonly Credential[] {
     const role = this.#deps.identities.roleOf(record);
     if (role === undefined) return [];
-    // A session from a sign-in link does not get the name of the link's creator, who may have passed
-    // the link on.
-    const name = record.name === record.user ? record.name : linkActor(record.name, role);
     const verifier = this.#deps.secretBox.deriveKey(`gateway-session/${id}`);
     const expiry = { expires_at: record.expiresAt };
-    return [{ id, verifier, name: name.slice(0, identityLengthMax), role, ...expiry }];
+    return [{ id, verifier, name: record.user, role, ...expiry }];
   }
 }
 

@@ -42,6 +42,9 @@ const nodeTimeoutMs = 2000;
  */
 const candidatesMax = 8;
 
+/** With a node id, the owner of the regions that the node's anonymous clients have on other nodes. */
+const anonymousPrefix = 'anonymous:';
+
 interface MemoryDeps {
   readonly access: Authoriser;
   readonly tasks: Pick<DispatcherView, 'task' | 'node'>;
@@ -111,6 +114,8 @@ export class Memory {
     if (name !== undefined && source?.state === 'active' && !source.isUntrusted) return { name };
     if (name !== undefined && hasRole(identities.roleOfMemoryName(name, keyId), 'submitter'))
       return { name };
+    if (name?.startsWith(anonymousPrefix) && this.#isManaged(name.slice(anonymousPrefix.length)))
+      return { name };
     const identity = key === undefined ? undefined : identities.findByKey(key);
     const isInScope = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
     if (identity && isInScope && hasRole(identity.role, 'submitter')) {
@@ -118,14 +123,16 @@ export class Memory {
       this.#admit(owner, at);
       return { name: owner };
     }
-    const node = nodeId === undefined ? undefined : this.#deps.record(nodeId);
-    const isEnrolled = node?.state === 'active' && node.localRole !== 'none';
-    if (isEnrolled && hasRole(node.localRole, 'submitter'))
-      return { name: identities.memoryNameOf(`node:${node.name}`) };
+    if (nodeId !== undefined && this.#isManaged(nodeId)) return { name: anonymousPrefix + nodeId };
     throw new MusterError('PERMISSION_DENIED', 'the caller is not allowed to use remote memory', {
       suggestion:
         'an admin can create an API key with: muster keys create --role submitter --name NAME',
     });
+  }
+
+  #isManaged(nodeId: string): boolean {
+    const node = this.#deps.record(nodeId);
+    return node?.state === 'active' && !node.isLent && !node.isEphemeral;
   }
 
   #admit(owner: string, nodeId: string): void {
@@ -178,7 +185,7 @@ export class Memory {
 
   /**
    * Issues a ticket for the clients on a node's loopback interface that have no API key. They share
-   * one owner, which is not the owner of the node's other regions. The node keeps them apart.
+   * one owner, and the node keeps them apart.
    */
   async localAccessFor(
     request: DataOf<'local_memory_request'>,
@@ -188,9 +195,7 @@ export class Memory {
     const { name } = this.callerOf({ node_id: nodeId }, nodeId);
     const options = { isGpu: false, allowUntrusted: request.allow_untrusted };
     const only = this.#matching(selector);
-    return this.#accessTo(
-      await this.find(handle, size, only, { principal: `${name}/loopback` }, options),
-    );
+    return this.#accessTo(await this.find(handle, size, only, { principal: name }, options));
   }
 
   /** Returns the nodes that match a selector, or null without one. Throws if none match. */

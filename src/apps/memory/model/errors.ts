@@ -35,7 +35,7 @@ export const localPlacementTexts: Readonly<Partial<Record<number, string>>> = {
     'no node that matches the selector lends enough memory: see muster mem nodes',
   [memoryErrors.INVALID]: 'invalid size or node selector',
   [memoryErrors.DENIED]:
-    "this node's local users need the submitter role to use other nodes: see muster nodes local-role",
+    'a client on a lent node needs an API key to use other nodes: set MUSTER_API_KEY',
 };
 
 /** Returns the text for a failed ALLOC or REALLOC, or undefined if the default text applies. */

@@ -112,7 +112,7 @@ export const memoryMessages = defineMessages({
 
   /**
    * Requests access to a region, or to free memory for a new one, for a client on the sender's
-   * loopback interface that has no API key. The sender's local role must be at least `submitter`.
+   * loopback interface that has no API key. The sender must be a managed node.
    */
   local_memory_request: {
     data: {

@@ -3,7 +3,6 @@ import type { OwnedWork } from '../../../cluster/accounts/controller/user-operat
 import type { JobArrays } from '../../../core/tasks/arrays/controller/arrays.ts';
 import type { Queue } from '../../../core/tasks/controller/queue.ts';
 import type { Schedules } from '../../../core/tasks/schedules/controller.ts';
-import { baseActorOf } from '../../../domain/roles.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
@@ -20,10 +19,10 @@ export interface WorkSources {
 export function ownedWork(sources: WorkSources): OwnedWork {
   const { services, arrays, schedules, queue } = sources;
   const servicesOf = (owner: string) =>
-    services.all.filter((service) => baseActorOf(service.owner) === owner && !service.isStopped);
+    services.all.filter((service) => service.owner === owner && !service.isStopped);
   return {
     activeOf(owner) {
-      const isOwn = (work: Owned) => baseActorOf(work.owner) === owner;
+      const isOwn = (work: Owned) => work.owner === owner;
       const tasks = [...queue.dispatcher.activeTasks()].filter(({ group }) => group === null);
       const active = schedules.all.filter(({ isPaused }) => !isPaused);
       return [
@@ -33,11 +32,10 @@ export function ownedWork(sources: WorkSources): OwnedWork {
         ...tasks.filter(isOwn).map(({ id }) => `task ${id}`),
       ];
     },
-    owners: () => [...services.all, ...schedules.all].map(({ owner }) => baseActorOf(owner)),
     async stop(owner, reason) {
       await Promise.all([
         ...servicesOf(owner).map((one) => services.save({ ...one, isStopped: true }, commitWith())),
-        stopBatchWork(sources, (work) => (baseActorOf(work.owner) === owner ? reason : undefined)),
+        stopBatchWork(sources, (work) => (work.owner === owner ? reason : undefined)),
       ]);
     },
   };

@@ -129,8 +129,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
           },
         );
       }
-      const { actor, credential = actor } = caller.principal;
-      const record = grants.offer(resource, grantee, access, credential);
+      const record = grants.offer(resource, grantee, access, caller.principal.actor);
       if (grants.isOwnedByGrantee(record, resource)) {
         throw new MusterError('INVALID_ARGUMENT', `${grantee} already owns the ${kind} ${name}`, {
           suggestion: 'name another user or API key',

@@ -13,7 +13,7 @@ import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { type Owned, ownedBy, principalId } from '../../../lib/principals.ts';
+import { type Owned, ownedBy, ownedByCluster } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import { stopBatchWork, type WorkSources } from '../controller/owned-work.ts';
@@ -26,7 +26,7 @@ import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
 interface GrantedAccessDeps {
   readonly access: Authoriser;
   readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
-  readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf' | 'isTrustedMachine'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf'>;
   readonly services: Pick<Services, 'find'>;
   readonly volumes: Pick<ServiceVolumes, 'find'>;
   readonly secrets: Pick<ServiceSecrets, 'find'>;
@@ -36,11 +36,11 @@ interface GrantedAccessDeps {
 export const specFields = { service: 'links', volume: 'volumes', secret: 'secrets' } as const;
 
 /**
- * Returns the share with this directory or name, on every node that has it. The controllers' local users own
- * all shares, so only they and operators can grant one.
+ * Returns the share with this directory or name, on every node that has it. Shares belong to the cluster,
+ * so only operators can grant one.
  */
 export function shareNamed(name: string): Resource {
-  return { kind: 'share', name, owner: 'local', ownerId: principalId('local', 0), createdAt: 0 };
+  return { kind: 'share', name, ...ownedByCluster, createdAt: 0 };
 }
 
 function shareReferenceOf({ source, writable, create }: MountRequest): Reference {
@@ -85,7 +85,7 @@ export class GrantedAccess {
     mount: MountRequest,
     nodeId?: string,
   ): MusterError | undefined {
-    const { access, grants, identities } = this.#deps;
+    const { access, identities } = this.#deps;
     const { source, project } = mount;
     if (project !== undefined) {
       if (isConfirmedFor(project, spec.confirmation, nodeId)) return undefined;
@@ -99,13 +99,6 @@ export class GrantedAccess {
       );
     }
     const role = identities.lastingRoleOf(work);
-    // A machine cannot hold a grant, and its work must not stop when the cluster gets its first user. It
-    // keeps the paths that `requireShare` has admitted.
-    const keepsAccess = identities.isTrustedMachine(work.owner);
-    const isWithdrawn = enclosingShareNames(source).some((name) =>
-      grants.hasWithdrawn(shareNamed(name), work.owner, shareReferenceOf(mount).access),
-    );
-    if (keepsAccess && !isWithdrawn) return undefined;
     return this.#shareRefusal(
       access.ownerOf(work, placementRole(spec, role ?? 'submitter')),
       work,

@@ -146,14 +146,14 @@ function elementsOf(text: string) {
 /** A false host name gains nothing, because the resulting mounts pass admission like any others. */
 function submittingNode(
   { context, nodeDirectory, queue }: SlurmDeps,
-  { principal }: AuthenticatedCaller,
+  { source, socketNodeId }: AuthenticatedCaller,
   host: string,
 ) {
   const [node, other] = nodeDirectory
     .list()
     .filter(({ id, profile }) => {
-      if (principal.kind === 'local') return id === context.node().id;
-      if (principal.kind === 'forwarded') return id === principal.nodeId;
+      if (source === 'local') return id === context.node().id;
+      if (socketNodeId !== undefined) return id === socketNodeId;
       return profile?.hostname === host && !queue.dispatcher.node(id)?.isUntrusted;
     })
     .flatMap(({ id }) => queue.dispatcher.node(id) ?? []);

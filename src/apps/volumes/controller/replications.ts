@@ -23,7 +23,7 @@ import {
 } from '../../../execution/volumes/model/data-versions.ts';
 import type { CopiedPath } from '../../../execution/volumes/model/jobs.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
-import { principalId } from '../../../lib/principals.ts';
+import { ownedByCluster } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -883,9 +883,7 @@ export class VolumeReplications {
     );
     const known = user?.service ?? volumes.find(source);
     const { owner, ownerId } =
-      known && record.owners.includes(ownerKey(known))
-        ? known
-        : { owner: 'local', ownerId: principalId('local', 0) };
+      known && record.owners.includes(ownerKey(known)) ? known : ownedByCluster;
     const volume = volumes.find(name) ?? {
       name,
       nodeId,

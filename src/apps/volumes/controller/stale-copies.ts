@@ -11,7 +11,7 @@ import type { Queue } from '../../../core/tasks/controller/queue.ts';
 import { copiesFeature } from '../../../execution/volumes/model/jobs.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { principalId } from '../../../lib/principals.ts';
+import { ownedByCluster } from '../../../lib/principals.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { StaleCopy, VolumeRecord, Volumes } from '../controller.ts';
@@ -110,8 +110,7 @@ export class StaleCopies {
     const isOnlyCopy = homeId !== undefined && nodeDirectory.live(homeId) === undefined;
     if (keepAs === undefined && isOnlyCopy) {
       const { owner, ownerId } = volumes.find(name) ?? {
-        owner: 'local',
-        ownerId: principalId('local', 0),
+        ...ownedByCluster,
       };
       await volumes.commit(volumes.stepsToSetAside({ name, nodeId, owner, ownerId }));
       return await this.#request(this.#find(copy) ?? copy);

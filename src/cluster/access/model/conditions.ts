@@ -11,9 +11,7 @@ export const admin: Condition = ({ role }) => hasRole(role, 'admin');
 export const auditScope: Condition = ({ scopes }) =>
   scopes === undefined || scopesAllow(scopes, 'audit');
 
-/** The principal has created the resource, or has taken it over from a mapped node. */
-export const owner: Condition<Owned> = ({ id }, resource, owners) =>
-  resource.ownerId === id || owners.mappedUserIdOf(resource) === id;
+export const owner: Condition<Owned> = ({ id }, resource) => resource.ownerId === id;
 
 /** The principal owns a region, whose memory server knows its owner by `Owners.memoryNameOf`. */
 export const regionOwner: Condition<{ readonly owner: string | null }> = (
@@ -25,12 +23,6 @@ export const regionOwner: Condition<{ readonly owner: string | null }> = (
 /** The owner has the principal's name. It may be an earlier holder of that name. */
 export const sameName: Condition<{ readonly owner: string | null }> = ({ actor }, resource) =>
   resource.owner === actor;
-
-export const samePerson: Condition<Owned> = ({ actor }, resource, owners) =>
-  owners.isSamePerson(actor, resource.owner);
-
-export const soleOwnerOfMachines: Condition<Owned> = ({ actor }, resource, owners) =>
-  owners.areMachinesOfOnePerson(actor, resource.owner);
 
 export const ownerIsOperator: Condition<Owned> = (_, resource, owners) =>
   hasRole(owners.roleOfAnyOwner(resource.owner), 'operator');
@@ -67,8 +59,8 @@ export const workOfOther: Condition<ForWork> = (principal, { work }, owners) =>
 export const workOfOperator: Condition<ForWork> = (principal, { work }, owners) =>
   work !== undefined && ownerIsOperator(principal, work, owners);
 
-export const ownedByWorkOwner: Condition<Owned & ForWork> = (_, resource, owners) =>
-  resource.work !== undefined && owners.isSamePerson(resource.work.owner, resource.owner);
+export const ownedByWorkOwner: Condition<Owned & ForWork> = (_, resource) =>
+  resource.work?.owner === resource.owner;
 
 export interface HostNetworkFacts {
   /** Some node has the setting `worker.host_network = "everyone"`. */
@@ -109,9 +101,6 @@ export const ownsMember: Condition<ProjectNetwork> = (principal, { members }, ow
 export const workOwnerIsMember: Condition<ProjectNetwork> = (_, { work, members }) =>
   members.some((member) => member.owner === work?.owner);
 
-export const namedLikeWorkOwner: Condition<Owned & ForWork> = (_, member) =>
-  member.owner === member.work?.owner;
-
 export const namedLikeFounder: Condition<Owned & InProject> = (_, member) =>
   member.owner === member.founder?.owner;
 
@@ -125,7 +114,7 @@ export const grantee: Condition<GrantFacts> = ({ actor }, grant) => grant.grante
 export interface SessionFacts {
   /** The request was made in this session. */
   readonly isCurrent: boolean;
-  /** The session belongs to the account whose password the caller signed in with. */
+  /** The session belongs to the caller's user. */
   readonly isOfSignedInUser: boolean;
 }
 

@@ -1,7 +1,6 @@
 /** The form of an access rule, and how it is evaluated. */
 
 import type { ApiRole, Scope } from '../../../domain/roles.ts';
-import type { Owned } from '../../../lib/principals.ts';
 
 /** The fields of a principal that rules can read. */
 export interface Subject {
@@ -14,14 +13,8 @@ export interface Subject {
 
 /** What rules can look up about the owners of resources. */
 export interface Owners {
-  /** The id of the user who has taken over the resource because its owner's node was mapped. */
-  mappedUserIdOf(resource: Owned): string | undefined;
   /** The name under which memory servers know the current holder of a name. */
   memoryNameOf(owner: string): string;
-  /** Whether two owners have the same name, or one is a node that is mapped to the other. */
-  isSamePerson(owner: string, other: string): boolean;
-  /** Whether both owners are the local users of trusted nodes, in a cluster without user accounts. */
-  areMachinesOfOnePerson(owner: string, other: string): boolean;
   /** Null if the owner no longer exists or has no role. */
   roleOfAnyOwner(owner: string): ApiRole | null;
 }

@@ -3,7 +3,7 @@ import type { Owned } from '../../../lib/principals.ts';
 import * as is from './conditions.ts';
 import { allows, anyOf, type Condition, not, type Rule } from './decide.ts';
 
-const entrust = anyOf<Owned>(is.samePerson, is.ownerIsOperator, is.ownerIsGone);
+const entrust = anyOf<Owned>(is.sameName, is.ownerIsOperator, is.ownerIsGone);
 
 const trustsOwner: Condition<Owned> = (principal, resource, owners) =>
   allows(entrust, principal, resource, owners);
@@ -16,7 +16,7 @@ const table = {
    * Read the logs, outputs and spec of a task, job array, schedule or service. Everyone else receives a
    * summary. A grant on a service also covers its replicas.
    */
-  'work.read': anyOf<is.Grantable>(is.owner, is.operator, is.granted, is.soleOwnerOfMachines),
+  'work.read': anyOf<is.Grantable>(is.owner, is.operator, is.granted),
   /** Cancel, delete or retry a task, read its files on a node, or connect to it. */
   'task.manage': anyOf<Owned>(is.owner, is.operator),
   /** Read the values in a spec that may be confidential, such as environment variables. */
@@ -51,11 +51,7 @@ const table = {
    * Create a service with a name that this work links to, and so receive its connections. Work of an
    * earlier holder of the principal's name does not belong to the same person.
    */
-  'service.claimName': anyOf<Owned>(
-    is.owner,
-    [not(is.sameName), is.samePerson],
-    [is.operator, trustsOwner],
-  ),
+  'service.claimName': anyOf<Owned>(is.owner, [is.operator, trustsOwner]),
 
   'project.manage': anyOf<Owned>(is.owner, is.operator),
   /**
@@ -69,7 +65,7 @@ const table = {
   /** Without `project.join`, this must hold for each member, because an attacker could have joined first. */
   'project.shareNetwork': anyOf<Owned & is.InProject>(
     [not(is.operator), is.owner],
-    [is.operator, is.namedLikeWorkOwner],
+    [is.operator, is.ownedByWorkOwner],
     [is.operator, trustsWorkOwner, trustsOwner],
     [is.operator, trustsWorkOwner, is.namedLikeFounder],
   ),
@@ -93,7 +89,7 @@ const table = {
   /** Remove, export, replace, move or back up a volume. */
   'volume.manage': anyOf<Owned>(is.owner, is.operator),
   /** Mount a directory that a node shares, or keep a backup repository in it. */
-  'share.mount': anyOf<is.Grantable>(is.owner, is.operator, is.granted, is.soleOwnerOfMachines),
+  'share.mount': anyOf<is.Grantable>(is.owner, is.operator, is.granted),
   'cache.remove': anyOf<Owned>(is.owner, is.operator),
   'backup.manage': anyOf<Owned>(is.owner, is.operator),
   /** restic connects to S3 from the host network. */
@@ -110,7 +106,7 @@ const table = {
    * Keep using a resource after the grant on it was revoked. A grantee with the name of the resource's
    * owner is a later holder of that name.
    */
-  'grant.ignoreRevocation': anyOf<Owned>(is.operator, [not(is.sameName), is.samePerson]),
+  'grant.ignoreRevocation': anyOf<Owned>(is.operator),
 
   /**
    * Put data into a resource, where its owner can read it. Any user can claim a free name, so an attacker

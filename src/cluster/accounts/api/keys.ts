@@ -37,9 +37,8 @@ const key = {
         'the account that created the key or that it acts as; removing it revokes the key',
     }),
   ),
-  is_personal: Type.Boolean({ description: 'whether the key acts as that account' }),
   acts_as: nullable(
-    Type.String({ description: 'the owner of a personal key’s work, such as user:anna or local' }),
+    Type.String({ description: 'the user of a login, such as user:anna; null for other keys' }),
   ),
   requests_per_minute: RequestsPerMinute,
   created_at: Time,
@@ -76,12 +75,6 @@ export const keys = defineEndpoints('keys', {
       }),
       role: Role,
       ...optional({
-        user: Type.String({
-          maxLength: 32,
-          description:
-            'makes a personal key, which acts as this user and has at most the user’s role',
-        }),
-        personal: Type.Boolean({ description: 'makes a personal key that acts as the caller' }),
         scopes: Type.Array(Type.Enum([...scopes]), {
           minItems: 1,
           uniqueItems: true,
@@ -97,17 +90,10 @@ export const keys = defineEndpoints('keys', {
     },
     output: refTo(CreatedKey),
     creates: true,
-    audit: ({
-      name,
-      role,
-      user,
-      personal,
-      scopes: parts = ['all'],
-      requests_per_minute: perMinute,
-    }) => ({
+    audit: ({ name, role, scopes: parts = ['all'], requests_per_minute: perMinute }) => ({
       action: 'key.create',
       subject: name,
-      details: `role ${role}, for ${parts.join(', ')}${user === undefined ? '' : `, as user ${user}`}${personal ? ', personal' : ''}${perMinute ? `, requests_per_minute ${perMinute}` : ''}`,
+      details: `role ${role}, for ${parts.join(', ')}${perMinute ? `, requests_per_minute ${perMinute}` : ''}`,
     }),
   }),
   setLimits: endpoint({

@@ -11,11 +11,11 @@ import {
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
 import { Role } from './keys.ts';
+import { ClusterName } from './logins.ts';
 
 const session = {
   id: Type.String(),
-  name: Type.String({ description: 'the user, or the creator of the sign-in link' }),
-  user: nullable(Type.String()),
+  user: Type.String(),
   role: Role,
   created_at: Time,
   expires_at: Time,
@@ -29,13 +29,15 @@ export type SessionView = Wire<typeof Session>;
 
 /** The identity of the caller, as authenticated by the node. */
 export const Identity = namedObject('Identity', {
-  kind: Type.Enum(['local', 'key', 'session', 'forwarded', 'node']),
-  actor: Type.String({ description: 'name of the caller in the audit log' }),
+  kind: Type.Enum(['local', 'key', 'session', 'node']),
+  actor: Type.String({ description: 'owner of the caller’s work, such as user:anna or key:ci' }),
   user: nullable(Type.String()),
   role: Type.Unsafe<(typeof apiRoles)[number] | null>({
     enum: [...apiRoles, null],
     description: 'null if the caller is a node',
   }),
+  has_password: Type.Boolean({ description: 'whether `user` has set a password' }),
+  cluster: ClusterName,
   session: nullable(Type.Object(session)),
 });
 export type IdentityView = Wire<typeof Identity>;
@@ -72,11 +74,10 @@ export const sessions = defineEndpoints('sessions', {
   }),
   createLink: endpoint({
     route: 'POST /signin-links',
-    summary: 'Create a single-use sign-in link for the console',
-    role: 'admin',
-    input: { role: Type.Optional({ ...Role, description: 'role of the session; default: admin' }) },
+    summary: 'Create a single-use link that signs a browser in as the caller',
+    role: 'guest',
     output: refTo(SigninLink),
     creates: true,
-    audit: ({ role = 'admin' }) => ({ action: 'signin_link.create', subject: role }),
+    audit: () => ({ action: 'signin_link.create', subject: 'console' }),
   }),
 });

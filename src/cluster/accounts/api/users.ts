@@ -28,7 +28,7 @@ export const User = namedObject('User', {
   role: Role,
   created_at: Time,
   issuer: nullable(
-    Type.String({ description: 'the OpenID Connect provider; null if the user has a password' }),
+    Type.String({ description: 'the OpenID Connect provider, or `pam`; null for other users' }),
   ),
   password_changed_at: nullable(Time),
   disabled: Type.Boolean({ description: 'a disabled account cannot sign in or use its API keys' }),

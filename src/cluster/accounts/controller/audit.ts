@@ -31,7 +31,7 @@ import { accountLimits } from '../limits.ts';
 const limitersMax = 10_000;
 
 const actorOf = ({ principal }: Caller): string =>
-  principal ? (principal.credential ?? principal.actor) : 'anonymous';
+  principal?.kind === 'local' ? 'root' : (principal?.actor ?? 'anonymous');
 
 /** Writes the append-only audit log, which records each change with its actor and result. */
 export class Audit {

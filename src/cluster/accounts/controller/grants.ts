@@ -108,9 +108,7 @@ export class Grants {
     await commit.commit(this.#deps.store, [], steps);
   }
 
-  #account(
-    grantee: string,
-  ): Pick<ApiKeyRecord, 'createdAt' | 'isPersonal' | 'isLocal'> | undefined {
+  #account(grantee: string): Pick<ApiKeyRecord, 'createdAt' | 'isLogin'> | undefined {
     const [kind, name = ''] = grantee.split(/:(.*)/s);
     if (kind === 'user') return this.#deps.users.find(name);
     return kind === 'key' ? this.#deps.keys.findByName(name) : undefined;
@@ -124,14 +122,10 @@ export class Grants {
         suggestion: 'name an existing user as user:NAME, or an API key as key:NAME',
       });
     }
-    if (account.isPersonal ?? account.isLocal) {
-      throw new MusterError(
-        'INVALID_ARGUMENT',
-        `${grantee} is a personal key, which owns no work`,
-        {
-          suggestion: 'grant access to its user, as user:NAME',
-        },
-      );
+    if (account.isLogin) {
+      throw new MusterError('INVALID_ARGUMENT', `${grantee} is a login, which owns no work`, {
+        suggestion: 'grant access to its user, as user:NAME',
+      });
     }
     return account.createdAt;
   }

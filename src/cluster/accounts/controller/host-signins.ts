@@ -17,15 +17,13 @@ const failureDelayMs = 3000;
 export interface HostSigninDeps {
   readonly accounts: HostAccounts;
   readonly roles: HostRoles;
-  /** The node name that qualifies host accounts, as in `alice@nas`. */
-  node(): string;
   readonly clock: Clock;
-  /**
-   * Whether a cluster user has this name. A cluster user shadows the host account of the same name.
-   */
-  isClusterUser(name: string): boolean;
-  /** Returns the names of all accounts that have sessions, API keys or work, including cluster users. */
-  dependents(): Iterable<string>;
+  /** Creates the user of an account that has signed in. Rejects with CONFLICT if the name is taken. */
+  admit(name: string, role: ApiRole, source: string): Promise<void>;
+  /** Stores the current role of an account's user. Never rejects. */
+  recordRole(name: string, role: ApiRole): Promise<void>;
+  /** The names of the users that `admit` has created. */
+  users(): readonly string[];
 }
 
 /** Reads the role assignments for host accounts from the `pam.*` settings. */
@@ -44,7 +42,7 @@ export type HostSignin =
   /** `user` is null if the name is not an account that is allowed to sign in. */
   | { readonly kind: 'refused'; readonly user: string | null; readonly reason: string | null };
 
-/** Authenticates host accounts, and tracks their roles while they have sessions, keys or work. */
+/** Authenticates host accounts, and tracks the roles of their users. */
 export class HostSignins {
   readonly #deps: HostSigninDeps;
   /** The role of each account at the last refresh. */
@@ -69,10 +67,9 @@ export class HostSignins {
     this.#cancel = null;
   }
 
-  /** Returns the current role of a user such as `alice@nas`, or undefined if the user has none. */
-  roleOf(user: string): ApiRole | undefined {
-    const name = hostAccountOf(user, this.#deps.node());
-    return name === undefined || this.#deps.isClusterUser(name) ? undefined : this.#roles.get(name);
+  /** Returns the current role of an account, or undefined if it has none. */
+  roleOf(name: string): ApiRole | undefined {
+    return this.#roles.get(name);
   }
 
   /**
@@ -89,17 +86,17 @@ export class HostSignins {
   }
 
   async #verify(name: string, password: string, source: string): Promise<HostSignin> {
-    const { accounts, node } = this.#deps;
+    const { accounts } = this.#deps;
     const role = await this.#lookUpRole(name);
     if (role === undefined) return { kind: 'refused', user: null, reason: null };
-    const user = hostUser(name, node());
     const verdict = await accounts.verify(name, password, source);
     if (verdict.kind !== 'good') {
       const reason = verdict.kind === 'unusable' ? verdict.reason : null;
-      return { kind: 'refused', user, reason };
+      return { kind: 'refused', user: name, reason };
     }
-    this.#roles.set(name, role);
-    return { kind: 'good', user };
+    await this.#deps.admit(name, role, source);
+    await this.#setRole(name, role);
+    return { kind: 'good', user: name };
   }
 
   /** Whether a host account of this name may sign in. */
@@ -129,22 +126,21 @@ export class HostSignins {
   }
 
   async #refreshRoles(): Promise<void> {
-    const names = [...this.#tracked()];
+    const names = this.#deps.users();
     for (let at = 0; at < names.length; at += concurrentLookups) {
       const refreshRole = async (name: string) => {
         const isClosed = await this.#deps.accounts.isLockedOrExpired(name);
         const role = isClosed ? undefined : await this.#lookUpRole(name);
         if (role === undefined) this.#roles.delete(name);
-        else this.#roles.set(name, role);
+        else await this.#setRole(name, role);
       };
       await Promise.all(names.slice(at, at + concurrentLookups).map(refreshRole));
     }
   }
 
-  #tracked(): ReadonlySet<string> {
-    const { dependents, node } = this.#deps;
-    const names = [...dependents()].flatMap((user) => hostAccountOf(user, node()) ?? []);
-    return new Set(names);
+  async #setRole(name: string, role: ApiRole): Promise<void> {
+    this.#roles.set(name, role);
+    await this.#deps.recordRole(name, role);
   }
 
   #pause(delayMs: number): { readonly elapsed: Promise<void>; cancel(): void } {
@@ -174,18 +170,4 @@ export function hostRole(
 ): ApiRole | undefined {
   const entries = new Set([name, ...groups.map((group) => `@${group}`)]);
   return order.find((role) => roles[role]?.some((entry) => entries.has(entry)));
-}
-
-/**
- * Returns the qualified name, such as `alice@nas`, which cannot collide with the cluster user
- * `alice`.
- */
-export function hostUser(name: string, node: string): string {
-  return `${name}@${node}`;
-}
-
-/** Returns `alice` for `alice@nas` if `node` is `nas`, and undefined for other users. */
-export function hostAccountOf(user: string, node: string): string | undefined {
-  const suffix = `@${node}`;
-  return user.endsWith(suffix) ? user.slice(0, -suffix.length) : undefined;
 }

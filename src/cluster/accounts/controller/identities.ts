@@ -1,41 +1,23 @@
-/**
- * Resolves credentials and task owners to identities and roles. Also revokes the credentials that
- * were created by a removed key, user or node.
- */
-import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import {
   type ApiRole,
-  baseActorOf,
   type Creator,
   isCreatedBy,
-  isUserName,
   lesserRole,
-  linkActor,
-  parseLinkActor,
-  type UserRecord,
   userOfActor,
 } from '../../../domain/roles.ts';
-import { type Owned, principalId } from '../../../lib/principals.ts';
+import { type Owned, ownedByCluster, principalId } from '../../../lib/principals.ts';
 import type {
   Identity,
   IdentitySource,
   KeyIdentity,
-  LocalUser,
   SessionIdentity,
 } from '../../../platform/http/ports.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
-import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
+import { principalOfKey } from '../model/api-key.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';
-
-interface Nodes {
-  /** The id of the active controller's node. */
-  ownId(): string;
-  node(id: string): NodeRecord | undefined;
-  listNodes(): readonly NodeRecord[];
-}
 
 /**
  * Resolves API keys and sessions to identities. A credential that belongs to an account is valid
@@ -46,7 +28,7 @@ export class Identities implements IdentitySource {
   readonly #sessions: Sessions;
   readonly #users: Users;
   readonly #hosts: HostSignins | null;
-  readonly #nodes: Nodes;
+  readonly #controllerIds: () => readonly string[];
 
   /** @param hosts Host account sign-in, or null if it is disabled. */
   constructor(
@@ -54,9 +36,9 @@ export class Identities implements IdentitySource {
     sessions: Sessions,
     users: Users,
     hosts: HostSignins | null,
-    nodes: Nodes,
+    controllerIds: () => readonly string[],
   ) {
-    this.#nodes = nodes;
+    this.#controllerIds = controllerIds;
     this.#keys = keys;
     this.#sessions = sessions;
     this.#users = users;
@@ -68,38 +50,50 @@ export class Identities implements IdentitySource {
     if (key === undefined) return undefined;
     const { id: keyId, name, user = null, scopes } = key;
     const role = this.roleOf({ user, role: key.role });
-    return role && { name, user, role, keyId, actsAs: this.actorOfKey(key), scopes };
+    return role && { name, user, role, keyId, actsAs: principalOfKey(key), scopes };
   }
 
   findBySession(secret: string): SessionIdentity | undefined {
     const session = this.#sessions.find(secret);
     if (session === undefined) return undefined;
-    const { name, user, maker = null } = session.record;
+    const { user, maker = null } = session.record;
     const role = this.roleOf(session.record);
-    const actsAs = name !== user && role === 'admin' ? this.#afterMapping(name) : undefined;
-    return role && { name, user, role, sessionId: session.id, maker, actsAs };
+    return role && { user, role, sessionId: session.id, maker };
   }
 
-  /** Returns the principal that a personal key acts as, or undefined if the key is its own principal. */
-  actorOfKey(key: ApiKeyRecord): string | undefined {
-    const actor = principalOfKey(key);
-    return actor && this.#afterMapping(actor);
+  /** The admins who can sign in, oldest first. */
+  admins(): readonly string[] {
+    return this.#users.byAge().filter((user) => this.#isAdmin(user));
   }
 
-  /** Credentials that act as `local` follow the controller's mapping, like its local users. */
-  #afterMapping(actor: string): string {
-    const user = actor === 'local' ? this.localUserOf() : undefined;
-    return user ? `user:${user.name}` : actor;
+  #isAdmin(user: string): boolean {
+    return this.roleOf({ user, role: 'admin' }) === 'admin';
+  }
+
+  /** PAM or single sign-on can demote the last admin. Root must still be able to appoint another. */
+  rootActor(): string {
+    const users = this.#users.byAge();
+    return `user:${users.find((user) => this.#isAdmin(user)) ?? users[0]}`;
+  }
+
+  isController(nodeId: string): boolean {
+    return this.#controllerIds().includes(nodeId);
+  }
+
+  /** Returns the users who have a login on each node, by node id. */
+  loginsByNode(): ReadonlyMap<string | undefined, readonly { user: string; role: ApiRole }[]> {
+    const logins = this.#keys.list().flatMap(({ nodeId, user = '' }) => {
+      const role = nodeId === undefined ? undefined : this.roleOf({ user, role: 'admin' });
+      return role ? [{ nodeId, user, role }] : [];
+    });
+    return Map.groupBy(logins, ({ nodeId }) => nodeId);
   }
 
   /**
-   * Returns the name under which memory servers know a principal. They compare only names, so a user,
-   * key or node that succeeds a removed one of the same name is known by id.
+   * Returns the name under which memory servers know a principal. They compare only names, so a user
+   * or key that succeeds a removed one of the same name is known by id.
    */
   memoryNameOf(actor: string): string {
-    const [, nodeName, suffix] = /^node:([^/]+)(.*)$/.exec(actor) ?? [];
-    const node = nodeName === undefined ? undefined : this.#nodeKnownAs(nodeName);
-    if (node?.isSuccessor) return `${principalId(`node:${nodeName}`, node.joinedAt)}${suffix}`;
     const holder = actor.startsWith('key:')
       ? this.#keys.findByName(actor.slice('key:'.length))
       : this.#users.find(userOfActor(actor) ?? '');
@@ -112,87 +106,25 @@ export class Identities implements IdentitySource {
    */
   roleOfMemoryName(name: string, keyId?: string): ApiRole | null {
     if (keyId !== undefined && !this.#keys.byId(keyId)) return null;
-    const actor = /^(user|key|node):/.test(name) ? name.replace(/\/[\d.]+/, '') : name;
+    const actor = /^(user|key):/.test(name) ? name.replace(/\/[\d.]+/, '') : name;
     return this.memoryNameOf(actor) === name ? this.roleOfAnyOwner(actor) : null;
-  }
-
-  /**
-   * Returns the account that a node's local users are mapped to. A controller's mapping applies only while
-   * the account is an admin, because its local users always are, and must never be locked out.
-   */
-  localUserOf(nodeId = this.#nodes.ownId()): LocalUser | undefined {
-    const node = this.#nodes.node(nodeId);
-    if (node?.localUser === undefined || node.isUntrusted || node.state !== 'active')
-      return undefined;
-    const { name, createdAt } = node.localUser;
-    const user = this.#users.find(name);
-    const role = user?.createdAt === createdAt && !user.disabled ? user.role : null;
-    return node.roles.includes('controller') && role !== 'admin' ? undefined : { name, role };
   }
 
   principalIdOf(name: string): string {
     return principalId(name, this.heldSince(name) ?? 0);
   }
 
-  /**
-   * Returns when the current holder of a principal's name got it, in wall-clock ms, or undefined if the
-   * name has no holder. The result is 0 for `local`, `group` and host accounts.
-   */
+  /** Returns when the current holder of a name got it, in wall-clock ms, or undefined if it has none. */
   heldSince(principalName: string): number | undefined {
-    const link = parseLinkActor(principalName);
-    if (link) return this.heldSince(link.creator);
     const [kind, name = ''] = principalName.split(/:(.*)/s);
     if (kind === 'key') return this.#keys.findByName(name)?.createdAt;
-    if (kind === 'user' && isUserName(name)) return this.#users.find(name)?.createdAt;
-    if (kind !== 'node') return 0;
-    const [nodeName] = name.split('/');
-    const node = this.#nodes
-      .listNodes()
-      .find((one) => one.name === nodeName && one.state === 'active');
-    return node?.namedAt ?? node?.joinedAt;
+    return kind === 'user' ? this.#users.find(name)?.createdAt : undefined;
   }
 
-  /** Whether the resource belongs to a removed user, key or node whose name is in use again. */
-  hasSuccessor(resource: Owned): boolean {
-    const owner = baseActorOf(resource.owner);
+  /** Whether the resource belongs to a removed user or key whose name is in use again. */
+  hasSuccessor({ owner, ownerId }: Owned): boolean {
     const since = this.heldSince(owner);
-    const isHeldSince = (time?: number) => resource.ownerId.endsWith(`/${time}`);
-    const node = owner.startsWith('node:') && this.#nodeKnownAs(owner.slice('node:'.length));
-    if (!node) return since !== undefined && !isHeldSince(since);
-    if (isHeldSince(node.joinedAt) || isHeldSince(node.namedAt)) return false;
-    // A renamed node keeps the work of its former names, but has no record of when it got them.
-    return since !== undefined || resource.createdAt < node.joinedAt;
-  }
-
-  #nodeKnownAs(name: string): NodeRecord | undefined {
-    return this.#nodes
-      .listNodes()
-      .find(
-        (one) => one.state === 'active' && [one.name, ...(one.formerNames ?? [])].includes(name),
-      );
-  }
-
-  /** Returns the id of the user who has taken over a resource because its owner's node was mapped. */
-  mappedUserIdOf(resource: Owned): string | undefined {
-    const user = this.#mappedUserOf(resource.owner);
-    if (user === null || resource.ownerId !== this.principalIdOf(resource.owner)) return undefined;
-    return this.principalIdOf(`user:${user}`);
-  }
-
-  /** Returns the user that an owner such as `node:rig` or `local` is mapped to, or null. */
-  #mappedUserOf(owner: string): string | null {
-    if (owner !== 'local' && !owner.startsWith('node:')) return null;
-    for (const { id, name, roles } of this.#nodes.listNodes()) {
-      const isOwner = owner === 'local' ? roles.includes('controller') : owner === `node:${name}`;
-      const user = isOwner ? this.localUserOf(id) : undefined;
-      if (user?.role) return user.name;
-    }
-    return null;
-  }
-
-  /** Returns a cluster user, who may be disabled. Throws NOT_FOUND. */
-  requireUser(name: string): UserRecord {
-    return this.#users.get(name);
+    return since !== undefined && ownerId !== principalId(owner, since);
   }
 
   /**
@@ -203,51 +135,24 @@ export class Identities implements IdentitySource {
     if (user === null) return role;
     const account = this.#users.find(user);
     if (account?.disabled === true) return undefined;
-    const ofUser = account?.role ?? this.#hosts?.roleOf(user);
+    const ofUser = account?.isHostAccount ? this.#hosts?.roleOf(user) : account?.role;
     return ofUser && lesserRole(role, ofUser);
   }
 
-  /**
-   * Returns the current role of a task owner, or undefined if the owner no longer exists.
-   * @param owner As stored in a task: `local`, `group`, `user:NAME`, `key:NAME` or `session:NAME`.
-   */
-  roleOfOwner(owner: string): ApiRole | undefined {
-    const [kind, name = ''] = owner.split(/:(.*)/s);
-    if (kind === 'local') return 'admin';
-    // The owner `group` stands for local users who reach a root daemon through its Unix group.
-    if (kind === 'group') return 'submitter';
-    if (kind === 'user') return this.roleOf({ user: name, role: 'admin' });
-    const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
-    if (key !== undefined) return this.roleOf({ user: key.user ?? null, role: key.role });
-    const sessions = kind === 'session' ? this.#sessions.list() : [];
-    const session = sessions.find(
-      ({ record }) => linkActor(record.name, this.roleOf(record) ?? record.role) === owner,
-    );
-    return session && this.roleOf(session.record);
-  }
-
-  /**
-   * Like `roleOfOwner`, but also resolves the local users of a node (`node:NAME`). Returns null if the
-   * owner no longer exists or has no role.
-   */
+  /** Returns the current role of an owner such as `user:anna`, or null if it is gone or has no role. */
   roleOfAnyOwner(owner: string): ApiRole | null {
-    if (!owner.startsWith('node:')) return this.roleOfOwner(owner) ?? null;
-    const [name = '', group] = owner.slice('node:'.length).split('/');
-    const node = this.#nodeKnownAs(name);
-    if (node === undefined || node.localRole === 'none') return null;
-    return lesserRole(node.localRole, group === undefined ? 'admin' : 'submitter');
+    if (owner === ownedByCluster.owner) return 'admin';
+    const [kind, name = ''] = owner.split(/:(.*)/s);
+    if (kind === 'user') return this.roleOf({ user: name, role: 'admin' }) ?? null;
+    const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
+    return (key && this.roleOf({ user: key.user ?? null, role: key.role })) ?? null;
   }
 
   /**
-   * Like `roleOfAnyOwner`, but an ended sign-in link or a removed key has the role that it would have if it
+   * Like `roleOfAnyOwner`, but a removed key has the role that it would have if it
    * still existed. The work of a disabled or removed user has no role.
    */
   lastingRoleOf({ owner, ownerId }: Pick<Owned, 'owner' | 'ownerId'>): ApiRole | null {
-    const link = parseLinkActor(owner);
-    if (link) {
-      const role = this.lastingRoleOf({ owner: link.creator, ownerId });
-      return role && lesserRole(link.role, role);
-    }
     const key = owner.startsWith('key:') && this.#keys.findRemoved(owner.slice('key:'.length));
     if (!key || !ownerId.endsWith(`/${key.createdAt}`)) return this.roleOfAnyOwner(owner);
     const { user = null, role, createdAt } = key;
@@ -258,35 +163,6 @@ export class Identities implements IdentitySource {
   /** Whether a cluster user has this name. The account may be disabled. */
   hasUser(name: string): boolean {
     return this.#users.find(name) !== undefined;
-  }
-
-  /** Whether two owners are identical, or are or act as the same user. */
-  isSamePerson(owner: string, other: string): boolean {
-    const user = this.#userOf(owner);
-    return owner === other || (user !== null && user === this.#userOf(other));
-  }
-
-  /** Whether both owners are the local users of trusted nodes, in a cluster without user accounts. */
-  areMachinesOfOnePerson(owner: string, other: string): boolean {
-    return this.#users.isEmpty && this.isTrustedMachine(owner) && this.isTrustedMachine(other);
-  }
-
-  /** Whether the actor is the local user of a trusted, permanent node. */
-  isTrustedMachine(actor: string): boolean {
-    return (
-      actor === 'local' ||
-      (actor.startsWith('node:') &&
-        this.#nodes
-          .listNodes()
-          .some(
-            ({ name, state, isUntrusted, isEphemeral }) =>
-              actor === `node:${name}` && state === 'active' && !isUntrusted && !isEphemeral,
-          ))
-    );
-  }
-
-  #userOf(owner: string): string | null {
-    return userOfActor(owner) ?? this.#mappedUserOf(owner);
   }
 
   /**

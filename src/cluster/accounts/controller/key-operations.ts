@@ -1,5 +1,3 @@
-/** Handlers for the API key endpoints. */
-import { userOfActor } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
@@ -8,7 +6,7 @@ import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { keys as endpoints, KeyView } from '../api/keys.ts';
 import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
 import type { Identities } from './identities.ts';
-import type { Keys, NewKey } from './keys.ts';
+import type { Keys } from './keys.ts';
 import { type OwnedWork, workLeftBy } from './user-operations.ts';
 
 export function keyOperations({
@@ -20,14 +18,11 @@ export function keyOperations({
   readonly keys: Keys;
   readonly identities: Identities;
 }): Operations<typeof endpoints, Call> {
+  const shownRole = ({ isLogin, user = '', role }: ApiKeyRecord) =>
+    isLogin ? (identities.roleOf({ user, role }) ?? 'guest') : role;
   return {
-    list: () => keys.list().map(keyView),
-    async create(
-      { user, personal = false, expires_in_ms: expiresInMs = null, ...request },
-      { caller, commit },
-    ) {
-      if (user !== undefined && personal) throw twoPrincipalsError(user);
-      if (user !== undefined) identities.requireUser(user);
+    list: () => keys.list().map((key) => keyView({ ...key, role: shownRole(key) })),
+    async create({ expires_in_ms: expiresInMs = null, ...request }, { caller, commit }) {
       const { name } = request;
       const leftovers = keys.findByName(name) ? undefined : workLeftBy(work, `key:${name}`);
       if (leftovers)
@@ -35,9 +30,7 @@ export function keyOperations({
       const newKey = {
         ...request,
         expiresInMs,
-        user: user ?? userOf(caller),
-        isPersonal: user !== undefined,
-        ...(personal && actingAsCaller(caller.principal.actor)),
+        user: userOf(caller),
         requestsPerMinute: request.requests_per_minute ?? null,
         maker: creatorOfCaller(caller),
       };
@@ -61,23 +54,6 @@ export function keyOperations({
   };
 }
 
-/** Returns the fields of a key that acts as its creator. Throws INVALID_ARGUMENT. */
-function actingAsCaller(actor: string): Pick<NewKey, 'user' | 'isPersonal' | 'isLocal'> {
-  if (actor === 'local') return { isLocal: true };
-  const user = userOfActor(actor);
-  if (user !== null) return { user, isPersonal: true };
-  throw new MusterError('INVALID_ARGUMENT', `a key cannot act as ${actor}`, {
-    details: 'a personal key acts as a user, or as the local users of the controllers',
-    suggestion: 'name a user: muster keys create --user NAME',
-  });
-}
-
-function twoPrincipalsError(user: string): MusterError {
-  return new MusterError('INVALID_ARGUMENT', `a key cannot act both as you and as ${user}`, {
-    suggestion: 'pass either --personal or --user',
-  });
-}
-
 function selfRevocationError({ name }: ApiKeyRecord): MusterError {
   return new MusterError(
     'CONFLICT',
@@ -96,7 +72,6 @@ function keyView(record: ApiKeyRecord): KeyView {
     role: record.role,
     scopes: record.scopes ?? null,
     user: record.user ?? null,
-    is_personal: record.isPersonal ?? false,
     acts_as: principalOfKey(record) ?? null,
     requests_per_minute: record.requestsPerMinute ?? null,
     created_at: isoTime(record.createdAt),

@@ -52,12 +52,10 @@ export interface NewKey {
   /** The account that creates the key. Null or absent if there is none. */
   readonly user?: string | null;
   /** Whether the key acts as `user`, who need not be its creator. */
-  readonly isPersonal?: boolean;
-  /** Whether the key acts as the local users of the controllers. */
-  readonly isLocal?: boolean;
-  /**
-   * The key, user or node that creates the key. Null or absent for a local user of a controller.
-   */
+  readonly isLogin?: boolean;
+  /** The node that a login is saved on. */
+  readonly nodeId?: string | undefined;
+  /** The key or user that creates the key. Null or absent for root on a controller. */
   readonly maker?: Creator | null;
 }
 
@@ -140,8 +138,8 @@ export class Keys {
       role: request.role,
       ...(request.scopes !== undefined && { scopes: request.scopes }),
       ...(typeof request.user === 'string' && { user: request.user }),
-      ...(request.isPersonal && { isPersonal: true }),
-      ...(request.isLocal && { isLocal: true }),
+      ...(request.isLogin && { isLogin: true }),
+      ...(request.nodeId && { nodeId: request.nodeId }),
       ...(this.#formerNames.get(request.name) && { isSuccessor: true }),
       ...(request.maker && { maker: request.maker }),
       ...(request.requestsPerMinute && { requestsPerMinute: request.requestsPerMinute }),
@@ -188,7 +186,9 @@ export class Keys {
     return record;
   }
 
-  end({ id, name, role, user, createdAt }: ApiKeyRecord): readonly Step[] {
+  end({ id, name, role, user, createdAt, isLogin }: ApiKeyRecord): readonly Step[] {
+    // A login owns no work, so its name needs no record.
+    if (isLogin) return [this.#records.delete(id)];
     const removed = { role, createdAt, ...(user && { user }) };
     return [this.#records.delete(id), this.#formerNames.put(name, removed)];
   }

@@ -48,7 +48,7 @@ export class OidcSignin {
     const { name } = await this.#accountOf(caller, identity);
     const change = { action, subject: name, details: 'by single sign-on' };
     // `admin` is only an upper bound. Each request uses the account's current role.
-    const holder = { name, user: name, role: 'admin', maker: { kind: 'user', id: name } } as const;
+    const holder = { user: name, role: 'admin', maker: { kind: 'user', id: name } } as const;
     const commit = audit.auditedCommit(caller, change, `user:${name}`);
     return await sessions.create(holder, sessionMs, { source: caller.source, agent }, commit);
   }

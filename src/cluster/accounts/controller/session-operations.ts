@@ -1,20 +1,25 @@
 /** Handlers for the session endpoints. */
 import { userOfActor } from '../../../domain/roles.ts';
+import { MusterError } from '../../../lib/errors.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import {
   type AuthenticatedCaller,
   type Caller,
   creatorOfCaller,
-  isPasswordSession,
   userOf,
 } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
-import type { sessions as endpoints, SessionView } from '../api/sessions.ts';
+import {
+  type sessions as endpoints,
+  type IdentityView,
+  type SessionView,
+} from '../api/sessions.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import { type ListedSession, sessionIdOf } from './sessions.ts';
+import type { Users } from './users.ts';
 
 export interface SessionDeps {
   /** The part of the access module that sessions use. That module depends on accounts. */
@@ -27,6 +32,8 @@ export interface SessionDeps {
   };
   readonly sessions: Sessions;
   readonly identities: Identities;
+  readonly users: Users;
+  readonly cluster: IdentityView['cluster'];
   /** The console's origin, such as `https://192.168.1.5:7443`. */
   consoleOrigin(): string;
 }
@@ -39,10 +46,12 @@ export function sessionOperations({
   access,
   sessions,
   identities,
+  users,
+  cluster,
   consoleOrigin,
 }: SessionDeps): Operations<typeof endpoints, Call> {
   const visible = (caller: AuthenticatedCaller): readonly ListedSession[] => {
-    const user = isPasswordSession(caller.principal) ? userOf(caller) : null;
+    const user = userOfActor(caller.principal.actor);
     const currentId = sessionIdOf(caller);
     return sessions.list().filter(({ id, record }) =>
       access.may(caller, 'session.manage', {
@@ -53,7 +62,6 @@ export function sessionOperations({
   };
   const viewOf = ({ id, record }: ListedSession, caller: Caller): SessionView => ({
     id,
-    name: record.name,
     user: record.user,
     role: identities.roleOf(record) ?? 'guest',
     created_at: isoTime(record.createdAt),
@@ -67,7 +75,9 @@ export function sessionOperations({
       const { kind, actor, role } = caller.principal;
       const current = sessions.list().find(({ id }) => id === sessionIdOf(caller));
       const session = current === undefined ? null : viewOf(current, caller);
-      return { kind, actor, role, user: userOf(caller), session };
+      const user = userOf(caller);
+      const hasPassword = users.find(user ?? '')?.password !== undefined;
+      return { kind, actor, role, user, has_password: hasPassword, cluster, session };
     },
     /** Newest first. */
     list: (_input, { caller }) => visible(caller).map((session) => viewOf(session, caller)),
@@ -77,15 +87,20 @@ export function sessionOperations({
     async end({ id }, { caller, commit }) {
       const session = visible(caller).find((each) => each.id === id);
       if (session === undefined) throw noSuch('session', id, []);
-      const auditedCommit = commit.withAuditFields({ subject: session.record.name, details: id });
+      const auditedCommit = commit.withAuditFields({ subject: session.record.user, details: id });
       if ((await sessions.end(id, auditedCommit)) === undefined) throw noSuch('session', id, []);
       return viewOf(session, caller);
     },
-    /** Creates a single-use link that signs a browser in with the given role. */
-    async createLink({ role = 'admin' }, { caller, commit }) {
-      const { actor: name } = caller.principal;
-      const user = userOfActor(name) ?? userOf(caller);
-      const holder = { name, user, role, maker: creatorOfCaller(caller) };
+    async createLink(_input, { caller, commit }) {
+      const { actor, role } = caller.principal;
+      const user = userOfActor(actor);
+      if (user === null || role === null) {
+        throw new MusterError('PERMISSION_DENIED', 'only a user can sign in to the console', {
+          details: `the caller is ${actor}`,
+          suggestion: 'unset MUSTER_API_KEY, or sign in with: muster login',
+        });
+      }
+      const holder = { user, role, maker: creatorOfCaller(caller) };
       const link = await sessions.createLink(holder, commit);
       return {
         url: `${consoleOrigin()}/signin?token=${link.secret}`,

@@ -26,16 +26,13 @@ const agentLengthMax = 200;
 
 /** The owner of a session or sign-in link. */
 interface Holder {
-  /** A user name, or the actor that created the link, such as `local`. */
-  readonly name: string;
-  /** The account that the session belongs to, or null if there is none. */
-  readonly user: string | null;
+  readonly user: string;
   /**
    * The highest role that the session can have. If the account's role is lower, that role applies.
    */
   readonly role: ApiRole;
   /**
-   * The key, user or node that created the session. Removing this creator revokes the session and
+   * The key or user that created the session. Removing this creator revokes the session and
    * any credentials created in it. Null or absent if the session was created locally on a
    * controller.
    */
@@ -193,14 +190,14 @@ export class Sessions {
   }
 
   #newSecret(
-    { name, user, role, maker = null }: Holder,
+    { user, role, maker = null }: Holder,
     lifetimeMs: number,
     origin: Origin | null,
   ): Secret {
     const secret = this.#randomText();
     const createdAt = this.#deps.clock.wallNow();
     const expiresAt = createdAt + lifetimeMs;
-    return { secret, record: { name, user, role, maker, createdAt, expiresAt, origin } };
+    return { secret, record: { user, role, maker, createdAt, expiresAt, origin } };
   }
 }
 

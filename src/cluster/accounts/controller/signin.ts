@@ -1,8 +1,10 @@
-/** Console sign-in, with a password or a sign-in link. */
+/** Sign-in of browsers and devices, with a password or a sign-in link. */
 import { MusterError } from '../../../lib/errors.ts';
 import type { Caller, CredentialKind } from '../../../platform/http/api/caller.ts';
+import type { LoginView } from '../api/logins.ts';
 import type { Audit } from './audit.ts';
 import type { HostSignin, HostSignins } from './host-signins.ts';
+import type { Logins, NewLogin } from './logins.ts';
 import {
   type Origin,
   rememberedSessionMs,
@@ -18,6 +20,7 @@ export interface SigninDeps {
   /** Host account sign-in, or null if it is disabled. */
   readonly hostSignins: HostSignins | null;
   readonly audit: Audit;
+  readonly logins: Logins;
 }
 
 export interface Credentials {
@@ -26,6 +29,8 @@ export interface Credentials {
   /** Makes the session last 30 days instead of 8 hours. */
   readonly remember: boolean;
 }
+
+type Password = Omit<Credentials, 'remember'>;
 
 /** Authenticates sign-in attempts, starts sessions and audits failures. */
 export class SigninOperations {
@@ -55,14 +60,14 @@ export class SigninOperations {
   /** Exchanges a sign-in link's token for a session. Rejects with UNAUTHENTICATED. */
   async redeem(caller: Caller, token: string, agent: string | null): Promise<Secret> {
     const { audit, sessions } = this.#deps;
-    const session = await sessions.redeem(token, originOf(caller, agent), ({ name, role }) =>
-      audit.auditedCommit(caller, { ...begin, subject: name, details: `by link, role ${role}` }),
+    const session = await sessions.redeem(token, originOf(caller, agent), ({ user }) =>
+      audit.auditedCommit(caller, { ...begin, subject: user, details: 'by link' }),
     );
     if (session !== undefined) return session;
     await audit.denied(caller, { ...begin, subject: 'a sign-in link' });
     throw new MusterError('UNAUTHENTICATED', 'the sign-in link is invalid or has expired', {
       details: 'a link can be used once and expires after ten minutes',
-      suggestion: 'create a new link on the node with: muster signin-link',
+      suggestion: 'create a new link with: muster console',
     });
   }
 
@@ -70,34 +75,49 @@ export class SigninOperations {
   async signIn(caller: Caller, credentials: Credentials, agent: string | null): Promise<Secret> {
     const { audit, sessions } = this.#deps;
     const { remember } = credentials;
-    const signin = await this.#verify(caller, credentials);
-    if (signin.kind === 'refused') {
-      // Write the name to the audit log only if the account exists: an unknown name may be a
-      // password typed into the wrong field.
-      const subject = signin.user ?? 'an unknown user';
-      await audit.denied(caller, { ...begin, subject });
-      throw refused(signin.reason);
-    }
-    const { user } = signin;
+    const user = await this.#authenticate(caller, credentials, begin.action);
     const change = { ...begin, subject: user, ...(remember && { details: 'for 30 days' }) };
     const commit = audit.auditedCommit(caller, change, `user:${user}`);
     // `admin` is only an upper bound. Each request uses the account's current role.
     const maker = { kind: 'user', id: user } as const;
-    const holder = { name: user, user, role: 'admin', maker } as const;
+    const holder = { user, role: 'admin', maker } as const;
     const lifetimeMs = remember ? rememberedSessionMs : sessionMs;
     return await sessions.create(holder, lifetimeMs, originOf(caller, agent), commit);
   }
 
-  /** Checks a password. A cluster user takes precedence over a host account of the same name. */
-  async #verify(caller: Caller, { name, password }: Credentials): Promise<HostSignin> {
+  /** Like `signIn`, but issues a login. */
+  async signInDevice(
+    caller: Caller,
+    { password, ...login }: NewLogin & { readonly password: string },
+  ): Promise<LoginView> {
+    const { audit, logins } = this.#deps;
+    const action = 'login.create';
+    const user = await this.#authenticate(caller, { name: login.user, password }, action);
+    return await logins.issue(
+      login,
+      audit.auditedCommit(caller, { action, subject: user }, `user:${user}`),
+    );
+  }
+
+  async #authenticate(caller: Caller, credentials: Password, action: string): Promise<string> {
+    const signin = await this.#verify(caller, credentials);
+    if (signin.kind === 'good') return signin.user;
+    // Write the name to the audit log only if the account exists: an unknown name may be a
+    // password typed into the wrong field.
+    await this.#deps.audit.denied(caller, { action, subject: signin.user ?? 'an unknown user' });
+    throw refused(signin.reason);
+  }
+
+  /** Checks a password. A Unix account never signs in as a user that PAM did not create. */
+  async #verify(caller: Caller, { name, password }: Password): Promise<HostSignin> {
     const { users, hostSignins } = this.#deps;
-    const isUser = users.find(name) !== undefined;
-    if (!isUser && hostSignins !== null) {
+    const known = users.find(name);
+    if (hostSignins && (known === undefined || (known.isHostAccount && !known.disabled))) {
       return await hostSignins.verify(name, password, caller.source);
     }
     const isValid = (await users.verify(name, password)) !== undefined;
     if (isValid) return { kind: 'good', user: name };
-    return { kind: 'refused', user: isUser ? name : null, reason: null };
+    return { kind: 'refused', user: known ? name : null, reason: null };
   }
 
   /**

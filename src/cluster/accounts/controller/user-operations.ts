@@ -6,24 +6,22 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { userOf } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
+import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { users as endpoints, UserView } from '../api/users.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
-import type { Users } from './users.ts';
+import { type NewUser, type Users } from './users.ts';
 
-/** The tasks, job arrays, schedules and services of an owner such as `user:anna` and its sign-in links. */
+/** The tasks, job arrays, schedules and services of an owner such as `user:anna`. */
 export interface OwnedWork {
   /** Describes each piece of work that runs or will run, such as `service web`. */
   activeOf(owner: string): readonly string[];
-  /** The owners of all services and schedules, which start work without a request. */
-  owners(): readonly string[];
   stop(owner: string, reason: string): Promise<void>;
 }
 
 export interface UserDeps {
   readonly work: OwnedWork;
-  /** Returns what a new user of this name would inherit, or undefined if the name is free. */
-  readonly leftoversOf: (name: string) => Leftovers | undefined;
+  readonly createUser: (user: NewUser, commit: AuditedCommit) => Promise<UserRecord>;
   readonly users: Users;
   readonly sessions: Sessions;
   readonly identities: Identities;
@@ -31,7 +29,7 @@ export interface UserDeps {
   readonly onLimitsChanged: () => void;
 }
 
-/** Something that refers to a removed user, key or node by name. */
+/** Something that refers to a removed user or key by name. */
 export interface Leftovers {
   readonly details: string;
   readonly suggestion: string;
@@ -59,40 +57,36 @@ export function workLeftBy(work: OwnedWork, owner: string): Leftovers | undefine
 /** Returns the handlers of the user endpoints. */
 export function userOperations({
   work,
-  leftoversOf,
+  createUser,
   users,
   sessions,
   identities,
   onLimitsChanged,
 }: UserDeps): Operations<typeof endpoints, Call> {
   const viewOf = (user: UserRecord) => userView(user, sessions);
+  const keepLastAdmin = (name: string): void => {
+    if (identities.admins().join() !== name) return;
+    throw new MusterError('CONFLICT', `${name} is the last admin`, {
+      suggestion: 'first appoint another: muster users role NAME admin',
+    });
+  };
   return {
     list: () => users.list().map(viewOf),
-    async create(fields, { commit }) {
-      const { name } = fields;
-      const leftovers = users.find(name) === undefined ? leftoversOf(name) : undefined;
-      if (leftovers)
-        throw new MusterError('CONFLICT', `the name ${name} is still in use`, leftovers);
-      return viewOf(await users.create(fields, commit));
-    },
+    create: async (fields, { commit }) => viewOf(await createUser(fields, commit)),
     /** The new role applies to the user's sessions and API keys from their next request. */
     async setRole({ name, role }, { commit }) {
-      rejectExternal(
-        users.find(name),
-        'role',
-        'change the groups at the provider, or the oidc.* settings',
-      );
+      rejectExternal(users.find(name), 'role');
+      if (role !== 'admin') keepLastAdmin(name);
       return viewOf(await users.change(name, { role }, commit));
     },
     /**
      * Admins can set any user's password. Users who change their own must supply the current
-     * password; if it is incorrect, this rejects with UNAUTHENTICATED. Revokes the account's other
+     * one, if any. If it is incorrect, this rejects with UNAUTHENTICATED. Revokes the account's other
      * sessions.
      */
     async setPassword({ name, password, current_password: current = '' }, { caller, commit }) {
-      rejectExternal(users.find(name), 'password', 'change it at the provider');
-      const isSelf = userOf(caller) === name;
-      if (isSelf && users.find(name) === undefined) throw hostAccountError();
+      rejectExternal(users.find(name), 'password');
+      const isSelf = userOf(caller) === name && users.get(name).password !== undefined;
       if (isSelf && (await users.verify(name, current)) === undefined) {
         throw new MusterError('UNAUTHENTICATED', 'the current password is incorrect');
       }
@@ -108,6 +102,7 @@ export function userOperations({
      * lockout.
      */
     async setDisabled({ name, disabled }, { caller, commit }) {
+      if (disabled) keepLastAdmin(name);
       if (disabled && userOf(caller) === name) {
         throw new MusterError('CONFLICT', 'you cannot disable your own account', {
           suggestion: 'ask another admin to disable it',
@@ -138,6 +133,7 @@ export function userOperations({
      */
     async remove({ name, work: action }, { commit }) {
       const owner = `user:${users.get(name).name}`;
+      keepLastAdmin(name);
       const active = work.activeOf(owner);
       if (active.length > 0 && action === undefined) {
         throw new MusterError('CONFLICT', `${name} has active work`, {
@@ -154,17 +150,21 @@ export function userOperations({
   };
 }
 
-function rejectExternal(user: UserRecord | undefined, what: string, suggestion: string): void {
+function rejectExternal(user: UserRecord | undefined, what: 'role' | 'password'): void {
+  const isRole = what === 'role';
+  if (user?.isHostAccount) {
+    throw new MusterError('CONFLICT', `the ${what} of ${user.name} is that of a system account`, {
+      suggestion: isRole
+        ? 'change its groups, or the pam.* settings'
+        : 'run passwd on the controller',
+    });
+  }
   if (user?.oidc === undefined) return;
   throw new MusterError('CONFLICT', `the ${what} of ${user.name} is managed by single sign-on`, {
     details: `the provider is ${user.oidc.issuer}`,
-    suggestion,
-  });
-}
-
-function hostAccountError(): MusterError {
-  return new MusterError('CONFLICT', 'cannot change the password of a host account', {
-    suggestion: 'run passwd on the host that you signed in to',
+    suggestion: isRole
+      ? 'change the groups at the provider, or the oidc.* settings'
+      : 'change it at the provider',
   });
 }
 
@@ -175,8 +175,8 @@ function userView(user: UserRecord, sessions: Sessions): UserView {
     name,
     role,
     created_at: isoTime(createdAt),
-    issuer: user.oidc?.issuer ?? null,
-    password_changed_at: user.oidc ? null : isoTime(passwordChangedAt),
+    issuer: user.isHostAccount ? 'pam' : (user.oidc?.issuer ?? null),
+    password_changed_at: user.password ? isoTime(passwordChangedAt) : null,
     disabled,
     weight,
     max_running: maxRunning,

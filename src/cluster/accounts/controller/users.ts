@@ -30,7 +30,8 @@ export interface UsersDeps {
 export interface NewUser {
   readonly name: string;
   readonly role: ApiRole;
-  readonly password: string;
+  /** Without a password, the user signs in with an invitation. */
+  readonly password?: string | undefined;
 }
 
 /** The cluster's user accounts. Every change is durable when its promise resolves. */
@@ -58,8 +59,12 @@ export class Users {
       .toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  get isEmpty(): boolean {
-    return this.#records.size === 0;
+  /** The names of all users, oldest first. */
+  byAge(): readonly string[] {
+    return this.#records
+      .all()
+      .toSorted(([, a], [, b]) => a.createdAt - b.createdAt)
+      .map(([name]) => name);
   }
 
   find(name: string): UserRecord | undefined {
@@ -81,15 +86,16 @@ export class Users {
 
   /** Rejects with INVALID_ARGUMENT, CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
   async create({ name, role, password }: NewUser, audit: AuditedCommit): Promise<UserRecord> {
+    if (password === undefined) return await this.#add({ name, role }, audit);
     this.#checkNewName(name);
     checkPassword(name, password);
     const stored = await this.#deps.passwords.hashPassword(password);
     return await this.#add({ name, role, password: stored }, audit);
   }
 
-  /** Like `create`, for an account that signs in through the single sign-on provider. */
+  /** Like `create`, for an account that signs in through single sign-on or PAM. */
   async createExternal(
-    user: { readonly name: string; readonly role: ApiRole; readonly oidc: OidcSubject },
+    user: Pick<UserRecord, 'name' | 'role' | 'oidc' | 'isHostAccount'>,
     audit: AuditedCommit,
   ): Promise<UserRecord> {
     return await this.#add(user, audit);

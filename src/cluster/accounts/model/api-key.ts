@@ -27,18 +27,18 @@ export interface ApiKeyRecord {
   /** The parts of the API that the key can use. Absent: the whole API. */
   readonly scopes?: readonly Scope[];
   /**
-   * The account that a personal key acts as, or else the account that created the key. It limits the key's
+   * The account that a login acts as, or else the account that created the key. It limits the key's
    * role, and removing it revokes the key.
    */
   readonly user?: string;
   /**
-   * The key, user or node that created the key. Absent if it was created locally on a controller.
+   * The key or user that created the key. Absent if it was created locally on a controller.
    */
   readonly maker?: Creator;
-  /** A personal key acts as its `user`, who owns the work that it creates. */
-  readonly isPersonal?: boolean;
-  /** The key acts as `local`, the local users of the controllers. */
-  readonly isLocal?: boolean;
+  /** A login acts as its `user`, who owns the work that it creates. */
+  readonly isLogin?: boolean;
+  /** The node that a login is saved on. Removing the node revokes the login. */
+  readonly nodeId?: string;
   /** An earlier key had the same name. */
   readonly isSuccessor?: boolean;
   /** Request rate limit. Absent or null: no limit. */
@@ -50,10 +50,9 @@ export interface ApiKeyRecord {
   readonly expiresAt: number | null;
 }
 
-/** Returns the principal that a personal key acts as, or undefined if the key is its own principal. */
-export function principalOfKey({ user, isPersonal, isLocal }: ApiKeyRecord): string | undefined {
-  if (isLocal) return 'local';
-  return isPersonal && user !== undefined ? `user:${user}` : undefined;
+/** Returns the principal that a login acts as, or undefined if the key is its own principal. */
+export function principalOfKey({ user, isLogin }: ApiKeyRecord): string | undefined {
+  return isLogin ? `user:${user}` : undefined;
 }
 
 /** Number of random bytes in a key id. */

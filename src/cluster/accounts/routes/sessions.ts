@@ -20,6 +20,7 @@ import { Session } from '../api/sessions.ts';
 import { sessionIdOf } from '../controller/sessions.ts';
 import type { Credentials, SigninOperations } from '../controller/signin.ts';
 import type { accountsModule } from '../controller-module.ts';
+import { loginRoute } from './login.ts';
 import { oidcPages } from './oidc.ts';
 import { endedSessionCookie, sendSession, sessionCookieOf } from './session-cookie.ts';
 
@@ -58,6 +59,7 @@ export function addAccountRoutes(
   const { api, pages, endpoints, failedSignins, signinGuard } = context;
   const operations = { signin, endpoints };
   api((scope) => sessionRoutes(scope, operations, signinGuard));
+  api((scope) => loginRoute(scope, signin, signinGuard));
   const provider = oidc?.provider.name ?? null;
   pages((scope) => signinPages(scope, { operations, failedSignins, signinGuard, provider }));
   pages((scope) => oidcPages(scope, oidc, failedSignins));

@@ -2,7 +2,6 @@
 
 import { JoinAnswer, JoinOffer, JoinProgress } from '../../../domain/cluster/join-messages.ts';
 import { nodeRoles } from '../../../domain/nodes/node-roles.ts';
-import { localRoles } from '../../../domain/roles.ts';
 import { nullable, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -12,14 +11,6 @@ import {
   namedObject,
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
-import { defaultLocalRoleFor } from '../identity/model/trust.ts';
-
-export const LocalRole = Type.Enum([...localRoles]);
-
-export const localRoleField = Type.Enum([...localRoles], {
-  description:
-    'cluster role of CLI users on the node; default for a new node: submitter, or none if it is untrusted',
-});
 
 const trusted = Type.Boolean({ description: 'whether the machine joins as a trusted node' });
 const untrusted = Type.Optional(
@@ -38,7 +29,6 @@ export const JoinCode = namedObject('JoinCode', {
     description: 'shell command that installs Muster and then joins',
   }),
   powershell_command: Type.String({ description: 'the same for PowerShell on Windows' }),
-  local_role: LocalRole,
   trusted,
 });
 export type JoinCodeView = Wire<typeof JoinCode>;
@@ -49,7 +39,6 @@ export const ActiveJoinCode = namedObject('ActiveJoinCode', {
   created_at: Time,
   expires_at: Time,
   roles: Texts,
-  local_role: LocalRole,
   trusted,
 });
 export type ActiveJoinCodeView = Wire<typeof ActiveJoinCode>;
@@ -101,7 +90,6 @@ export const joining = defineEndpoints('nodes', {
         }),
       ),
       gateway: Type.Optional(Type.Boolean({ description: 'adds the gateway role to `roles`' })),
-      local_role: Type.Optional(localRoleField),
       untrusted,
     },
     output: refTo(JoinCode),
@@ -139,7 +127,6 @@ export const joining = defineEndpoints('nodes', {
     role: 'admin',
     input: {
       id: Id,
-      local_role: Type.Optional(localRoleField),
       untrusted,
       digits: Type.Optional(
         Type.String({
@@ -149,14 +136,10 @@ export const joining = defineEndpoints('nodes', {
       ),
     },
     output: refTo(JoinRequest),
-    audit: ({
-      id,
-      untrusted: isUntrusted = false,
-      local_role: role = defaultLocalRoleFor(isUntrusted),
-    }) => ({
+    audit: ({ id, untrusted: isUntrusted = false }) => ({
       action: 'node.approve',
       subject: id,
-      details: `local role: ${role}${isUntrusted ? ', untrusted' : ''}`,
+      details: isUntrusted ? 'untrusted' : 'trusted',
     }),
   }),
   deny: endpoint({

@@ -6,7 +6,6 @@ import { toMusterError } from '../../../lib/errors.ts';
 import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
-import { type OwnedWork, workLeftBy } from '../../accounts/controller/user-operations.ts';
 import type { ExecutableOperations } from '../../install/controller.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import type { ControllerView } from './api.ts';
@@ -29,7 +28,6 @@ interface EnrolmentDeps {
   onNodeChanged(node: NodeRecord): void;
   later(): {
     readonly identities: Identities;
-    readonly work: OwnedWork;
     readonly services: { find(name: string): object | undefined };
     clusterInfo(): ClusterFacts;
   };
@@ -52,7 +50,6 @@ export function enrolmentModule(
     nodesMax: context.nodesMax,
     facts: () => later().clusterInfo(),
     isService: (name) => later().services.find(name) !== undefined,
-    workOf: (name) => workLeftBy(later().work, `node:${name}`),
     stableName: context.stableName,
     mayInvite: (creator) => later().identities.mayInvite(creator),
     onRequest: context.onJoinRequest,

@@ -1,18 +1,23 @@
 /** Reads, validates and writes the membership file, which holds the node's cluster credentials. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { rm, stat } from 'node:fs/promises';
+import { readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { trustedCas } from '../../../domain/cluster/ca-rotation.ts';
 import { readPeerCertificate } from '../../../domain/cluster/certificates.ts';
 import type { NodeIdentity } from '../../../domain/cluster/credentials.ts';
 import { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
-import { membershipPath } from '../../../lib/data-directory.ts';
+import { membershipPath, type NodeFile, nodeFilePath } from '../../../lib/data-directory.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { readPrivateFile, writePrivateFile } from '../../../lib/system/private-files.ts';
+import {
+  readPrivateFile,
+  writePrivateFile,
+  writePublicFile,
+} from '../../../lib/system/private-files.ts';
 import { matches } from '../../../lib/validate.ts';
 import { snapshotPath } from '../gossip/snapshot-file.ts';
 import { identityDirectory, openIdentity } from './identity-directory.ts';
 import type { MachineIds } from './model/machine-ids.ts';
+import { httpsAddressesOf } from './node/membership.ts';
 
 /**
  * Saves the membership as one file, so that the certificate, CA and gossip key always stay
@@ -36,6 +41,24 @@ export async function saveMembership(
     );
   }
   await writePrivateFile(membershipPath(home), `${JSON.stringify(membership, null, 1)}\n`);
+  await publishNodeFile(home, membership);
+}
+
+/** Writes the public part of the membership for the machine's clients, unless it is unchanged. */
+export async function publishNodeFile(home: string, membership: JoinAnswer): Promise<void> {
+  const { node, cluster } = membership;
+  const addresses = membership.controllers
+    .toSorted((a, b) => Number(b.node_id === node.id) - Number(a.node_id === node.id))
+    .flatMap(({ node_id: id }) => httpsAddressesOf(membership, id));
+  const content: NodeFile = {
+    node_id: node.id,
+    is_controller: node.roles.includes('controller'),
+    cluster: { id: cluster.id, name: cluster.name },
+    ca_pem: membership.ca_pem,
+    controllers: [...new Set(addresses)].map((address) => `https://${address}`),
+  };
+  const [path, text] = [nodeFilePath(home), `${JSON.stringify(content, null, 1)}\n`];
+  if (text !== (await readFile(path, 'utf8').catch(() => ''))) await writePublicFile(path, text);
 }
 
 /**
@@ -99,7 +122,12 @@ export async function forgetMembership(home: string): Promise<void> {
     'services',
   ];
   const dataPaths = names.map((name) => join(home, name));
-  for (const path of [identityDirectory(home), snapshotPath(home), ...dataPaths]) {
+  for (const path of [
+    nodeFilePath(home),
+    identityDirectory(home),
+    snapshotPath(home),
+    ...dataPaths,
+  ]) {
     await rm(path, { recursive: true, force: true });
   }
 }

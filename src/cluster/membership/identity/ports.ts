@@ -5,10 +5,9 @@ import type { Validity } from '../../../domain/cluster/certificates.ts';
 export interface CertificateSubject {
   /** Null for a service certificate, which cannot authenticate as a node. */
   readonly nodeId: string | null;
-  /**
-   * Omits the `serverAuth` key usage. Clients accept any server certificate of the cluster, so this
-   * is what keeps them from sending API keys and passwords to an untrusted node.
-   */
+  /** Marks the daemon's certificate, so that clients send it their credentials. */
+  readonly isController?: boolean;
+  /** Omits the `serverAuth` key usage, so that no browser accepts an untrusted node as a server. */
   readonly isClientOnly?: boolean;
   /** The certificate's DNS name is `<name>.<domain>`. */
   readonly name: string;

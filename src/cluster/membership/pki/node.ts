@@ -3,6 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { trustedCas } from '../../../domain/cluster/ca-rotation.ts';
 import {
   caPermitsName,
+  hasControllerMark,
   isValidAt,
   lanNames,
   renewalDue,
@@ -280,13 +281,19 @@ export class NodeCertificate {
     return !isValid || (isDue && isController) || this.#isOutdated();
   }
 
-  /** Returns true if the certificate does not match the CA, name or trust. */
+  /** Returns true if the certificate does not match the CA, name, role or trust. */
   #isOutdated(): boolean {
     const { certificate_pem: pem } = this.#context.membership();
     const certificate = new X509Certificate(pem);
     const needsClientOnly = this.#isUntrusted() || isEphemeral(this.#context.config);
     const hasOutdatedTrust = isClientOnly(certificate) !== needsClientOnly;
-    return hasOutdatedTrust || this.#isSignedByOldCa() || this.#hasOutdatedName();
+    const { controllers, node } = this.#context.membership();
+    const isController = controllers.some(({ node_id: id }) => id === node.id);
+    const hasOutdatedMark =
+      !this.#isHeld && hasControllerMark(certificate.toLegacyObject()) !== isController;
+    return (
+      hasOutdatedTrust || hasOutdatedMark || this.#isSignedByOldCa() || this.#hasOutdatedName()
+    );
   }
 
   #isUntrusted(): boolean {

@@ -1,6 +1,5 @@
 /** API schemas and endpoints for nodes, their GPUs, metrics and lending rules. */
 
-import { LocalRole, localRoleField } from '../../../cluster/membership/enrolment/api.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import {
   AttemptLoad,
@@ -68,6 +67,11 @@ export const Node = namedObject('Node', {
       'set by an admin; an untrusted node runs only work that names it or has `allow_untrusted`',
   }),
   ephemeral: Type.Boolean({ description: 'whether the node leaves the cluster when it stops' }),
+  admin_logins: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'admins who have a login on the machine; shown to admins',
+    }),
+  ),
   outbound_only: Type.Boolean({
     description: 'whether the node accepts no connections, and takes no part in gossip',
   }),
@@ -176,9 +180,6 @@ export const NodeDetail = namedObject('NodeDetail', {
     }),
     state_verified_at: nullable(Time),
   }),
-  local_user: nullable(
-    Type.String({ description: 'account that the node’s local users are mapped to' }),
-  ),
   /** The node's last statement of its state, as JSON text, and its Ed25519 signature in base64. */
   signed_state: nullable(Type.Object({ statement: Type.String(), signature: Type.String() })),
 });
@@ -215,25 +216,10 @@ export const NodeMetrics = namedObject('NodeMetrics', {
 });
 export type NodeMetricsView = Wire<typeof NodeMetrics>;
 
-/** The cluster role of CLI users on a node. */
-export const LocalRoleOf = named(
-  'LocalRole',
-  Type.Object({ node: Type.String(), local_role: LocalRole }),
-);
-export type LocalRoleView = Wire<typeof LocalRoleOf>;
-
-const LocalUser = namedObject('LocalUser', {
-  node: Type.String(),
-  local_user: nullable(Type.String()),
-  local_role: LocalRole,
-});
-export type LocalUserView = Wire<typeof LocalUser>;
-
 /** The result of a change of trust. */
 export const NodeTrust = namedObject('NodeTrust', {
   node: Type.String(),
   trusted: Type.Boolean(),
-  local_role: LocalRole,
   tasks_stopped: Type.Integer({
     minimum: 0,
     description: 'attempts that may no longer run on the node',
@@ -354,38 +340,11 @@ export const nodes = defineEndpoints('nodes', {
     output: refTo(Node),
     audit: ({ id, name }) => ({ action: 'node.rename', subject: id, details: name }),
   }),
-  setLocalRole: endpoint({
-    route: 'POST /nodes/:id/local-role',
-    summary: 'Set the cluster role of CLI users on a node',
-    role: 'admin',
-    input: { id: Id, local_role: localRoleField },
-    output: refTo(LocalRoleOf),
-    audit: ({ id, local_role: role }) => ({
-      action: 'node.local_role',
-      subject: id,
-      details: role,
-    }),
-  }),
-  setLocalUser: endpoint({
-    route: 'POST /nodes/:id/local-user',
-    summary: 'Map the CLI users on a trusted node to an account',
-    description:
-      'They then control all of the account’s work, with the lower of its role and the node’s local role. ' +
-      'A controller can be mapped only to an admin. Null removes the mapping.',
-    role: 'admin',
-    input: { id: Id, local_user: nullable(Type.String({ maxLength: 32 })) },
-    output: refTo(LocalUser),
-    audit: ({ id, local_user: user }) => ({
-      action: 'node.local_user',
-      subject: id,
-      details: user === null ? 'cleared' : `user:${user}`,
-    }),
-  }),
   setTrust: endpoint({
     route: 'POST /nodes/:id/trust',
     summary: 'Make a node trusted or untrusted',
     description:
-      'A node that becomes untrusted loses its local role, and work that requires trust is stopped and rescheduled.',
+      'A node that becomes untrusted loses its logins, and work that requires trust is stopped and rescheduled.',
     role: 'admin',
     input: { id: Id, trusted: Type.Boolean() },
     output: refTo(NodeTrust),

@@ -4,8 +4,6 @@ import type { Audit } from '../../../cluster/accounts/controller/audit.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
 import {
-  checkTrustAllows,
-  localUserFor,
   trustNotes,
   untrustNotes,
   withGatewayRole,
@@ -72,9 +70,18 @@ function selectorPredicate(
 export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endpoints, Call> {
   const { nodeDirectory, clock, metrics, enrolment, links, identities } = deps;
   const find = (nameOrId: string) => nodeDirectory.find(nameOrId);
+  /** Only admins learn which machines are worth stealing. */
+  const viewFor = ({ principal }: Caller): typeof nodeView => {
+    if (principal?.role !== 'admin') return nodeView;
+    const logins = identities.loginsByNode();
+    return (node) => {
+      const admins = logins.get(node.id)?.filter(({ role }) => role === 'admin') ?? [];
+      return { ...nodeView(node), admin_logins: [...new Set(admins.map(({ user }) => user))] };
+    };
+  };
   return {
     /** Sorted by name. */
-    list: ({ state, role, where, ...page }) =>
+    list: ({ state, role, where, ...page }, { caller }) =>
       pageOf(
         nodeDirectory
           .list()
@@ -82,10 +89,10 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           .filter((node) => role === undefined || node.roles.includes(role))
           .filter(selectorPredicate(nodeDirectory, where))
           .toSorted((a, b) => compareNames(a.name, b.name))
-          .map(nodeView),
+          .map(viewFor(caller)),
         page,
       ),
-    show({ id }) {
+    show({ id }, { caller }) {
       const node = find(id);
       const { machine, loads } = node;
       const {
@@ -94,7 +101,13 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
         signedState,
       } = nodeDirectory.live(node.id)?.observations ?? {};
       return {
-        ...{ ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads },
+        ...{
+          ...viewFor(caller)(node),
+          machine,
+          metrics: node.metrics,
+          gpus: gpuViews(node),
+          loads,
+        },
         addresses: nodeDirectory.live(node.id)?.registration?.addresses ?? [],
         observed: {
           latency_ms: link?.latencyMs ?? null,
@@ -103,7 +116,6 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           reliability,
           state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
         },
-        local_user: enrolment.node(node.id)?.localUser?.name ?? null,
         signed_state: signedState
           ? { statement: signedState.statement, signature: signedState.signature }
           : null,
@@ -158,21 +170,6 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       await enrolment.updateNode(id, (node) => ({ roles: withGatewayRole(node, enabled) }), commit);
       return nodeView(find(id));
     },
-    async setLocalRole({ id, local_role: localRole }, { commit }) {
-      const change = ({ isUntrusted }: NodeRecord) => {
-        checkTrustAllows(isUntrusted, { localRole });
-        return { localRole };
-      };
-      const node = await enrolment.updateNode(find(id).id, change, commit);
-      return { node: node.name, local_role: node.localRole };
-    },
-    async setLocalUser({ id, local_user: name }, { commit }) {
-      const change = (node: NodeRecord) => ({
-        localUser: name === null ? undefined : localUserFor(node, identities.requireUser(name)),
-      });
-      const node = await enrolment.updateNode(find(id).id, change, commit);
-      return { node: node.name, local_user: name, local_role: node.localRole };
-    },
     /**
      * Forwards a change of lending rules to the node, which accepts it only if the machine's owner
      * lets cluster admins change them.
@@ -201,7 +198,7 @@ async function setTrust(
   const audited = trusted ? commit : withCredentialRevocation(identities, nodeId, commit);
   const node = await enrolment.setTrust(nodeId, trusted, audited);
   const notes = trusted ? trustNotes(node) : untrustNotes(node.name, stopped);
-  return { node: node.name, trusted, local_role: node.localRole, tasks_stopped: stopped, notes };
+  return { node: node.name, trusted, tasks_stopped: stopped, notes };
 }
 
 /** Applies `KEY=VALUE` changes to the labels. Throws CONFLICT above the limit. */
@@ -247,7 +244,7 @@ export async function leaveCluster(
   await enrolment.removeNode(nodeId, withCredentialRevocation(identities, nodeId, commit));
 }
 
-/** Extends a commit to also revoke the credentials that the node's local users created. */
+/** Extends a commit to also revoke the logins on the node, and the credentials that they created. */
 function withCredentialRevocation(
   identities: Identities,
   id: string,

@@ -441,7 +441,6 @@ export class Pools implements ElasticCapacity {
         addresses: this.#deps.joinAddresses(),
         ttlMs: pool.offer.join_timeout_ms,
         roles: ['worker'],
-        localRole: 'none',
         isUntrusted: pool.isUntrusted,
         poolWorker: { pool: pool.name, id },
       },

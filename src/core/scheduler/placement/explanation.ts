@@ -118,8 +118,7 @@ export function tooFewNodes(
  */
 export function hostNetworkSuggestion(nodes: string, isRoleEnough: boolean): string {
   const byOwner = `on ${nodes}, set worker.host_network = "everyone" in muster.toml and run: muster restart`;
-  const byAdmin =
-    'an admin can run: muster users role USER operator (for the local users of a node: muster nodes local-role NODE operator)';
+  const byAdmin = 'an admin can run: muster users role USER operator';
   return isRoleEnough ? `${byAdmin}; or ${byOwner}` : byOwner;
 }
 

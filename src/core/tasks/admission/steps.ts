@@ -21,7 +21,7 @@ import {
 
 interface StepDeps {
   readonly access: Authoriser;
-  readonly identities: Pick<Identities, 'roleOfOwner' | 'roleOfAnyOwner'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
 }
 
 /**
@@ -144,8 +144,7 @@ export function checkIsolation({ access }: Pick<StepDeps, 'access'>): CheckStep 
       `only operators can run tasks with isolation ${isolation}`,
       {
         details: `${actor} has the role ${role}; at this level a task shares the host's network`,
-        suggestion:
-          'use --isolation sandbox, or ask an admin to run `muster users role` or `muster nodes local-role`',
+        suggestion: 'use --isolation sandbox, or ask an admin to run `muster users role`',
       },
     );
   };
@@ -160,7 +159,10 @@ export function checkHostNetwork({
     if (!spec.host_network) return;
     const isAllowed = access.may(request.caller, 'workload.useHostNetwork', {
       isOpenOnSomeNode: [...tasks.nodes()].some(({ policy }) => policy.host_network === 'everyone'),
-      placementRole: placementRole(spec, identities.roleOfOwner(ownerOf(request)) ?? 'submitter'),
+      placementRole: placementRole(
+        spec,
+        identities.roleOfAnyOwner(ownerOf(request)) ?? 'submitter',
+      ),
     });
     if (isAllowed) return;
     const { actor, role } = request.caller.principal;

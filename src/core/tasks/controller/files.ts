@@ -64,7 +64,7 @@ export interface FileOperationsDeps {
   readonly uploads: Uploads;
   readonly blobAccess: BlobAccess;
   readonly untrustedUploads: UntrustedUploads;
-  readonly identities: Pick<Identities, 'roleOfOwner'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
   readonly stdin: StdinSpool;
   readonly tasks: TaskOperations;
   readonly retention: Retention;
@@ -182,7 +182,7 @@ export class FileOperations {
         },
       );
     }
-    const owner = access.ownerOf(task, identities.roleOfOwner(task.owner) ?? null);
+    const owner = access.ownerOf(task, identities.roleOfAnyOwner(task.owner));
     const isExempt = !node.isUntrusted && access.may(owner, 'upload.exceedQuota');
     const stored = await uploads.store(
       { account: task.owner, isQuotaEnforced: !isExempt },
@@ -219,8 +219,8 @@ export class FileOperations {
   }
 
   /** Passes a blob to a command on this machine, and closes it. Returns false if it must be streamed. */
-  handOver({ principal }: Caller, token: string, { fd, stream }: BlobContent): boolean {
-    if (principal?.kind !== 'local' || fd === undefined || !this.#deps.handover?.send(token, fd))
+  handOver({ source }: Caller, token: string, { fd, stream }: BlobContent): boolean {
+    if (source !== 'local' || fd === undefined || !this.#deps.handover?.send(token, fd))
       return false;
     stream.destroy();
     return true;

@@ -1,6 +1,6 @@
 /** Relays container images between nodes when no registry provides them. */
 
-import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { hasRole } from '../../../domain/roles.ts';
 import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
@@ -35,9 +35,7 @@ interface ImagesDeps {
   readonly tasks: Pick<TaskOperations, 'find'>;
   readonly dispatcher: Pick<DispatcherView, 'demandFor'>;
   readonly clock: Clock;
-  /** The node that this controller runs on. */
-  node(): { readonly id: string };
-  record(nodeId: string): NodeRecord | undefined;
+  readonly identities: Pick<Identities, 'loginsByNode' | 'isController'>;
 }
 
 interface ImageSource {
@@ -154,17 +152,15 @@ export class Images {
 
   /**
    * Ranks a node as the source of an image that is named only by tag; lower is more trusted. Such
-   * an image cannot be verified, so the source decides what the task runs. The submitter's own node
-   * comes first, then the controller's, then nodes whose local users are operators. Infinity means
-   * that the node may not supply the image. Nodes that are marked as untrusted are never queried at
-   * all.
+   * an image cannot be verified, so the source decides what the task runs. A node with the submitter's login
+   * comes first, then the controller's, then nodes with an operator's login. Infinity means that the
+   * node may not supply the image. Untrusted nodes are never queried at all.
    */
-  #rank({ id, name }: NodeStatus, { owner }: TaskRecord): number {
-    const [ownerNode] = owner.startsWith('node:') ? owner.slice('node:'.length).split('/') : [];
-    const { localRole = 'none', formerNames = [] } = this.#deps.record(id) ?? {};
-    if (ownerNode !== undefined && [name, ...formerNames].includes(ownerNode)) return 0;
-    if (id === this.#deps.node().id) return 1;
-    return localRole !== 'none' && hasRole(localRole, 'operator') ? 2 : Number.POSITIVE_INFINITY;
+  #rank({ id }: NodeStatus, { owner }: TaskRecord): number {
+    const logins = this.#deps.identities.loginsByNode().get(id) ?? [];
+    if (logins.some(({ user }) => owner === `user:${user}`)) return 0;
+    if (this.#deps.identities.isController(id)) return 1;
+    return logins.some(({ role }) => hasRole(role, 'operator')) ? 2 : Number.POSITIVE_INFINITY;
   }
 
   async #send(

@@ -78,7 +78,7 @@ export interface TaskOperationsDeps {
   readonly links: Links;
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
-  readonly identities: Pick<Identities, 'roleOfOwner' | 'roleOfAnyOwner' | 'heldSince'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'heldSince'>;
   readonly store: Store;
   readonly uploads: Pick<Uploads, 'submitted'>;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
@@ -490,12 +490,11 @@ export class TaskOperations {
     const role = roleCap ?? 'submitter';
     const node = this.#deps.queue.dispatcher.node(nodeId ?? '');
     if (node !== undefined && roleRefusal(node.policy, role) === null) return;
-    const { actor, credential = actor } = caller.principal;
     const place = node
       ? `runs on ${node.name}, which does not accept that role`
       : 'has no node yet';
     throw new MusterError('PERMISSION_DENIED', 'the workload was started with a higher role', {
-      details: `${credential} has the role ${role}, and the workload ${place}`,
+      details: `the request has the role ${role}, and the workload ${place}`,
       suggestion: `use a key or session that has the full role of ${work.owner}`,
     });
   }

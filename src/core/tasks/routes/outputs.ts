@@ -267,8 +267,7 @@ export function bulkUploadRoutes(app: App, files: FileOperations, stopping: Abor
       async (request, reply) => {
         const caller = authenticatedCaller(request.caller);
         const token = request.headers[handoverHeader];
-        if (token !== undefined && caller.principal.kind === 'local')
-          disableIdleTimeout(request.raw);
+        if (token !== undefined && caller.source === 'local') disableIdleTimeout(request.raw);
         const added = await (typeof token === 'string'
           ? files.storeHandedOver(caller, token, requestAbortSignal(reply, stopping))
           : files.storeBlob(caller, undefined, request.raw, request.query.task));

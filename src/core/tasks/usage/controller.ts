@@ -109,10 +109,9 @@ export class Usage {
     });
   }
 
-  /** Converts an account id, such as `user:ann/1790000000000` or `node:ID`, to the name of an owner. */
+  /** Converts an account id, such as `user:ann/1790000000000`, to the name of an owner. */
   #accountName(account: string): string | null {
     if (account === unassigned) return null;
-    if (account.startsWith('node:')) return `node:${this.#deps.nodeNameOf(account.slice(5))}`;
     return account.replace(/\/\d+$/, '');
   }
 

@@ -1,6 +1,6 @@
 /**
  * An optional loopback listener for gRPC clients that support neither TLS nor API keys, such as
- * Hypercore's CLI. It relays their calls to the node's local socket, so they get the node's local role.
+ * Hypercore's CLI. It relays their calls to the node's local socket, and adds a configured API key.
  *
  * It speaks only HTTP/2 without TLS, which browsers do not, so a web page cannot send it requests.
  */
@@ -17,11 +17,19 @@ const relayedPath =
 const connectionsMax = 32;
 const streamsPerConnectionMax = 8;
 
-/** Listens on 127.0.0.1. Rejects with UNAVAILABLE if the port is in use. */
+/** Listens on 127.0.0.1. Rejects with UNAVAILABLE if the port is in use, or INVALID_CONFIG without a key. */
 export async function openPlaintextServer(
   port: number,
   socketPath: string,
+  apiKey: string | null,
 ): Promise<{ stop(): void }> {
+  // Without a key, the socket of a controller would make every local user an admin.
+  if (!apiKey) {
+    throw new MusterError('INVALID_CONFIG', 'ports.hypercore requires an API key', {
+      suggestion:
+        'set hypercore_key_file to a private file with the output of: muster keys create --name hypercore --role operator -q',
+    });
+  }
   const sockets = new Set<Socket>();
   const limit = new ConnectionLimit(connectionsMax);
   const server = createServer({ settings: { maxConcurrentStreams: streamsPerConnectionMax } });
@@ -29,7 +37,9 @@ export async function openPlaintextServer(
     limit.add(socket);
     sockets.add(socket.once('close', () => sockets.delete(socket)));
   });
-  server.on('stream', (stream: ServerHttp2Stream, headers) => relay(stream, headers, socketPath));
+  server.on('stream', (stream: ServerHttp2Stream, headers) =>
+    relay(stream, headers, socketPath, apiKey),
+  );
   await once(server.listen(port, '127.0.0.1'), 'listening').catch((error: unknown) => {
     throw new MusterError('UNAVAILABLE', `cannot listen on port ${port} for Hypercore clients`, {
       details: errorText(error),
@@ -44,7 +54,12 @@ export async function openPlaintextServer(
   };
 }
 
-function relay(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, socketPath: string): void {
+function relay(
+  stream: ServerHttp2Stream,
+  headers: IncomingHttpHeaders,
+  socketPath: string,
+  apiKey: string,
+): void {
   const path = String(headers[':path']);
   stream.on('error', () => {});
   if (headers[':method'] !== 'POST' || !relayedPath.test(path))
@@ -54,7 +69,11 @@ function relay(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, socketPa
     path,
     method: 'POST',
     agent: false,
-    headers: { 'content-type': grpcType, 'transfer-encoding': 'chunked' },
+    headers: {
+      'content-type': grpcType,
+      'transfer-encoding': 'chunked',
+      authorization: `Bearer ${apiKey.trim()}`,
+    },
   });
   call.on('error', () => fail(stream, 'UNAVAILABLE', 'the node is not responding'));
   call.on('response', (response) => respond(stream, response));

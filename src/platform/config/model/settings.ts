@@ -144,10 +144,9 @@ const table = [
     description: 'time without a controller after which an ephemeral worker ends',
   },
   {
-    key: 'socket_group',
-    kind: 'name',
-    description:
-      'Unix group whose members get the submitter role without sudo when the daemon runs as root',
+    key: 'hypercore_key_file',
+    kind: 'text',
+    description: 'file (mode 0600) with the API key that all clients of ports.hypercore act as',
   },
   {
     key: 'ports.https',
@@ -227,7 +226,7 @@ const table = [
     variable: 'MUSTER_HYPERCORE_PORT',
     kind: 'port',
     description:
-      'port on 127.0.0.1 for Hypercore’s plaintext gRPC API, on which every local user has the local role of the node; Hypercore’s CLI expects 8000; default: off',
+      'port on 127.0.0.1 for Hypercore’s plaintext gRPC API, on which every local user acts as the key in hypercore_key_file; Hypercore’s CLI expects 8000; default: off',
   },
   {
     key: 'profile',

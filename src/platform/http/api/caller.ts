@@ -20,19 +20,14 @@ export type Principal = NamedPrincipal & {
 
 /** A principal whose ids have not been looked up yet. */
 export type NamedPrincipal = {
-  /**
-   * Set if a personal key, a mapped node or an admin's sign-in link acts as another principal. `actor` is
-   * then that principal, such as `user:NAME`, and this is the credential, such as `key:laptop`.
-   */
-  readonly credential?: string;
   /** The role before `cappedCaller` lowered it. */
   readonly uncappedRole?: ApiRole;
 } & Credential;
 
 type Credential =
-  /** Any process that can open the local socket of a controller. */
+  /** Any process that can open the local socket. On a controller, it acts as the oldest admin. */
   | { readonly kind: 'local'; readonly actor: string; readonly role: ApiRole }
-  /** A client with an API key. */
+  /** A client with an API key or a login. */
   | {
       readonly kind: 'key';
       readonly actor: string;
@@ -48,25 +43,13 @@ type Credential =
       readonly kind: 'session';
       readonly actor: string;
       readonly role: ApiRole;
-      /** The signed-in account, or null for a sign-in link that has no account. */
-      readonly user: string | null;
+      readonly user: string;
       readonly sessionId: string;
       /**
        * The credential that created this session's sign-in link, or the account after a password
        * sign-in.
        */
       readonly maker: Creator | null;
-    }
-  /**
-   * A user of another node's local socket. That node forwards the request and vouches for the user.
-   */
-  | {
-      readonly kind: 'forwarded';
-      readonly actor: string;
-      readonly role: ApiRole;
-      readonly nodeId: string;
-      /** The account that a worker's local users are mapped to. */
-      readonly user?: string;
     }
   /** A node, authenticated by its certificate. It can access only the work assigned to it. */
   | {
@@ -82,6 +65,8 @@ export interface Caller {
   readonly principal: Principal | null;
   /** The source address, or `local`. Recorded in the audit log. */
   readonly source: string;
+  /** The node on whose local socket the request arrived, if that is not this node. */
+  readonly socketNodeId?: string;
   /** Absent if the call does not come from an HTTP request. */
   readonly request?: RequestContext;
   /**
@@ -100,33 +85,26 @@ export interface AuthenticatedCaller extends Caller {
  * Returns the account that limits the caller's role and request rate, or null if there is none. The account
  * gives the caller no rights: a key is limited by its creator, but owns only what its `actor` owns.
  *
- * No account limits the local users of a controller, even if they are mapped to one, because they must be
- * able to reset its password.
+ * No account limits root on a controller, who must be able to reset any password.
  */
 export function userOf({
   principal,
 }: {
   readonly principal: NamedPrincipal | null;
 }): string | null {
-  if (principal?.kind === 'forwarded') return principal.user ?? null;
   return principal?.kind === 'key' || principal?.kind === 'session' ? principal.user : null;
-}
-
-/**
- * Whether the principal signed in with a password. Only a password identifies the account's owner,
- * because an API key or sign-in link may have been given to someone else.
- */
-export function isPasswordSession(principal: Principal): boolean {
-  const { kind, actor, credential } = principal;
-  return kind === 'session' && credential === undefined && userOfActor(actor) !== null;
 }
 
 /** Throws UNAUTHENTICATED. */
 export function requireSignedIn(caller: Caller): asserts caller is AuthenticatedCaller {
-  if (caller.principal !== null) return;
-  throw new MusterError('UNAUTHENTICATED', 'you are not signed in', {
+  if (caller.principal === null) throw notSignedIn();
+}
+
+export function notSignedIn(): MusterError {
+  return new MusterError('UNAUTHENTICATED', 'you are not signed in', {
+    reason: { code: 'not_signed_in' },
     suggestion:
-      'send an API key (Authorization: Bearer …), made with: muster keys create --role viewer --name NAME',
+      'sign in with `muster login`, or with the line that `muster users invite NAME` prints for an admin; a program needs an API key: muster keys create',
   });
 }
 
@@ -161,9 +139,7 @@ export function creatorOfCaller({ principal }: AuthenticatedCaller): Creator | n
       return { kind: 'key', id: principal.keyId };
     case 'session':
       return principal.maker;
-    case 'forwarded':
     case 'node':
-      return { kind: 'node', id: principal.nodeId };
     case 'local':
       return null;
   }
@@ -212,7 +188,7 @@ export function cappedCaller(caller: Caller, role: ApiRole): Caller {
 /** Requires a request from the local socket. Throws UNAUTHENTICATED or PERMISSION_DENIED. */
 export function requireLocal(caller: Caller): asserts caller is AuthenticatedCaller {
   requireSignedIn(caller);
-  if (caller.principal.kind === 'local') return;
+  if (caller.source === 'local') return;
   throw new MusterError(
     'PERMISSION_DENIED',
     'this operation is available only on the local socket of the node',
@@ -234,25 +210,18 @@ export function requireNode(caller: Caller): string {
   });
 }
 
-/** The next step for a member of a node's socket group, whose role cannot be raised. */
-export function sudoSuggestion({ actor }: Pick<Principal, 'actor'>): string | undefined {
-  return /^(node:[^/]+\/)?group$/.test(actor)
-    ? 'repeat the command with sudo; without it, you can only submit work and manage that work'
-    : undefined;
-}
-
 /** The error for a principal whose role is below `needed`. */
 export function permissionDenied(principal: Principal, needed: ApiRole): MusterError {
+  const user = userOfActor(principal.actor);
   return new MusterError('PERMISSION_DENIED', `this operation requires the ${needed} role`, {
     details:
       principal.role === null
         ? `${principal.actor} is a node and has no role`
         : `${principal.actor} has the role ${principal.role}`,
     suggestion:
-      sudoSuggestion(principal) ??
-      (isPasswordSession(principal)
-        ? 'ask an admin to run muster users role or, for a system account, to edit [pam] in muster.toml'
-        : `use a key with the role ${needed}; an admin can create one with: muster keys create`),
+      user === null
+        ? `use a key with the role ${needed}; an admin can create one with: muster keys create`
+        : `an admin can run: muster users role ${user} ${needed}`,
   });
 }
 

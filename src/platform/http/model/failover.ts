@@ -9,7 +9,7 @@ export const shouldRetryHeader = 'muster-should-retry';
 
 /**
  * The comma-separated `host:port` addresses of all controllers. Set on responses to authenticated
- * callers if the cluster has several controllers.
+ * callers if the cluster has several controllers, and on every response of a worker's HTTPS port.
  */
 export const controllersHeader = 'muster-controllers';
 

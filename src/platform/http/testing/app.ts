@@ -23,6 +23,8 @@ export function openApp(): App {
     failedSignins: new FailedSignins(clock),
     peers: new Peers(() => assert.fail('unexpected client certificate')),
     identities: {
+      rootActor: () => 'user:owner',
+      isController: () => false,
       findByKey: () => undefined,
       findBySession: () => undefined,
       principalIdOf: (name) => principalId(name, 0),

@@ -21,7 +21,7 @@ import {
   uniqueNodeName,
 } from '../../../../domain/nodes/node-id.ts';
 import type { ClusterRecord, NodeRecord } from '../../../../domain/nodes/node-record.ts';
-import type { LocalRole, NodeRole } from '../../../../domain/nodes/node-roles.ts';
+import type { NodeRole } from '../../../../domain/nodes/node-roles.ts';
 import type { Creator } from '../../../../domain/roles.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { canonicalAddress } from '../../../../lib/ip-address.ts';
@@ -93,8 +93,6 @@ export interface EnrolmentDeps {
   mayInvite?(maker: Creator): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */
   isService?(name: string): boolean;
-  /** Describes the active work of the local users of a node with this name. Defaults to none. */
-  workOf?(name: string): { readonly details: string; readonly suggestion: string } | undefined;
   /** The name that resolves to the leader. No node may take it. Defaults to null. */
   stableName?(): string | null;
   /**
@@ -113,7 +111,6 @@ export function sha256(data: Uint8Array): Uint8Array {
 /** Roles granted to a new node. A node that rejoins keeps its existing roles. */
 export interface Grant {
   readonly roles: readonly NodeRole[];
-  readonly localRole: LocalRole;
   /** Also applies to a node that rejoins, so that joining again can lower trust but never raise it. */
   readonly isUntrusted?: boolean;
   /** Admits the node only as an ephemeral worker, with the worker's id as its name. */
@@ -241,7 +238,6 @@ export class Admission {
     const name = known?.name ?? this.freeName(poolWorker?.id ?? application.name, nodeId);
     const addresses = isEphemeral ? [] : unclaimedAddresses(application.addresses, others);
     const isUntrusted = known?.isUntrusted === true || grant.isUntrusted === true;
-    const isLosingTrust = isUntrusted && known !== undefined && !known.isUntrusted;
     const subject = { nodeId, name, addresses, isClientOnly: isUntrusted || isEphemeral };
     const issued = await this.#deps.authority.issue(application.certificateRequest, subject);
     const node: NodeRecord = {
@@ -259,11 +255,8 @@ export class Admission {
       joinedAt: known?.joinedAt ?? now,
       removedAt: null,
       draining: known?.draining ?? false,
-      localRole: isLosingTrust ? 'none' : (known?.localRole ?? grant.localRole),
-      ...(isUntrusted && { isUntrusted, localUser: undefined }),
-      // An ephemeral worker gets no local role, because its tasks can use its keys if it has no
-      // sandbox, as in a pod.
-      ...(isEphemeral && { isEphemeral, localRole: 'none' }),
+      ...(isUntrusted && { isUntrusted }),
+      ...(isEphemeral && { isEphemeral }),
       ...(poolWorker && { poolWorker: poolWorker.id, labels: { pool: poolWorker.pool } }),
       ...((isUntrusted || poolWorker) && { isLent: true }),
       ...((outbound ?? known?.outbound) && {
@@ -297,19 +290,8 @@ export class Admission {
     const { isService = () => false, stableName } = this.#deps;
     return uniqueNodeName(
       requestedName,
-      (name) =>
-        isService(name) ||
-        name === stableName?.() ||
-        this.#registry.isKnown(name, nodeId) ||
-        this.inheritedWork(name, nodeId) !== undefined,
+      (name) => isService(name) || name === stableName?.() || this.#registry.isKnown(name, nodeId),
     );
-  }
-
-  /** Describes the work of another node that would get this node's role if this node took the name. */
-  inheritedWork(name: string, nodeId: string) {
-    const node = this.#registry.get(nodeId);
-    const isOwn = node?.name === name || node?.formerNames?.includes(name);
-    return isOwn ? undefined : this.#deps.workOf?.(name);
   }
 
   /** Returns the requesting node. Rejects with UNAUTHENTICATED if it did not sign the request. */
@@ -340,7 +322,15 @@ export class Admission {
     const others = this.#registry.active().filter((other) => other.id !== nodeId);
     const accepted = unclaimedAddresses(addresses, others);
     const isClientOnly = node.isUntrusted === true || node.isEphemeral === true;
-    const subject = { nodeId, name: node.name, addresses: accepted, names, isClientOnly };
+    const isController = this.#deps.facts().controllers.some(({ node_id: id }) => id === nodeId);
+    const subject = {
+      nodeId,
+      name: node.name,
+      addresses: accepted,
+      names,
+      isClientOnly,
+      isController,
+    };
     const issued = await this.#deps.authority.issue(request.csr_pem, subject);
     const renewed: NodeRecord = {
       ...node,

@@ -1,4 +1,4 @@
-/** Creates a new cluster: its CA, its cluster record and its first node. */
+/** Creates a new cluster: its CA, its cluster record, its first node and its first admin. */
 
 import { lanNames } from '../../../../domain/cluster/certificates.ts';
 import type {
@@ -9,6 +9,7 @@ import type { ControllerAddress, JoinAnswer } from '../../../../domain/cluster/j
 import { cleanNodeName } from '../../../../domain/nodes/node-id.ts';
 import type { ClusterRecord, NodeRecord } from '../../../../domain/nodes/node-record.ts';
 import { nodeRoles } from '../../../../domain/nodes/node-roles.ts';
+import { type UserRecord, userNameFor } from '../../../../domain/roles.ts';
 import type { AuditRecord } from '../../../../domain/tasks/records.ts';
 import { toHex } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
@@ -35,6 +36,8 @@ export interface CreateClusterDeps {
 
 export interface NewCluster {
   readonly name: string;
+  /** The Unix account after which the first admin is named. Defaults to `admin`. */
+  readonly admin?: string;
   /** The cluster's DNS domain. Defaults to `muster.internal`, and cannot be changed later. */
   readonly domain?: string;
   /** DNS domain of the local network, if any. */
@@ -79,7 +82,13 @@ export async function createCluster(
   const nodeName = cleanNodeName(options.nodeName);
   const addresses = unclaimedAddresses(options.addresses, []);
   const names = lanNames(nodeName, options.networkDomain ?? null);
-  const issued = await authority.issue(request.pem, { nodeId, name: nodeName, addresses, names });
+  const issued = await authority.issue(request.pem, {
+    nodeId,
+    name: nodeName,
+    addresses,
+    names,
+    isController: true,
+  });
   const now = deps.clock.wallNow();
   const cluster: ClusterRecord = {
     id: toHex(deps.random.bytes(16)),
@@ -102,11 +111,16 @@ export async function createCluster(
     joinedAt: now,
     removedAt: null,
     draining: false,
-    localRole: 'admin',
+  };
+  const admin: UserRecord = {
+    name: userNameFor(options.admin ?? ''),
+    role: 'admin',
+    createdAt: now,
+    passwordChangedAt: now,
   };
   const audit: AuditRecord = {
     at: now,
-    actor: 'local',
+    actor: 'root',
     action: 'cluster.create',
     subject: name,
     source: 'local',
@@ -116,6 +130,7 @@ export async function createCluster(
   await deps.store.commit([
     { kind: 'document.put', collection: 'settings', id: 'cluster', body: cluster },
     { kind: 'document.put', collection: 'nodes', id: nodeId, body: node },
+    { kind: 'document.put', collection: 'users', id: admin.name, body: admin },
     { kind: 'audit.append', audit },
   ]);
   const controller: ControllerAddress = {

@@ -31,7 +31,7 @@ import {
   commitWith,
 } from '../../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../../platform/store/ports.ts';
-import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
+import { checkTrustAllows } from '../../identity/model/trust.ts';
 import {
   Admission,
   type CertificateAltNames,
@@ -208,8 +208,7 @@ export class Enrolment {
     const outbound = await this.#admission.detectOutbound(reach, source);
     return await this.#exclusive.run(async () => {
       const application = this.#requests.approvable(requestId);
-      const localRole = defaultLocalRoleFor(grant.isUntrusted === true);
-      const fullGrant = { roles: defaultRoles, localRole, ...grant };
+      const fullGrant = { roles: defaultRoles, ...grant };
       checkTrustAllows(grant.isUntrusted, fullGrant);
       const membership = await this.#admission.admit(application, fullGrant, audit, outbound);
       this.#requests.approve(requestId, membership);
@@ -379,8 +378,6 @@ export class Enrolment {
         });
       }
       const isNode = this.#registry.active().some((each) => each !== node && each.name === name);
-      const work = isNode ? undefined : this.#admission.inheritedWork(name, nodeId);
-      if (work) throw new MusterError('CONFLICT', `the name ${name} is still in use`, work);
       if (!isNode && !this.#deps.isService?.(name)) return this.#renamed(node, name);
       throw new MusterError('CONFLICT', `a ${isNode ? 'node' : 'service'} already has this name`, {
         suggestion: 'choose a different name, or rename the other one first',
@@ -435,7 +432,7 @@ export class Enrolment {
   }
 
   /**
-   * Changes the trust in a node. A node that loses trust also loses its local role. Rejects with
+   * Changes the trust in a node. Rejects with
    * NOT_FOUND, or with CONFLICT for a controller that would lose trust or a pool worker that would gain it.
    */
   setTrust(nodeId: string, isTrusted: boolean, audit: AuditedCommit): Promise<NodeRecord> {
@@ -448,8 +445,7 @@ export class Enrolment {
         });
       }
       if (isTrusted) return { isUntrusted: false };
-      if (!this.#isController(nodeId))
-        return { isLent: true, isUntrusted: true, localRole: 'none', localUser: undefined };
+      if (!this.#isController(nodeId)) return { isLent: true, isUntrusted: true };
       throw new MusterError('CONFLICT', 'a controller cannot be untrusted', {
         details: 'this node holds the cluster state, the secrets and the CA key',
         suggestion: giveUpRoleHint(node),
@@ -479,8 +475,7 @@ export class Enrolment {
     const previous = knownNames
       .filter((each) => each !== name)
       .slice(0, clusterLimits.formerNodeNamesMax);
-    const isNew = !knownNames.includes(name);
-    return { name, formerNames: previous, ...(isNew && { namedAt: this.#deps.clock.wallNow() }) };
+    return { name, formerNames: previous };
   }
 
   #activeNode(nodeId: string): NodeRecord {

@@ -26,7 +26,7 @@ import {
   commitWith,
 } from '../../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../../platform/store/ports.ts';
-import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
+import { checkTrustAllows } from '../../identity/model/trust.ts';
 import { type Admission, type EnrolmentDeps, type Grant, sha256 } from './admission.ts';
 import type { NodeRegistry } from './node-registry.ts';
 
@@ -94,7 +94,6 @@ export class JoinCodes {
       wrongTries: 0,
       usedBy: null,
       roles: options.roles ?? defaultRoles,
-      localRole: options.localRole ?? defaultLocalRoleFor(isUntrusted),
       ...(isUntrusted && { isUntrusted }),
       ...(poolWorker && { poolWorker }),
       ...(options.maker && { maker: options.maker }),
@@ -197,10 +196,7 @@ export class JoinCodes {
 
   /** A code is valid only while its creator is still allowed to invite nodes. */
   #isCreatorAuthorised({ maker }: JoinCodeRecord): boolean {
-    if (maker === undefined) return true;
-    if (maker.kind !== 'node') return this.#deps.mayInvite?.(maker) !== false;
-    const node = this.#registry.get(maker.id);
-    return node?.state === 'active' && node.localRole === 'admin';
+    return maker === undefined || this.#deps.mayInvite?.(maker) !== false;
   }
 
   async #partition(

@@ -62,12 +62,7 @@ export class NodeRegistry {
    * previous names of other nodes.
    */
   async commit(node: NodeRecord, audit: AuditedCommit): Promise<void> {
-    const known = this.get(node.id);
-    const hadName = ({ id, name, formerNames = [] }: NodeRecord) =>
-      id !== node.id && [name, ...formerNames].includes(node.name);
-    const isSuccessor =
-      known?.isSuccessor ?? (known?.name !== node.name && this.all().some(hadName));
-    const changed = [isSuccessor ? { ...node, isSuccessor } : node];
+    const changed = [node];
     for (const other of this.active()) {
       const formerNames = other.formerNames?.filter((name) => name !== node.name);
       if (other.id === node.id || formerNames?.length === other.formerNames?.length) continue;

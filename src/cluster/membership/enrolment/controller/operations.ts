@@ -30,7 +30,7 @@ import {
   buildPowerShellCommand,
   type ExecutableOperations,
 } from '../../../install/controller.ts';
-import { checkGatewayIsWorker, defaultLocalRoleFor } from '../../identity/model/trust.ts';
+import { checkGatewayIsWorker } from '../../identity/model/trust.ts';
 import type { ActiveJoinCodeView, joining as endpoints, JoinRequestView } from '../api.ts';
 import type { JoinRequestInfo } from './admission.ts';
 import type { Enrolment } from './enrolment.ts';
@@ -57,13 +57,11 @@ export function joiningOperations({
   return {
     async invite(input, { caller, commit }) {
       const { ttl_ms: ttlMs, roles = defaultRoles, untrusted: isUntrusted = false } = input;
-      const { local_role: localRole = defaultLocalRoleFor(isUntrusted) } = input;
       const addresses = invitationAddresses(controllers());
       const options = {
         addresses,
         ...(ttlMs !== undefined && { ttlMs }),
         roles: input.gateway ? [...new Set([...roles, 'gateway' as const])] : roles,
-        localRole,
         isUntrusted,
         maker: creatorOfCaller(caller),
       };
@@ -84,7 +82,6 @@ export function joiningOperations({
           created.code,
           portableFlags,
         ),
-        local_role: localRole,
         trusted: !isUntrusted,
       };
     },
@@ -97,11 +94,10 @@ export function joiningOperations({
      * Approves a join request. If `digits` is given, it must match the request's verification
      * digits.
      */
-    async approve({ id, digits, untrusted: isUntrusted = false, ...input }, { commit }) {
-      const { local_role: localRole = defaultLocalRoleFor(isUntrusted) } = input;
+    async approve({ id, digits, untrusted: isUntrusted = false }, { commit }) {
       const request = requestOf(id);
       if (digits !== undefined && digits !== request.digits) throw digitsMismatchError(request);
-      const node = await enrolment.approve(id, commit, { localRole, isUntrusted });
+      const node = await enrolment.approve(id, commit, { isUntrusted });
       return { ...requestView(request), name: node.name, state: 'approved' };
     },
     async deny({ id }, { commit }) {
@@ -127,7 +123,6 @@ function openJoinCodeView(record: JoinCodeRecord): ActiveJoinCodeView {
     created_at: isoTime(record.createdAt),
     expires_at: isoTime(record.expiresAt),
     roles: record.roles,
-    local_role: record.localRole,
     trusted: record.isUntrusted !== true,
   };
 }

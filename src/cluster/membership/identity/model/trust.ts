@@ -1,12 +1,7 @@
 /** The roles that an untrusted node may have, and what a change of trust means for a cluster. */
 
-import {
-  defaultLocalRole,
-  isGateway,
-  type NodeRecord,
-} from '../../../../domain/nodes/node-record.ts';
-import type { LocalRole, NodeRole } from '../../../../domain/nodes/node-roles.ts';
-import type { UserRecord } from '../../../../domain/roles.ts';
+import { isGateway, type NodeRecord } from '../../../../domain/nodes/node-record.ts';
+import type { NodeRole } from '../../../../domain/nodes/node-roles.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 
 /** The roles that give a node the cluster's state or the keys of its services. */
@@ -52,18 +47,10 @@ export function checkGatewayIsWorker(roles: readonly NodeRole[]): void {
   });
 }
 
-/** The local role of a new node if the admin chooses none. */
-export function defaultLocalRoleFor(isUntrusted: boolean): LocalRole {
-  return isUntrusted ? 'none' : defaultLocalRole;
-}
-
 /** Throws INVALID_ARGUMENT if an untrusted node would get a role that requires trust. */
 export function checkTrustAllows(
   isUntrusted: boolean | undefined,
-  {
-    roles = [],
-    localRole,
-  }: { readonly roles?: readonly NodeRole[]; readonly localRole?: LocalRole },
+  { roles = [] }: { readonly roles?: readonly NodeRole[] },
 ): void {
   if (!isUntrusted) return;
   const role = roles.find((one) => trustedRoles.includes(one));
@@ -72,43 +59,6 @@ export function checkTrustAllows(
       suggestion: 'choose the worker or memory role, or omit --lent',
     });
   }
-  if (localRole === 'operator' || localRole === 'admin') {
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      `an untrusted node cannot have the local role ${localRole}`,
-      {
-        details: 'the node could use that role to read the secrets of other users',
-        suggestion: 'choose none, viewer or submitter, or trust the node: muster nodes trust NODE',
-      },
-    );
-  }
-}
-
-/** Returns the mapping of a node's local users to an account. Throws CONFLICT if it is not allowed. */
-export function localUserFor(node: NodeRecord, user: UserRecord): NodeRecord['localUser'] {
-  const { name, createdAt, role } = user;
-  if (node.isUntrusted) {
-    throw new MusterError('CONFLICT', `the untrusted node ${node.name} cannot act as a user`, {
-      details: `the node could read the secrets of ${name}`,
-      suggestion: `trust the node first: muster nodes trust ${node.name}`,
-    });
-  }
-  if (user.disabled) {
-    throw new MusterError('CONFLICT', `the user ${name} is disabled`, {
-      suggestion: `enable the user first: muster users enable ${name}`,
-    });
-  }
-  if (node.roles.includes('controller') && role !== 'admin') {
-    throw new MusterError(
-      'CONFLICT',
-      `the controller ${node.name} can be mapped only to an admin`,
-      {
-        details: `${name} has the role ${role}, and would control work that was created with the admin role`,
-        suggestion: `choose an admin, or run: muster users role ${name} admin`,
-      },
-    );
-  }
-  return { name, createdAt };
 }
 
 /** What an admin must know after making a node untrusted. Each entry is a complete sentence. */
@@ -119,8 +69,7 @@ export function untrustNotes(name: string, tasksStopped: number): string[] {
       'Work that allows untrusted nodes and has no secrets, volumes or links keeps running.',
     `Work that needs a volume on ${name} waits until the node is trusted again. Its memory regions ` +
       'stay there until they are freed, except that replicated regions move to trusted nodes.',
-    `The local role of ${name} is now none. The API keys, sessions and join codes that its local users ` +
-      'created are revoked.',
+    `The logins on ${name} are revoked, with the API keys, sessions and invitations that they created.`,
     `Muster cannot take back what ${name} has already received. If the machine may be hostile, replace ` +
       'the secrets, custom certificates, API keys and passwords that it has seen.',
     `Clients accept the node and service certificates that ${name} already has for up to 90 days. ` +
@@ -129,9 +78,6 @@ export function untrustNotes(name: string, tasksStopped: number): string[] {
 }
 
 /** What an admin must know after making a node trusted. */
-export function trustNotes({ name, localRole }: NodeRecord): string[] {
-  return [
-    `${name} can now run any work, and receive secrets and certificates.`,
-    `Its local role is still ${localRole}. To change it, run: muster nodes local-role ${name} ROLE`,
-  ];
+export function trustNotes({ name }: NodeRecord): string[] {
+  return [`${name} can now run any work, and receive secrets and certificates.`];
 }

@@ -5,6 +5,7 @@
 import {
   backdateMs,
   caPermitsName,
+  controllerMark,
   nodeCertificateMs,
 } from '../../../../domain/cluster/certificates.ts';
 import type { KeyPurpose, ProcessKeys } from '../../../../domain/cluster/credentials.ts';
@@ -96,7 +97,11 @@ async function issueCertificate(
   ) => {
     const certificate = await x509.X509CertificateGenerator.create({
       serialNumber,
-      subject: [...(purpose ? [{ OU: [purpose] }] : []), { CN: [subject.nodeId ?? subject.name] }],
+      subject: [
+        ...(purpose === 'daemon' && subject.isController ? [{ O: [controllerMark] }] : []),
+        ...(purpose ? [{ OU: [purpose] }] : []),
+        { CN: [subject.nodeId ?? subject.name] },
+      ],
       issuer: issuer.subjectName,
       notBefore,
       notAfter,

@@ -26,6 +26,6 @@ export async function issueProvisional(
   const { node, cluster } = membership;
   const wallNow = () => clock.wallNow() - backdatedMs;
   const authority = openAuthority({ ...files, domain: cluster.domain, wallNow });
-  return (await authority.issue(requestPem, { nodeId: node.id, name: node.name, addresses: [] }))
-    .pem;
+  const subject = { nodeId: node.id, name: node.name, addresses: [], isController: true };
+  return (await authority.issue(requestPem, subject)).pem;
 }

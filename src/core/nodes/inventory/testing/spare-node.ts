@@ -15,6 +15,5 @@ export function spareNode(index: number): NodeRecord {
     joinedAt: 0,
     removedAt: null,
     draining: false,
-    localRole: 'submitter',
   };
 }

@@ -18,26 +18,18 @@ interface Deps {
   readonly images: Pick<NodeImages, 'pull'>;
   readonly files: Pick<ControllerFiles, 'openBlob' | 'openImage'>;
   readonly link: Pick<LinkClient, 'request'>;
-  readonly identity: { readonly nodeId: string };
   /** Whether `worker.private_images` is `everyone`. */
   readonly sharesPrivateImages: boolean;
 }
 
-export function imageHook({
-  images,
-  files,
-  link,
-  identity,
-  sharesPrivateImages,
-  log,
-}: Deps): AttemptHook {
+export function imageHook({ images, files, link, sharesPrivateImages, log }: Deps): AttemptHook {
   return {
     name: 'image',
     async prepare({ assignment, isolationLevel, abort, timer, reportProgress }, prepared) {
       const { account = '', role = 'submitter', spec } = assignment;
       if (spec.image === undefined || prepared.image !== undefined) return undefined;
       const origin = originOf(files, assignment);
-      const isPublicOnly = !(sharesPrivateImages || mayUsePrivateImages(account, role, identity));
+      const isPublicOnly = !(sharesPrivateImages || mayUsePrivateImages(role));
       const source = {
         name: spec.image,
         isolationLevel,
@@ -61,13 +53,9 @@ export function imageHook({
   };
 }
 
-/** Whether an account may use the images and registry logins of the machine. */
-export function mayUsePrivateImages(
-  account: string,
-  role: ApiRole,
-  { nodeId }: Deps['identity'],
-): boolean {
-  return account === `node:${nodeId}` || hasRole(role, 'operator');
+/** Whether work may use the images and registry logins of the machine. */
+export function mayUsePrivateImages(role: ApiRole): boolean {
+  return hasRole(role, 'operator');
 }
 
 async function loginOf(
