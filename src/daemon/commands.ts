@@ -184,5 +184,6 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
 
 export { readProvider, saveProvider } from '../core/pools/provider-files.ts';
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
+export { writeOwnExecutable } from '../privileged/startup/public-program.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

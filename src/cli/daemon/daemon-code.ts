@@ -78,6 +78,8 @@ interface CommandsModule {
   /** Verifies an executable without running it. Rejects with INVALID_ARGUMENT. */
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;
   hashOfFile(path: string): Promise<string>;
+  /** Copies the running executable, or builds one from the running sources. */
+  writeOwnExecutable(path: string): Promise<void>;
   discover(
     argv: readonly string[],
     onHeard: (found: DiscoveryView) => void,

@@ -9,6 +9,7 @@ export interface Origin {
   readonly from: string;
   /** The directory of the user's systemd units. */
   readonly units: string;
+  readonly uid: number;
 }
 
 export const keptPath = (from: string) => `${from}.before-setup`;
@@ -18,17 +19,17 @@ export const stagingPath = (home: string) => `${home}.adopting`;
 export const preparedPath = (home: string) => `${home}.adopted`;
 const recordName = 'adopted-from';
 
-export async function recordOrigin(copy: string, { from, units }: Origin): Promise<void> {
+export async function recordOrigin(copy: string, { from, units, uid }: Origin): Promise<void> {
   // The user could have made this name a hard link to a file that root trusts.
   await rm(join(copy, recordName), { force: true });
-  await writeFile(join(copy, recordName), `${from}\0${units}`, { mode: 0o600 });
+  await writeFile(join(copy, recordName), `${from}\0${units}\0${uid}`, { mode: 0o600 });
 }
 
-async function readOrigin(copy: string): Promise<Origin | undefined> {
-  const [from, units] = (await readFile(join(copy, recordName), 'utf8').catch(() => '')).split(
+export async function readOrigin(copy: string): Promise<Origin | undefined> {
+  const [from, units, uid] = (await readFile(join(copy, recordName), 'utf8').catch(() => '')).split(
     '\0',
   );
-  return from && units ? { from, units } : undefined;
+  return from && units && uid ? { from, units, uid: Number(uid) } : undefined;
 }
 
 /** Returns the origin of a prepared copy, unless the original is still in place and may be newer. */

@@ -6,14 +6,15 @@ import { group, leaf, type MusterCommand, type Run } from '../command.ts';
 
 /** Defines `setup`, `upgrade`, `signing-key`, `uninstall` and `daemon`. */
 export function define(program: MusterCommand, run: Run): void {
-  leaf(program, 'setup', 'install what this machine needs, and run its node at boot', [
+  leaf(program, 'setup', 'install Muster and its helper programs, and run the node at boot', [
     ['sudo muster setup', 'show the changes, prompt once, and run the self-test'],
+    ['sudo muster setup --yes', 'no prompt; as ./muster in a newer clone, this upgrades the node'],
     ['sudo muster setup --dry-run', 'only show the changes'],
     ['sudo muster setup --no-start', 'prepare a machine that will join a cluster'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
     .option('--dry-run', 'show the changes without making them')
-    .option('--no-start', 'only install packages, the AppArmor profile and firewall rules')
+    .option('--no-start', 'only install Muster, packages, the AppArmor profile and firewall rules')
     .action(run(async () => (await import('./setup.ts')).setup));
 
   defineProgram(program, run);

@@ -18,7 +18,6 @@ import {
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { isLoopback } from '../../lib/ip-address.ts';
-import { programArguments } from '../../lib/subprocess.ts';
 import {
   describeFailure,
   findProgram,
@@ -218,9 +217,8 @@ stop() {
 }
 
 /** Installs and starts the service. The node must not be running. */
-export async function installOpenRc(home: string): Promise<void> {
+export async function installOpenRc(home: string, command: readonly string[]): Promise<void> {
   const path = '/etc/init.d/muster';
-  const command = [process.execPath, ...programArguments(import.meta.url)];
   await recordUndo(['rm', '-f', path]);
   await writeFile(path, openRcScript(command, home), { mode: 0o755 });
   await applyReversible({

@@ -1,7 +1,7 @@
-/** Plans the changes of `muster setup` for the user who ran sudo: adoption of their node, and access. */
+/** Plans how `muster setup` adopts the node of the user who ran sudo. */
 import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { lstat, mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { connect } from '../../client/connect.ts';
 import { membershipPath, musterHome, nodeSocketPath } from '../../lib/data-directory.ts';
@@ -14,6 +14,7 @@ import {
   keptPath,
   type Origin,
   preparedPath,
+  readOrigin,
   recordOrigin,
   stagingPath,
 } from './adoption-record.ts';
@@ -147,7 +148,7 @@ export async function resumedAdoption({ home }: Cli, origin: Origin): Promise<Ch
  */
 export async function adoption(cli: Cli, user: User, from: string): Promise<Change> {
   const kept = keptPath(from);
-  const origin = { from, units: unitDirectory('user', { HOME: user.directory }) };
+  const origin = { from, uid: user.uid, units: unitDirectory('user', { HOME: user.directory }) };
   for (const path of [cli.home, kept]) await assertEmpty(from, path);
   await assertAdoptable(cli, user, from);
   const apply = async () => {
@@ -174,6 +175,21 @@ export async function adoption(cli: Cli, user: User, from: string): Promise<Chan
       'the node is down, but its tasks may still be writing to their volumes',
       `start it as ${user.name} (muster up --detach), and try again`,
     );
-  const description = `adopt the node of ${user.name}: stop its workloads and memory regions, copy it and its secret files to ${cli.home}, and keep the original as ${kept}; its existing work is then managed with sudo muster`;
+  const description = `adopt the node of ${user.name}: stop its workloads and memory regions, and move it from ${from} to ${cli.home}`;
   return { description, apply };
+}
+
+/** Deletes the original of an adopted node, which contains the cluster's keys. Call it once the node runs. */
+export async function removeOriginal(home: string): Promise<void> {
+  const origin = await readOrigin(home);
+  if (origin === undefined || !existsSync(keptPath(origin.from))) return;
+  const kept = keptPath(origin.from);
+  // The user controls the target of a link, so only the user's permissions may apply to it.
+  if ((await lstat(kept)).isSymbolicLink()) {
+    const script =
+      'cd "$0" && chmod -R u+rwX . ; find "$0/" -mindepth 1 -maxdepth 1 -exec rm -rf {} +';
+    const ids = [`--reuid=${origin.uid}`, '--regid=65534', '--clear-groups'];
+    await runProgram('setpriv', [...ids, 'sh', '-c', script, kept], slow);
+  }
+  await runProgram('rm', ['-rf', kept], slow);
 }

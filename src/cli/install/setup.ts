@@ -1,4 +1,5 @@
 /** Handler for `muster setup`: shows a plan, applies it after one confirmation, and runs the self-test. */
+
 import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { hasTaskUids, tooFewUids } from '../../cluster/install/model/uid-map.ts';
@@ -6,9 +7,10 @@ import { membershipPath } from '../../lib/data-directory.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { needsLinux, portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { runDoctorCommand } from '../cluster/doctor.ts';
-import { down, unsavedSettings, up } from '../daemon/up-down.ts';
+import { down, unsavedSettings } from '../daemon/up-down.ts';
 import { requireConfirmation } from '../prompt.ts';
 import { interruptedAdoption, preparedPath } from './adoption-record.ts';
 import {
@@ -20,8 +22,22 @@ import {
   packageRepairs,
   refuseNixos,
 } from './setup-machine.ts';
-import { adoption, invokingUser, isNodeRunning, resumedAdoption } from './setup-user.ts';
-import { installService, restartService, serviceRemovals, serviceState } from './system-service.ts';
+import { programChanges } from './setup-program.ts';
+import {
+  adoption,
+  invokingUser,
+  isNodeRunning,
+  removeOriginal,
+  resumedAdoption,
+} from './setup-user.ts';
+import {
+  installService,
+  isServiceOutdated,
+  type ProgramCommand,
+  restartService,
+  serviceRemovals,
+  serviceState,
+} from './system-service.ts';
 import { createSystemctl, unitName } from './systemd.ts';
 
 interface SetupOptions {
@@ -52,7 +68,9 @@ export async function setup(
     await cli.note(`to adopt the node in ${adopted}, run: sudo muster setup`);
   if (start && existsSync('/etc/NIXOS')) return await refuseNixos(cli, config);
   const hasVirtualIp = config['gateway.virtual_ip'].text !== null;
+  const { command, installs, links } = await programChanges(cli);
   const machine = [
+    ...links,
     ...(isInPackage ? [] : await packageRepairs(cli)),
     ...(isInPackage ? [] : await packageChanges(cli, { hasVirtualIp })),
     ...(await appArmorChanges()),
@@ -63,17 +81,18 @@ export async function setup(
     await assertCanStart(cli, adopted ?? cli.home);
     if (interrupted) node.push(await resumedAdoption(cli, interrupted));
     else if (user && adopted) node.push(await adoption(cli, user, adopted));
-    node.push(await startChange(cli, [...machine, ...node], { isNew: !isMember && !adopted }));
+    node.push(await startChange(cli, machine, { command, isNew: !isMember && !adopted }));
     if (user?.nodeHome && user.nodeHome !== adopted)
       await cli.note(`root already has a node, so the node in ${user.nodeHome} stays separate`);
   }
-  const plan = [...machine, ...node].map(({ description }) => `  ${printable(description)}\n`);
+  const changes = [...installs, ...machine, ...node];
+  const plan = changes.map(({ description }) => `  ${printable(description)}\n`);
   await cli.out.write(plan.length > 0 ? `Setup will:\n${plan.join('')}` : 'Nothing to change.\n');
   if (dryRun || plan.length === 0) return 0;
   if (!yes && !(await requireConfirmation(cli, 'the setup requires confirmation'))) return 1;
 
   const failures: string[] = [];
-  for (const change of [...machine, ...node]) {
+  for (const change of changes) {
     await cli.note(`→ ${printable(change.description)}`);
     await change.apply().catch((error: unknown) => {
       // A node is still useful without a package or a firewall rule.
@@ -82,15 +101,24 @@ export async function setup(
     });
   }
   const status = start ? await runDoctorCommand(cli, [], {}) : 0;
-  if (start && !isMember && !adopted)
-    await cli.note(
-      `open the console: ${commandName()} console; save the key of the backups: sudo ${commandName()} recovery-key show`,
-    );
+  if (start && existsSync(`${cli.home}/ca/ca.key`)) await cli.note(nextSteps(cli.home));
   if (failures.length === 0) return status;
   throw new MusterError('UNSATISFIABLE', 'the setup is incomplete', {
     details: failures.join('; '),
     suggestion: `fix the cause, and repeat: sudo ${commandName()} setup`,
   });
+}
+
+function nextSteps(home: string): string {
+  return `
+Open the console:        muster console
+Add a machine:           muster nodes invite
+Add a person:            muster users invite NAME
+Save the backups' key:   muster recovery-key show
+To let this machine's accounts sign in with their passwords (PAM), add these lines to ${home}/muster.toml, and run \`sudo muster restart\`:
+  [pam]
+  enabled = "on"
+  submitters = ["@users"]`;
 }
 
 /** Rejects before the first change if the node would not work, or would lose settings such as `--bind`. */
@@ -110,7 +138,7 @@ async function assertCanStart(cli: Cli, home: string): Promise<void> {
 async function startChange(
   cli: Cli,
   earlier: readonly Change[],
-  { isNew }: { readonly isNew: boolean },
+  { command, isNew }: { readonly command: ProgramCommand; readonly isNew: boolean },
 ): Promise<Change> {
   const hasSystemd = await createSystemctl('system').isRunning();
   const isActive = (await serviceState(cli)) === 'active';
@@ -123,9 +151,17 @@ async function startChange(
     description: `${isNew ? 'create a new cluster, and ' : ''}run the node ${how}`,
     async apply() {
       if (!isActive && (await isNodeRunning(cli.home))) await down(cli, [], {});
-      if (hasOpenRc) return await installOpenRc(cli.home);
-      await (hasSystemd ? installService(cli, [], {}) : up(cli, [], { detach: true }));
-      if (isActive && earlier.some((change) => change.needsRestart?.())) await restartService(cli);
+      const [program, ...args] = command;
+      if (hasOpenRc) await installOpenRc(cli.home, command);
+      else if (hasSystemd) await installService(cli, [], { command });
+      else
+        await runProgram(program, [...args, 'up', '--detach', '--quiet'], {
+          env: cli.env,
+          timeoutMs: null,
+        });
+      const hasChanged = earlier.some((change) => change.needsRestart?.());
+      if (isActive && (hasChanged || (await isServiceOutdated()))) await restartService(cli);
+      await removeOriginal(cli.home);
     },
   };
 }

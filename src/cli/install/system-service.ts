@@ -1,5 +1,5 @@
 /** Handlers for `muster daemon`, which runs the node as a systemd service. */
-import { stat } from 'node:fs/promises';
+import { readlink, stat } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { isAbsolute, join } from 'node:path';
 import { musterHome } from '../../lib/data-directory.ts';
@@ -23,6 +23,9 @@ import {
   unitName,
 } from './systemd.ts';
 
+/** The command that runs Muster, without a subcommand. */
+export type ProgramCommand = readonly [string, ...string[]];
+
 type Arguments = readonly string[];
 interface ScopeOptions {
   readonly system?: boolean;
@@ -36,10 +39,11 @@ const clientVariables = ['MUSTER_HOME', 'MUSTER_SERVER', 'MUSTER_API_KEY', 'MUST
 export async function installService(
   cli: Cli,
   _: Arguments,
-  options: ScopeOptions & { readonly print?: boolean },
+  options: ScopeOptions & { readonly print?: boolean; readonly command?: ProgramCommand },
 ): Promise<void> {
   const scope = scopeOf(options);
-  const text = unitText(cli, scope);
+  const { command = runningCommand() } = options;
+  const text = unitText(cli, scope, command);
   if (options.print) return cli.out.write(text);
   await (await cli.daemonCode.config()).assertDataFormat(cli.home);
   requirePrivilege(scope);
@@ -52,7 +56,7 @@ export async function installService(
     unchanged: 'unchanged',
   };
   await cli.note(`${join(place.directory, unitName)}: ${what[result]}`);
-  await printNextSteps(cli, scope);
+  await printNextSteps(cli, scope, command);
 }
 
 export async function uninstallService(
@@ -106,6 +110,12 @@ export async function restartService(cli: Cli): Promise<boolean> {
   if ((await serviceState(cli)) !== 'active') return false;
   await createSystemctl(scopeOf({})).restart();
   return true;
+}
+
+/** Whether the executable of the running system service has been replaced since its start. */
+export async function isServiceOutdated(): Promise<boolean> {
+  const { mainPid } = await createSystemctl('system').state();
+  return (await readlink(`/proc/${mainPid}/exe`).catch(() => '')).endsWith(' (deleted)');
 }
 
 interface ServiceView {
@@ -164,13 +174,13 @@ function unitLocation(cli: Cli, scope: ServiceScope): UnitLocation {
  * The unit's command line. It runs the daemon directly instead of the `muster` launcher, because a
  * service must not install anything or print a sign-in link.
  */
-const daemonCommand = (): readonly [string, ...string[]] => [
+export const runningCommand = (): ProgramCommand => [
   process.execPath,
   ...programArguments(import.meta.url),
 ];
 
-function unitText(cli: Cli, scope: ServiceScope): string {
-  return renderUnit({ scope, home: cli.home, command: daemonCommand() });
+function unitText(cli: Cli, scope: ServiceScope, command = runningCommand()): string {
+  return renderUnit({ scope, home: cli.home, command });
 }
 
 function requirePrivilege(scope: ServiceScope): void {
@@ -194,7 +204,11 @@ async function requireNoOtherNode(cli: Cli, scope: ServiceScope): Promise<void> 
   });
 }
 
-async function printNextSteps(cli: Cli, scope: ServiceScope): Promise<void> {
+async function printNextSteps(
+  cli: Cli,
+  scope: ServiceScope,
+  command: ProgramCommand,
+): Promise<void> {
   const userFlag = scope === 'user' ? '--user ' : '';
   const lines = [`logs: journalctl ${userFlag}-u muster -f; status: ${commandName()} status`];
   const ignored = Object.keys(cli.env).filter(
@@ -205,9 +219,11 @@ async function printNextSteps(cli: Cli, scope: ServiceScope): Promise<void> {
       `the service ignores ${ignored.join(', ')}; put these settings in ${join(cli.home, 'muster.toml')}`,
     );
   }
-  for (const file of scope === 'system' ? daemonCommand().filter(isAbsolute) : []) {
+  for (const file of scope === 'system' ? command.filter(isAbsolute) : []) {
     if (!(await isReplaceableByNonRoot(file))) continue;
-    lines.push(`warning: ${file} runs as root but other users can replace it; move it under /opt`);
+    lines.push(
+      `warning: ${file} runs as root but other users can replace it; run: sudo ${commandName()} setup`,
+    );
   }
   const user = userInfo().username;
   if (scope === 'user' && !(await succeeds(stat(join('/var/lib/systemd/linger', user))))) {

@@ -20,6 +20,7 @@ import { type Cli, commandName } from '../cli.ts';
 import { down, leave, type Membership, readLocalMembership } from '../daemon/up-down.ts';
 import { requireConfirmation } from '../prompt.ts';
 import { adoptionLeftovers } from './adoption-record.ts';
+import { setupPath } from './setup-program.ts';
 import { recordedUndos, runUndo } from './setup-record.ts';
 import { type Removal, serviceRemovals } from './system-service.ts';
 import { removeUpgradeTemporaries } from './upgrade.ts';
@@ -51,7 +52,7 @@ export async function uninstall(
   const attempts = [join(cli.home, 'attempts'), commands.externalAttemptsDirectory(cli.home)];
   if (!node.isUp) await assertNothingRuns(cli.home, attempts);
   const hasData = await succeeds(stat(cli.home));
-  const program = await inspectInstallation();
+  const program = await inspectInstallation(await executableOf(cli));
   const service = await serviceRemovals(cli);
   // The changes belong to the machine's system node, and only root can read their record.
   const undos = service.length > 0 || cli.home === rootHome ? await recordedUndos() : [];
@@ -271,13 +272,20 @@ interface Installation {
   readonly retained: readonly string[];
 }
 
+/** Returns the running executable or, for root's node, the one that `setup` has built from a clone. */
+async function executableOf({ home }: Cli): Promise<string | undefined> {
+  if (isSingleExecutable(import.meta.url)) return await realpath(process.execPath);
+  if (home !== rootHome) return undefined;
+  const path = await setupPath();
+  return (await lstat(path).catch(() => undefined))?.isFile() ? path : undefined;
+}
+
 /**
  * Determines how Muster is installed and what to remove. Only a single-file executable is deleted,
  * because npm and dpkg track their own files, and a git checkout may contain the user's changes.
  */
-async function inspectInstallation(): Promise<Installation> {
-  if (isSingleExecutable(import.meta.url)) {
-    const path = await realpath(process.execPath);
+async function inspectInstallation(path: string | undefined): Promise<Installation> {
+  if (path !== undefined) {
     const debianFiles = await readFile('/var/lib/dpkg/info/muster.list', 'utf8').catch(() => '');
     if (debianFiles.split('\n').includes(path))
       return {

@@ -251,6 +251,7 @@ function remoteSourceError(): MusterError {
 function notSingleFileError(): MusterError {
   return new MusterError('UNAVAILABLE', 'only a single-file executable can upgrade itself', {
     details: `this installation runs from ${resolve(import.meta.dirname, '../../..')}`,
-    suggestion: 'use git pull in a checkout, or npm install -g for the npm package',
+    suggestion:
+      'in a clone, run: git pull && sudo ./muster setup; for the npm package, use npm install -g',
   });
 }

@@ -94,11 +94,7 @@ async function createCopy(path: string): Promise<void> {
     await mkdir(dirname(path), { recursive: true });
     for (const directory of [executableCopiesDirectory, dirname(path)])
       await chmod(directory, 0o755);
-    if (isSingleExecutable(import.meta.url)) await copyFile('/proc/self/exe', temporary);
-    else {
-      const args = [...subprocessArguments('__program', import.meta.url), ownPlatform(), temporary];
-      await runProgram(process.execPath, args, { env: userEnvironment(), timeoutMs: null });
-    }
+    await writeOwnExecutable(temporary);
     await chmod(temporary, 0o755);
     // Another node may have created the same copy in the meantime, and may already be running it.
     await link(temporary, path).catch(() => stat(path));
@@ -117,6 +113,13 @@ async function createCopy(path: string): Promise<void> {
   } finally {
     await rm(temporary, { force: true });
   }
+}
+
+/** Copies the running executable, or builds one from the running sources. */
+export async function writeOwnExecutable(path: string): Promise<void> {
+  if (isSingleExecutable(import.meta.url)) return await copyFile('/proc/self/exe', path);
+  const args = [...subprocessArguments('__program', import.meta.url), ownPlatform(), path];
+  await runProgram(process.execPath, args, { env: userEnvironment(), timeoutMs: null });
 }
 
 /** npm installs the runtime in a directory that is named after its platform. */

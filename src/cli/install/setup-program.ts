@@ -1,0 +1,97 @@
+/** Plans the change of `muster setup` that installs a root-owned `muster` on the PATH. */
+import { existsSync } from 'node:fs';
+import { chmod, chown, mkdir, realpath, rename, rm, symlink } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
+import { isSingleExecutable } from '../../lib/subprocess.ts';
+import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
+import { findProgram, runProgram } from '../../lib/system/programs.ts';
+import { version } from '../../lib/version.ts';
+import type { Cli } from '../cli.ts';
+import type { Change } from './setup-machine.ts';
+import { type ProgramCommand, runningCommand } from './system-service.ts';
+import { isReplaceableByNonRoot } from './systemd.ts';
+import { removeUpgradeTemporaries } from './upgrade.ts';
+
+const preferredPath = '/usr/local/bin/muster';
+const fallbackPath = '/usr/bin/muster';
+
+/** Some systems let a group, or the user of Homebrew, write to /usr/local. */
+export async function setupPath(): Promise<string> {
+  const isUnsafe = await isReplaceableByNonRoot(dirname(preferredPath)).catch(() => true);
+  return isUnsafe ? fallbackPath : preferredPath;
+}
+
+/** Whether root has installed the running program: by hand, as a package, or with `npm install --global`. */
+async function isInstalled(): Promise<boolean> {
+  const path = await realpath(process.execPath);
+  const isPermanent = isSingleExecutable(import.meta.url)
+    ? path.endsWith('/muster') && !/^(\/var)?\/tmp\//.test(path)
+    : import.meta.dirname.includes('/lib/node_modules/');
+  return isPermanent && !findPrivateDirectory(path) && !(await isReplaceableByNonRoot(path));
+}
+
+interface ProgramPlan {
+  /** The command that the service must run. */
+  readonly command: ProgramCommand;
+  readonly installs: readonly Change[];
+  readonly links: readonly Change[];
+}
+
+export async function programChanges(cli: Cli): Promise<ProgramPlan> {
+  if (await isInstalled()) {
+    const links = isSingleExecutable(import.meta.url) ? linkChanges(cli, process.execPath) : [];
+    return { command: runningCommand(), installs: [], links };
+  }
+  const path = await setupPath();
+  await assertNotNewer(path);
+  const install = {
+    description: `${existsSync(path) ? 'update' : 'install'} ${path}: Muster ${version}, from this ${isSingleExecutable(import.meta.url) ? 'file' : 'clone'}`,
+    apply: () => installProgram(cli, path),
+  };
+  return { command: [path], installs: [install], links: linkChanges(cli, path) };
+}
+
+/** The `secure_path` of sudo omits /usr/local/bin on some distributions. */
+function linkChanges({ env: { PATH = '' } }: Cli, path: string): readonly Change[] {
+  const directories = PATH.split(':');
+  if (directories.includes(dirname(path)) || findProgram('muster', PATH)) return [];
+  const link = [preferredPath, fallbackPath].find((it) => directories.includes(dirname(it)));
+  if (link === undefined) return [];
+  const apply = () => symlink(path, link);
+  return [{ description: `link ${link} to ${path}`, apply }];
+}
+
+async function assertNotNewer(path: string): Promise<void> {
+  if (!existsSync(path) || (await isReplaceableByNonRoot(path))) return;
+  const output = await runProgram(path, ['--version']).catch(() => '');
+  const [installed] = /\d+\.\d+\.\d+\S*/.exec(output) ?? [];
+  if (installed === undefined || Bun.semver.order(installed, version) <= 0) return;
+  throw new MusterError('CONFLICT', `${path} is newer than this copy of Muster`, {
+    details: `installed ${installed}, this copy ${version}`,
+    suggestion: `use the installed version: sudo ${path} setup`,
+  });
+}
+
+/** Builds are reproducible, so unchanged sources leave the file, and the node that runs it, alone. */
+async function installProgram(cli: Cli, path: string): Promise<void> {
+  const { writeOwnExecutable, hashOfFile, readPinnedKey, pinKey } = await cli.daemonCode.commands();
+  await removeUpgradeTemporaries(path);
+  const directory = `${path}.new-${process.pid}`;
+  const built = join(directory, 'muster');
+  await mkdir(directory, { mode: 0o700 });
+  try {
+    await writeOwnExecutable(built);
+    await chown(built, 0, 0);
+    await chmod(built, 0o755);
+    const isTrusted = existsSync(path) && !(await isReplaceableByNonRoot(path));
+    if (isTrusted && (await hashOfFile(path)) === (await hashOfFile(built))) return;
+    // The build of a clone is unsigned, so it would lose the key that verifies later upgrades.
+    const pinned = isTrusted ? await readPinnedKey(path) : null;
+    if (pinned && !(await readPinnedKey(built))) await pinKey(path, pinned.key);
+    await runProgram('sync', [built], { timeoutMs: null });
+    await rename(built, path);
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
