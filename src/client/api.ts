@@ -21,7 +21,7 @@ import { users } from '../cluster/accounts/api/users.ts';
 import { events } from '../cluster/events/api.ts';
 import { programs, upgrades } from '../cluster/install/api.ts';
 import { network } from '../cluster/membership/discovery/api.ts';
-import { joining } from '../cluster/membership/enrolment/api.ts';
+import { joining, nodeInvitations, userInvitations } from '../cluster/membership/enrolment/api.ts';
 import { memberSearch, members } from '../cluster/membership/gossip/api.ts';
 import { ca } from '../cluster/membership/pki/api.ts';
 import { controllers, promotion } from '../core/high-availability/api.ts';
@@ -65,6 +65,8 @@ export const apiResources = {
   host,
   imageUpdates,
   joining,
+  nodeInvitations,
+  userInvitations,
   keys,
   localReplicas,
   members,

@@ -32,8 +32,8 @@ export type {
   UnknownPeerView,
 } from '../cluster/membership/discovery/api.ts';
 export type {
-  ActiveJoinCodeView,
   ControllerView,
+  InvitationView,
   JoinCodeView,
   JoinRequestView,
 } from '../cluster/membership/enrolment/api.ts';

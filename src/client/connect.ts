@@ -6,7 +6,8 @@
 import type { Duplex } from 'node:stream';
 import type { LoginView } from '../cluster/accounts/api/logins.ts';
 import { parseApiKey } from '../cluster/accounts/model/api-key.ts';
-import { defaultHttpsPort } from '../domain/cluster/join-code.ts';
+import { defaultHttpsPort, type JoinCode } from '../domain/cluster/join-code.ts';
+import { toHex } from '../lib/bytes.ts';
 import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { parseTraceContext } from '../lib/request-context.ts';
@@ -193,19 +194,34 @@ export async function requestLogin(
   { controllers, ca_pem: ca, node_id: nodeId }: LocalNode,
   fields: { readonly user: string; readonly password: string; readonly device: string },
 ): Promise<LoginView> {
-  const { fetchClusterCa, fingerprintOf } = await import('./trust.ts');
-  const [first = '', ...others] = controllers;
-  const transport = new Transport(
-    await firstToRespond(first, others, async (origin, signal) => ({
-      origin,
-      tls: {
-        ...(await fetchClusterCa(origin, fingerprintOf(ca), signal)),
-        skipHostnameCheck: true,
-      },
-    })),
-  );
+  const { fingerprintOf } = await import('./trust.ts');
+  const body = { ...fields, node_id: nodeId };
+  return (await postForLogin(controllers, fingerprintOf(ca), apiPath('login'), body)).login;
+}
+
+/** Exchanges an invitation for its login. `server` is the controller that this machine has reached. */
+export function redeemInvitation(
+  { addresses, caFingerprint, codeId, secret }: JoinCode,
+  device: string,
+) {
+  const body = { code_id: toHex(codeId), secret: toHex(secret), device };
+  return postForLogin(addresses.map(serverOrigin), caFingerprint, apiPath('join', 'login'), body);
+}
+
+async function postForLogin(
+  [first = '', ...others]: readonly string[],
+  fingerprint: Uint8Array,
+  path: string,
+  body: object,
+): Promise<{ readonly login: LoginView; readonly server: string }> {
+  const { fetchClusterCa } = await import('./trust.ts');
+  const endpoint = await firstToRespond(first, others, async (origin, signal) => ({
+    origin,
+    tls: { ...(await fetchClusterCa(origin, fingerprint, signal)), skipHostnameCheck: true },
+  }));
+  const transport = new Transport(endpoint);
   try {
-    return await transport.post(apiPath('login'), { ...fields, node_id: nodeId });
+    return { login: await transport.post(path, body), server: endpoint.origin };
   } finally {
     transport.close();
   }

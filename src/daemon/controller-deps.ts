@@ -145,6 +145,7 @@ export async function openControllerDeps(
     backupSettings: backupSettings(home, config, membership()),
     imageByDigest: async (name, login) =>
       name === undefined ? null : await host.registries.nameByDigest(name, login),
+    serverKeyPem: () => context.credentials().keyPem,
     lanProbe: {
       domain: localAddresses.domain,
       isNodeAt: async (nodeId, to) =>

@@ -26,17 +26,17 @@ test('a sign-in link opens the Overview page, which lists every node', async () 
   await page.getByRole('button', { name: 'Add node' }).click();
   await page
     .getByRole('dialog')
-    .getByText(/install\.sh.* muster1-/)
+    .getByText(/^MUSTER_JOIN=.*--pinnedpubkey/)
     .waitFor();
-  await page.getByRole('dialog').getByLabel('Trust').selectOption('untrusted');
-  await page.getByText('have no access to the cluster').waitFor();
-  // The dialog has revoked its first code. The other trusted code was printed by `muster up`.
-  const codes: { trusted: boolean }[] = JSON.parse(
+  await page.getByRole('dialog').getByLabel('Mode').selectOption('lent');
+  await page.getByText('adds a lent machine').waitFor();
+  // The dialog has revoked its first code. The other managed code was printed by `muster up`.
+  const codes: { kind: string }[] = JSON.parse(
     await muster.muster('nodes', 'invites', '--format', 'json'),
   );
   assert.deepEqual(
-    codes.map(({ trusted }) => trusted),
-    [false, true],
+    codes.map(({ kind }) => kind),
+    ['lent', 'managed'],
   );
   await page.getByRole('button', { name: 'Close' }).click();
   assert.equal(await page.title(), 'Overview · Muster');

@@ -121,7 +121,7 @@ test('creates a join code with a QR code, lists it without its secret and revoke
   const commands = await page.getByRole('dialog').locator('code').allTextContents();
   const command = commands.at(-1) ?? '';
   assert.match(command, /^muster join muster1-/);
-  assert.match(commands[0] ?? '', /^echo muster1-\S+ \| sh -c 'a="https:/);
+  assert.match(commands[0] ?? '', /^MUSTER_JOIN=\w+ sh -c .*--pinnedpubkey/);
   await button('Done').click();
   await page.getByRole('cell', { name: /in 59m/ }).waitFor();
   assert.ok(!(await page.content()).includes(command));
@@ -132,7 +132,18 @@ test('creates a join code with a QR code, lists it without its secret and revoke
     await button('Revoke').click();
     await page.getByRole('row').nth(left).waitFor({ state: 'detached' });
   }
-  await page.getByText('No active join codes').waitFor();
+  await page.getByText('No invitations').waitFor();
+});
+
+test('invites a user with one line', async () => {
+  await tab('Users').click();
+  await page.getByRole('button', { name: 'Invite user' }).click();
+  await page.getByRole('dialog').getByLabel('Name').fill('invited');
+  await button('Invite').click();
+  await page.getByText('signs in as invited').waitFor();
+  await button('Done').click();
+  await page.getByRole('cell', { name: /^expires in/ }).waitFor();
+  await muster.muster('users', 'remove', 'invited');
 });
 
 test('a user signs in with a password and must enter it to change it', async () => {

@@ -155,7 +155,7 @@ test('the chart rejects incomplete and unknown values', async () => {
 });
 
 test('the chart joins a cluster, and its service account starts a worker that runs a task', async () => {
-  const [code = ''] = /muster1(-\w+)+/.exec(await muster('nodes', 'invite')) ?? [];
+  const [code = ''] = /muster1(-\w+)+/.exec(await muster('nodes', 'invite', '--quiet')) ?? [];
   await write('code', code);
   await kubectl('create secret generic join --from-file=code');
   await install('site', { join: { existingSecret: 'join' } });

@@ -108,11 +108,12 @@ test('the PowerShell line installs muster.exe only if the join code vouches for 
         POWERSHELL_TELEMETRY_OPTOUT: '1',
       },
     );
-  const { code, powershell_command: line } = invitation;
-  assert.match((await paste(line.replace(code, 'muster1-other'))).text, /used or expired/);
+  const { powershell_command: line } = invitation;
+  const secret = /\$c = '\w{10}(\w+)'/.exec(line)?.[1] ?? '';
+  assert.match((await paste(line.replace(secret, 'other'))).text, /revoked or expired/);
   assert.equal(existsSync(installed), false);
   const { text } = await paste(line);
-  assert.ok(text.includes(`joining with ${code}`), text);
+  assert.match(text, new RegExp(`joining with muster1-.*${secret}`));
 
   await copyForWine(installed, join(drive, 'muster.exe'));
   await writeFile(installed, 'another version');

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { matrix } from './matrix.ts';
 import { Machine } from './support/machine.ts';
-import { Owner } from './support/owner.ts';
+import { bySudo, Owner } from './support/owner.ts';
 import { quote } from './support/shell.ts';
 import { startMachine } from './support/start-machine.ts';
 
 const kind = matrix['debian-bare'];
-const setup = 'SUDO_USER=user muster setup --yes';
+const setup = `${bySudo} muster setup --yes`;
 const original = '/home/user/.local/share/muster';
 let owner: Owner;
 
@@ -67,7 +67,6 @@ test('after kills at the remaining steps, the setup succeeds with all data', asy
   await owner.run(`[ ! -e ${owner.home} ]`);
   assert.match(await owner.run('muster setup --dry-run'), /finish the interrupted adoption/);
   await killAfter('sync', `[ -e ${owner.home} ]`);
-  for (const program of ['groupadd', 'gpasswd']) await killAfter(program);
   for (const verb of ['daemon-reload', 'enable']) await killAfter('systemctl', `[ $3 = ${verb} ]`);
   await owner.run(setup);
   const log = await owner.run('muster run --volume data:/data -- cat /data/log');
@@ -83,8 +82,6 @@ test('the user cannot redirect a secret file of the adopted node', async () => {
   assert.equal(await owner.run(`cat ${path}`), 'a=secret');
 });
 
-test('uninstall names the original, and keeps it', async () => {
-  const output = await owner.run('muster uninstall --data --force --yes');
-  assert.match(output, /will be kept:.*muster\.before-setup/s);
-  await owner.run(`[ -e ${original}.before-setup/identity ]`);
+test('no copy of the keys is left in the home directory', async () => {
+  assert.equal(await owner.run('find /home/user -name ca.key -o -name "*.before-setup"'), '');
 });

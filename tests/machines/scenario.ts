@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { image } from './support/image.ts';
 import type { Step } from './support/machine-kind.ts';
-import type { Owner } from './support/owner.ts';
+import { bySudo, type Owner } from './support/owner.ts';
 import { versions } from './support/release.ts';
 
 export const scenario: Readonly<Record<Step, (owner: Owner) => Promise<void>>> = {
@@ -29,7 +29,7 @@ const installations = {
   },
   package: {
     units: '/etc/systemd/system',
-    install: `SUDO_USER=user ${apt} install /srv/release/current/*.deb`,
+    install: `${bySudo} ${apt} install /srv/release/current/*.deb`,
     upgrade: `${apt} install /srv/release/next/*.deb`,
   },
   user: {
@@ -60,7 +60,7 @@ async function setUp(owner: Owner): Promise<void> {
     assert.equal(status, 0, output);
     return output;
   };
-  const setup = 'SUDO_USER=user muster setup';
+  const setup = `${bySudo} muster setup`;
   if (firewall) await owner.run(firewall.enable);
   if (hasQuickStart) {
     assert.match(await asUser('muster up --detach --memory-port 9000'), /sudo muster setup/);
@@ -85,6 +85,7 @@ async function setUp(owner: Owner): Promise<void> {
   await owner.run(`${setup} --yes`);
   assert.equal(await owner.run(systemState(owner)), after, 'a second setup changed the machine');
   await asUser(`muster daemon status; muster run ${hasSandbox ? '' : `--image ${image}`} -- id`);
+  assert.match(await asUser('muster whoami'), /user \(admin\)/);
   const report = await owner.run('muster doctor --report >/dev/null; cat muster-report-*.json');
   assert.match(report, /Compose projects get their own networks/);
   assert.doesNotMatch(report, /10\.45\.|\bbox\b/);
@@ -332,7 +333,7 @@ async function uninstall(owner: Owner): Promise<void> {
   if (owner.kind.host !== 'vm')
     assert.doesNotMatch(
       (await owner.machine.run('root', systemState(owner))).output,
-      /\(muster\)|etc.*muster|7443|loaded-profile/,
+      /etc.*muster|7443|loaded-profile/,
     );
   if (owner.kind.engine) assert.equal(await owner.run(`${owner.kind.engine} ps --all --quiet`), '');
 }

@@ -402,11 +402,9 @@ describe('the single executable', () => {
     const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, 'home') };
     await execute(program, ['up', '--detach', '--bind', first], { env });
     try {
-      const invited = await execute(
-        program,
-        ['nodes', 'invite', '--allow-upgrades', '--format', 'json'],
-        { env },
-      );
+      const invited = await execute(program, ['nodes', 'invite', '--login', '--format', 'json'], {
+        env,
+      });
       const { install_command: line } = JSON.parse(invited.stdout);
       const state = join(directory, 'state');
       mkdirSync(state);
@@ -414,10 +412,11 @@ describe('the single executable', () => {
       const output = await runInSandbox(
         [...otherMachine, '--tmpfs', '/usr/local/bin', '--cap-add', 'ALL'],
         `export MUSTER_BIND=${second} MUSTER_NAME=next MUSTER_WORKER_ISOLATION_MAX=sandbox
+        export MUSTER_HOME=/var/lib/muster HOME=/tmp
         ${line}
         muster nodes list --format csv
+        muster logout
         cp /usr/local/bin/muster /var/lib/installed
-        cat /var/lib/muster/muster.toml
         muster signing-key show
         key=$(muster signing-key show --quiet)
         as_daemon="setpriv --reuid=${serviceUids.daemon} --regid=${serviceUids.daemon} --clear-groups"
@@ -439,7 +438,6 @@ describe('the single executable', () => {
         muster down`,
       );
       assert.match(output, /^next,online/m);
-      assert.match(output, /^upgrade\.remote = "on"/m);
       // Any cluster member could respond at that address, so it is not trusted for upgrades.
       assert.match(output, /only be downloaded through the local node/);
       const key = (await localBuildPublicKey(env.MUSTER_HOME)) ?? 'missing';

@@ -268,6 +268,8 @@ export const stages = [
       'bubblewrap',
       'busybox',
       'ca-certificates',
+      'curl',
+      'wget',
       'e2fsprogs',
       'fish',
       'garage',

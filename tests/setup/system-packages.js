@@ -113,6 +113,7 @@ export const systemPackages = /** @type {const} */ ({
   s6: 's6-svscan',
   serf: 'serf',
   shellcheck: 'shellcheck',
+  wget: 'wget',
   slirp4netns: 'slirp4netns',
   'slurm-client': 'sbatch',
   slurmctld: 'slurmctld',

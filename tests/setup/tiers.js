@@ -120,7 +120,13 @@ export const tiers = {
     command: 'npm run test:full',
     stages: [...portableStages, ...systemStages, 'peers', 'machines'],
     subsets: {
-      machines: only(['machines/debian-bare', 'machines/debian-package', 'machines/no-root']),
+      machines: only([
+        'machines/debian-bare',
+        'machines/debian-package',
+        'machines/no-root',
+        'machines/journeys',
+        'machines/readme',
+      ]),
     },
     unusedPackages: ['kmod', 'qemu-system-arm'],
   },

@@ -10,15 +10,12 @@ import { ErrorMessage, Loading } from '../../components/feedback.tsx';
 import { Checkbox } from '../../components/form.tsx';
 import { CopyText } from '../../components/share.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { TrustField, trustedAdmission } from './node-trust.tsx';
+import { sanitise, until } from '../../model/format.ts';
+import { ModeField, managedAdmission } from './node-trust.tsx';
 
 const grantLabels = [
   ['gateway', 'Gateway: serves public domains and services that require sign-in'],
-  ['allow_upgrades', 'Allow remote upgrades with executables that the controller signs'],
-  [
-    'allow_unisolated',
-    'Run work without a sandbox or on the host network if the node cannot isolate it',
-  ],
+  ['login', 'Sign me in on the machine'],
 ] as const;
 
 /** A button that shows the command to run on a new machine. */
@@ -34,10 +31,10 @@ export function AddNodeButton({ isPrimary = false }: { readonly isPrimary?: bool
 function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   const code = useSignal<JoinCodeView | null>(null);
   const { error, isBusy, run } = useAction();
-  const admission = useSignal(trustedAdmission);
-  const { untrusted } = admission.value;
-  const grants = useSignal({ gateway: false, allow_upgrades: false, allow_unisolated: false });
-  const options = { untrusted, ...(!untrusted && grants.value) };
+  const admission = useSignal(managedAdmission);
+  const { lent } = admission.value;
+  const grants = useSignal({ gateway: false, login: false });
+  const options = { lent, ...(!lent && grants.value) };
   const wanted = JSON.stringify(options);
   const requested = useSignal('');
   useEffect(() => {
@@ -53,8 +50,8 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   }, [wanted, isBusy]);
   return (
     <Dialog title="Add node" done="Close" onClose={onClose}>
-      <TrustField admission={admission} />
-      {!untrusted &&
+      <ModeField admission={admission} />
+      {!lent &&
         grantLabels.map(([grant, label]) => (
           <Checkbox
             key={grant}
@@ -67,34 +64,30 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
         ))}
       <ErrorMessage error={error} />
       {code.value === null && error === null ? <Loading /> : null}
-      {code.value === null ? null : (
-        <>
-          <JoinCommands code={code.value} />
-          <p class="muted">
-            This single-use join code expires at{' '}
-            {new Date(code.value.expires_at).toLocaleTimeString()}.{' '}
-            {code.value.trusted
-              ? 'Local users of the new node can submit tasks and manage their own.'
-              : 'Local users of the new node have no access to the cluster.'}
-          </p>
-        </>
-      )}
+      {code.value === null ? null : <JoinCommands code={code.value} />}
     </Dialog>
   );
 }
 
-/** The commands that join a machine with the given code. */
+/** The commands that accept an invitation. */
 export function JoinCommands({ code }: { readonly code: JoinCodeView }) {
   return (
     <>
-      <p>Run this command on the new machine to install Muster and join the cluster:</p>
+      <p>{sanitise(code.summary)} Paste this line into a shell on that machine:</p>
       <CopyText text={code.install_command} />
+      <details class="more">
+        <Summary>With wget</Summary>
+        <CopyText text={code.wget_command} />
+      </details>
       <details class="more">
         <Summary>On Windows, in PowerShell</Summary>
         <CopyText text={code.powershell_command} />
       </details>
       <p>If Muster is already installed:</p>
       <CopyText text={code.command} />
+      <p class="muted">
+        The invitation works once, and expires {until(code.expires_at, Date.now())}.
+      </p>
     </>
   );
 }

@@ -8,28 +8,27 @@ import { sanitise } from '../../model/format.ts';
 
 /** What an admin grants to a joining machine. The fields match those of the API. */
 export interface Admission {
-  readonly untrusted: boolean;
+  readonly lent: boolean;
 }
 
-export const trustedAdmission: Admission = { untrusted: false };
-const untrustedAdmission: Admission = { untrusted: true };
+export const managedAdmission: Admission = { lent: false };
 
-const trustOptions = [
-  ['trusted', 'trusted: runs any work and receives secrets'],
-  ['untrusted', 'untrusted (borrowed): runs only work that allows it'],
+const modeOptions = [
+  ['managed', 'managed: admins control it, and it runs any work'],
+  ['lent', 'lent: obeys its owner, and runs only work that opts in'],
 ] as const;
 
-/** Selects the trust in a joining machine. */
-export function TrustField({ admission }: { readonly admission: Signal<Admission> }) {
+/** Selects the mode of a joining machine. */
+export function ModeField({ admission }: { readonly admission: Signal<Admission> }) {
   const value = {
     get value() {
-      return admission.value.untrusted ? 'untrusted' : 'trusted';
+      return admission.value.lent ? 'lent' : 'managed';
     },
-    set value(trust: 'trusted' | 'untrusted') {
-      admission.value = trust === 'trusted' ? trustedAdmission : untrustedAdmission;
+    set value(mode: 'managed' | 'lent') {
+      admission.value = { lent: mode === 'lent' };
     },
   };
-  return <SelectField label="Trust" value={value} options={trustOptions} />;
+  return <SelectField label="Mode" value={value} options={modeOptions} />;
 }
 
 /** The checkbox with which a task or service opts in to untrusted nodes. */

@@ -20,7 +20,7 @@ import { NodeCards } from './node-cards.tsx';
 import { useNodeList } from './node-list.ts';
 import { NodePanel } from './node-panel.tsx';
 import { NodeTabs } from './node-tabs.tsx';
-import { TrustField, trustedAdmission } from './node-trust.tsx';
+import { ModeField, managedAdmission } from './node-trust.tsx';
 import { UpgradeNodes } from './upgrade-nodes.tsx';
 
 /** The node list, pending join requests and the button that adds a node. */
@@ -136,7 +136,7 @@ function DecisionDialog({
   readonly onClose: () => void;
 }) {
   const isApproval = verb === 'approve';
-  const admission = useSignal(trustedAdmission);
+  const admission = useSignal(managedAdmission);
   return (
     <Confirm
       title={`${isApproval ? 'Approve' : 'Deny'} ${sanitise(request.name)}?`}
@@ -156,7 +156,7 @@ function DecisionDialog({
             Check that the machine shows the same verification digits:{' '}
             <b class="digits">{request.digits}</b>. It will join as a worker node.
           </p>
-          <TrustField admission={admission} />
+          <ModeField admission={admission} />
         </>
       ) : (
         <p>The machine can send a new request.</p>

@@ -6,12 +6,14 @@ import type { ComponentType } from 'preact';
 import type { AuditView } from '../../../src/client/client.ts';
 import { call, isSignedOut } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
+import { DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { PropertyList } from '../../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { ago, escapeInvisible, ownerName, sanitise, until } from '../../model/format.ts';
 import { TrustGuide } from '../trust-guide.tsx';
 import { Backups } from './backups.tsx';
+import { InviteUser } from './invitations.tsx';
 import { JoinCodes } from './join-codes.tsx';
 import { Keys } from './keys.tsx';
 import { Sessions } from './sessions.tsx';
@@ -95,6 +97,9 @@ function AccountSettings() {
             Change password…
           </button>
         )}
+        <DialogButton label="Add a device">
+          {(onClose) => <InviteUser user={identity.user ?? ''} onClose={onClose} />}
+        </DialogButton>
         <button type="button" onClick={() => void signOut()}>
           Sign out
         </button>

@@ -13,6 +13,7 @@ import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { sizeUnits, withUnit } from '../../model/amounts.ts';
 import { ago, count, sanitise } from '../../model/format.ts';
+import { InvitationTable, InviteUser } from './invitations.tsx';
 import { RateLimitField } from './rate-limit-field.tsx';
 import { roleOptions } from './role-options.ts';
 
@@ -20,6 +21,11 @@ import { roleOptions } from './role-options.ts';
 export function Users() {
   const { data, error: loadError, refresh } = useEndpoint('GET /users');
   const identity = useEndpoint('GET /session', {}, 60_000).data.value;
+  const invitations = useEndpoint('GET /user-invitations');
+  const refreshAll = () => {
+    refresh();
+    invitations.refresh();
+  };
   const { error, run } = useAction();
   const setRole = ({ name }: UserView, role: ApiRole) =>
     run(() => request('POST /users/:name/role', { name, role })).then(refresh);
@@ -32,7 +38,10 @@ export function Users() {
         can also sign in if PAM is enabled in its <code>muster.toml</code>.
       </p>
       <div class="buttons">
-        <DialogButton label="Add user" class="primary" onClosed={refresh}>
+        <DialogButton label="Invite user" class="primary" onClosed={refreshAll}>
+          {(onClose) => <InviteUser onClose={onClose} />}
+        </DialogButton>
+        <DialogButton label="Add user" onClosed={refresh}>
           {(onClose) => <NewUser onClose={onClose} />}
         </DialogButton>
       </div>
@@ -47,6 +56,9 @@ export function Users() {
           <UserActions user={user} isOwn={identity?.user === user.name} onClosed={refresh} />
         )}
       />
+      {invitations.data.value?.length ? (
+        <InvitationTable rows={invitations.data.value} onChanged={refreshAll} />
+      ) : null}
     </section>
   );
 }

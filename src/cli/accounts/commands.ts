@@ -12,6 +12,7 @@ import {
   parseNumber,
   type Run,
 } from '../command.ts';
+import { defineUserInvitations } from '../nodes/invitation-commands.ts';
 
 const rateLimit = {
   word: 'all',
@@ -76,6 +77,8 @@ export function define(program: MusterCommand, run: Run): void {
 function defineAccounts(program: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
   const users = group(program, 'users', 'manage user accounts');
+
+  defineUserInvitations(users, run);
 
   leaf(users, 'create <name>', 'create a user, prompting for the password', [
     ['muster users create alice --role admin', 'prompt for the password twice'],

@@ -6,7 +6,10 @@ export function define(program: MusterCommand, run: Run): void {
   const actions = () => import('./login.ts');
 
   leaf(program, 'login [server]', 'sign in to a cluster', [
-    ['muster login', 'on a node: prompt for your password'],
+    [
+      'muster login',
+      'on a node: prompt for your password; or accept the invitation in MUSTER_JOIN',
+    ],
     ['muster login --user anna < FILE', 'read the password from stdin'],
     ['muster login nas --cluster home < KEY-FILE', 'elsewhere: save an API key as "home"'],
   ])

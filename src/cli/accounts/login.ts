@@ -28,6 +28,7 @@ import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, readSecret } from '../prompt.ts';
 import { columnsOf, fromNow, type View, viewOf } from '../render/column.ts';
+import { loginByInvitation } from './invited-login.ts';
 
 type Arguments = readonly string[];
 
@@ -38,6 +39,8 @@ export async function login(
   [server]: Arguments,
   { user }: { readonly user?: string },
 ): Promise<void> {
+  const invitation = cli.env['MUSTER_JOIN'];
+  if (invitation && (server ?? user) === undefined) return await loginByInvitation(cli, invitation);
   if (server !== undefined && user === undefined) return await saveKey(cli, server);
   const node = server === undefined ? localNodeOf(cli) : null;
   if (node === null) {
@@ -172,14 +175,19 @@ export async function logout(cli: Cli, [given]: Arguments): Promise<void> {
   if (name === undefined) return await cli.note('you are not signed in');
   findLogin(logins, name);
   const isRevoked = await revoke(cli, name === defaultName ? undefined : name).catch(() => false);
-  const { [name]: _removed, ...clusters } = logins.clusters;
-  const current = logins.current === name ? (Object.keys(clusters)[0] ?? '') : logins.current;
-  writeLogins(cli.env, { current, clusters });
+  forgetLogin(cli, name);
   await cli.note(
     isRevoked
       ? `signed out of ${name}`
       : `removed the saved key for ${name}; if it is still valid, an admin can revoke it: muster keys remove`,
   );
+}
+
+export function forgetLogin({ env }: Cli, name: string): void {
+  const logins = readLogins(env);
+  const { [name]: _removed, ...clusters } = logins.clusters;
+  const current = logins.current === name ? (Object.keys(clusters)[0] ?? '') : logins.current;
+  writeLogins(env, { current, clusters });
 }
 
 async function revoke(cli: Cli, name: string | undefined): Promise<boolean> {

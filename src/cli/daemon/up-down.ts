@@ -412,9 +412,7 @@ export async function gatherWelcome(
   };
   const cluster = (await ifPossible(client.request('GET /cluster')))?.name ?? null;
   const signin = invite ? await ifPossible(client.request('POST /signin-links')) : undefined;
-  const join = invite
-    ? await ifPossible(client.request('POST /join/codes', { allow_upgrades: true }))
-    : undefined;
+  const join = invite ? await ifPossible(client.request('POST /join/codes')) : undefined;
   const invitation = { ...(signin && { signin }), ...(join && { join }) };
   return { node, cluster, ...invitation, problems: [...problems] };
 }
@@ -452,7 +450,10 @@ export function welcomeText(
   if (join) {
     lines.push(
       ['Join', `${join.command}  ${valid(join.expires_at)}`],
-      ['', `for a machine that is not yours, use: ${commandName()} nodes invite --untrusted`],
+      [
+        '',
+        `for a machine without Muster, or another person's, see: ${commandName()} nodes invite --help`,
+      ],
     );
   }
   if (recoveryKey !== undefined) {

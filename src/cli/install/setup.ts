@@ -8,6 +8,7 @@ import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { needsLinux, portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { runProgram } from '../../lib/system/programs.ts';
+import { ensureOwnerLogin } from '../accounts/login.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { runDoctorCommand } from '../cluster/doctor.ts';
 import { down, unsavedSettings } from '../daemon/up-down.ts';
@@ -29,6 +30,7 @@ import {
   isNodeRunning,
   removeOriginal,
   resumedAdoption,
+  type User,
 } from './setup-user.ts';
 import {
   installService,
@@ -71,8 +73,9 @@ export async function setup(
   const { command, installs, links } = await programChanges(cli);
   const machine = [
     ...links,
-    ...(isInPackage ? [] : await packageRepairs(cli)),
-    ...(isInPackage ? [] : await packageChanges(cli, { hasVirtualIp })),
+    ...(isInPackage
+      ? []
+      : [...(await packageRepairs(cli)), ...(await packageChanges(cli, { hasVirtualIp }))]),
     ...(await appArmorChanges()),
     ...(await firewallChanges(cli, config)),
   ];
@@ -81,7 +84,7 @@ export async function setup(
     await assertCanStart(cli, adopted ?? cli.home);
     if (interrupted) node.push(await resumedAdoption(cli, interrupted));
     else if (user && adopted) node.push(await adoption(cli, user, adopted));
-    node.push(await startChange(cli, machine, { command, isNew: !isMember && !adopted }));
+    node.push(await startChange(cli, machine, { command, user, isNew: !isMember && !adopted }));
     if (user?.nodeHome && user.nodeHome !== adopted)
       await cli.note(`root already has a node, so the node in ${user.nodeHome} stays separate`);
   }
@@ -135,10 +138,17 @@ async function assertCanStart(cli: Cli, home: string): Promise<void> {
   });
 }
 
+interface Start {
+  readonly command: ProgramCommand;
+  readonly user: User | undefined;
+  /** Whether the start creates a cluster. */
+  readonly isNew: boolean;
+}
+
 async function startChange(
   cli: Cli,
   earlier: readonly Change[],
-  { command, isNew }: { readonly command: ProgramCommand; readonly isNew: boolean },
+  { command, user, isNew }: Start,
 ): Promise<Change> {
   const hasSystemd = await createSystemctl('system').isRunning();
   const isActive = (await serviceState(cli)) === 'active';
@@ -152,16 +162,20 @@ async function startChange(
     async apply() {
       if (!isActive && (await isNodeRunning(cli.home))) await down(cli, [], {});
       const [program, ...args] = command;
+      const env = { ...cli.env, SUDO_USER: user?.name };
+      const up = () =>
+        runProgram(program, [...args, 'up', '--detach', '--quiet'], { env, timeoutMs: null });
+      // A cluster that the service creates would name its first admin root.
+      if (isNew && user && !isActive && (hasSystemd || hasOpenRc)) {
+        await up();
+        await down(cli, [], { killTasks: true });
+      }
       if (hasOpenRc) await installOpenRc(cli.home, command);
-      else if (hasSystemd) await installService(cli, [], { command });
-      else
-        await runProgram(program, [...args, 'up', '--detach', '--quiet'], {
-          env: cli.env,
-          timeoutMs: null,
-        });
+      else await (hasSystemd ? installService(cli, [], { command }) : up());
       const hasChanged = earlier.some((change) => change.needsRestart?.());
       if (isActive && (hasChanged || (await isServiceOutdated()))) await restartService(cli);
       await removeOriginal(cli.home);
+      if (user) await ensureOwnerLogin(cli);
     },
   };
 }

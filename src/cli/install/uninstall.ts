@@ -7,6 +7,8 @@ import { constants } from 'node:fs';
 import { access, lstat, readdir, readFile, readlink, realpath, rm, stat } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
+import { readLocalNode } from '../../client/local-node.ts';
+import { loginNameFor, readLogins } from '../../client/logins.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { nodeFilePath, rootHome } from '../../lib/data-directory.ts';
@@ -15,6 +17,7 @@ import { pinnedKeyPath } from '../../lib/executable.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
+import { forgetLogin } from '../accounts/login.ts';
 import { caTrustRemovals } from '../ca/actions.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { down, leave, type Membership, readLocalMembership } from '../daemon/up-down.ts';
@@ -65,7 +68,7 @@ export async function uninstall(
       description: `a change of muster setup: ${line}`,
       remove: () => runUndo(cli, line),
     })),
-    ...(data && hasData ? [await dataRemoval(cli)] : []),
+    ...(data && hasData ? [await dataRemoval(cli), ...loginRemovals(cli)] : []),
     ...(await linksTo(cli, program.path)),
     ...program.removals,
   ];
@@ -225,6 +228,19 @@ function nodeRemovals(
           remove: () => down(cli, [], { stopTasks: !data, killTasks: true }),
         },
       ];
+}
+
+/** The login for a deleted cluster would remain the default of later commands. */
+function loginRemovals(cli: Cli): readonly Removal[] {
+  const node = readLocalNode(cli.home, true);
+  const name = node?.is_controller ? loginNameFor(readLogins(cli.env), node.cluster.id) : undefined;
+  if (name === undefined) return [];
+  return [
+    {
+      description: `your login for the cluster ${name}`,
+      remove: async () => forgetLogin(cli, name),
+    },
+  ];
 }
 
 /** Returns the step that deletes the data directory. Rejects if it may contain unrelated files. */

@@ -1,11 +1,7 @@
 /** Handlers for `muster nodes`. */
 
 import type { MusterClient } from '../../client/muster-client.ts';
-import type {
-  ActiveJoinCodeView,
-  JoinCodeView,
-  JoinRequestView,
-} from '../../cluster/membership/enrolment/api.ts';
+import type { JoinRequestView } from '../../cluster/membership/enrolment/api.ts';
 import type { NodeTrustView, NodeView } from '../../core/nodes/api/nodes.ts';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
 import type { NodeState } from '../../domain/nodes/liveness.ts';
@@ -15,7 +11,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Cli, listing, showing } from '../cli.ts';
 import { canPrompt, confirm, promptLine } from '../prompt.ts';
-import { fromNow, viewOf, yesNo } from '../render/column.ts';
+import { viewOf, yesNo } from '../render/column.ts';
 import { renderJsonLine } from '../render/json.ts';
 import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';
 
@@ -67,36 +63,6 @@ function shownText(nodes: readonly NodeView[]): string {
   );
 }
 
-export async function inviteNode(
-  cli: Cli,
-  _: Arguments,
-  options: {
-    ttl?: number;
-    role?: readonly NodeRole[];
-    gateway?: boolean;
-    allowUpgrades?: boolean;
-    allowUnisolated?: boolean;
-    untrusted?: boolean;
-  },
-): Promise<void> {
-  const { ttl, role, gateway, allowUpgrades, untrusted } = options;
-  const code = await cli.request('POST /join/codes', {
-    ttl_ms: ttl,
-    roles: role,
-    gateway,
-    allow_upgrades: allowUpgrades,
-    allow_unisolated: options.allowUnisolated,
-    untrusted,
-  });
-  await cli.showOne(joinCodeView, code);
-  if (cli.format !== 'table' || cli.quiet) return;
-  await cli.note(
-    'run COMMAND on the new machine, or INSTALL COMMAND if Muster is not installed there',
-  );
-  if (code.trusted)
-    await cli.note('the machine will be trusted with secrets; for a borrowed one, use --untrusted');
-}
-
 /** Finds a join request by ID or name, or the only pending one if `selected` is absent. */
 async function findRequest(client: MusterClient, selected?: string): Promise<JoinRequestView> {
   const requests = await client.request('GET /nodes/requests');
@@ -123,19 +89,18 @@ async function findRequest(client: MusterClient, selected?: string): Promise<Joi
 export async function approveRequest(
   cli: Cli,
   [selected]: Arguments,
-  options: { digits?: string; yes?: boolean; untrusted?: boolean },
+  options: { digits?: string; yes?: boolean; lent?: boolean },
 ): Promise<number> {
   const client = await cli.client();
   const request = await findRequest(client, selected);
   const digits = options.digits?.replaceAll(/\s/g, '');
   const isConfirmed = digits !== undefined || options.yes === true;
   const machine = `${printable(request.name)} at ${printable(request.address)}`;
-  const untrusted =
-    options.untrusted ?? (!isConfirmed && canPrompt(cli) && (await promptIsBorrowed(machine)));
+  const lent = options.lent ?? (!isConfirmed && canPrompt(cli) && (await promptIsLent(machine)));
   if (!isConfirmed) {
     const question =
       `${machine} should show the verification digits ${digitsText(request.digits)}. ` +
-      `It will join as ${untrusted ? 'an untrusted' : 'a trusted'} node. Approve?`;
+      `It will join as a ${lent ? 'lent' : 'managed'} node. Approve?`;
     // If the user cannot be prompted, require the request to be named. The only pending request is
     // not necessarily the one that the user expects.
     if (selected === undefined && !canPrompt(cli)) throw requestNotNamed(request);
@@ -144,15 +109,15 @@ export async function approveRequest(
   const approved = await client.request('POST /nodes/requests/:id/approve', {
     id: request.id,
     ...(digits !== undefined && { digits }),
-    untrusted,
+    lent,
   });
   await cli.showOne(joinRequestView, approved);
   return 0;
 }
 
-/** An empty answer selects trusted. Any answer that is not a clear yes selects untrusted. */
-async function promptIsBorrowed(machine: string): Promise<boolean> {
-  const question = `Do you trust ${machine} with secrets and certificates? Answer no for a borrowed machine. [Y/n] `;
+/** An empty answer selects managed. Any answer that is not a clear yes selects lent. */
+async function promptIsLent(machine: string): Promise<boolean> {
+  const question = `Do you trust ${machine} with secrets and certificates? Answer no for a lent machine. [Y/n] `;
   return !/^(y|yes|)$/i.test(await promptLine(question));
 }
 
@@ -247,36 +212,9 @@ export const listRequests = listing(
   'no pending join requests',
 );
 
-const joinCodeView = viewOf<JoinCodeView>('code', {
-  id: [],
-  code: {},
-  command: {},
-  trusted: { as: yesNo },
-  install_command: { title: 'install command' },
-  powershell_command: { title: 'on Windows' },
-  expires_at: { title: 'expires', as: fromNow },
-});
-
 const trustView = viewOf<NodeTrustView>('node', {
   node: {},
   trusted: { as: yesNo },
   tasks_stopped: {},
   notes: [],
 });
-
-const openJoinCodeView = viewOf<ActiveJoinCodeView>('id', {
-  id: {},
-  roles: { value: (code) => code.roles.join(' ') },
-  trusted: { as: yesNo },
-  created_at: {},
-  expires_at: { title: 'expires', as: fromNow },
-});
-
-export const listInvites = listing(
-  openJoinCodeView,
-  (cli) => cli.request('GET /join/codes'),
-  'no active join codes; create one with: muster nodes invite',
-);
-export const revokeInvite = showing(openJoinCodeView, (cli, id) =>
-  cli.request('DELETE /join/codes/:id', { id }),
-);

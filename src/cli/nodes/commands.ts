@@ -1,9 +1,10 @@
 /** Command definitions for managing nodes and enrolment. */
+
 import { Option } from 'commander';
-import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { nodeStates } from '../../domain/nodes/liveness.ts';
 import { group, leaf, type MusterCommand, type Run } from '../command.ts';
 import { defineMetrics } from '../inventory/commands.ts';
+import { defineNodeInvitations } from './invitation-commands.ts';
 
 /** Removed nodes are never listed. */
 const shownStates = nodeStates.filter((state) => state !== 'removed');
@@ -48,7 +49,7 @@ export function define(program: MusterCommand, run: Run): void {
   ]).remoteAction(run(async () => (await actions()).setDraining(false)));
 
   leaf(nodes, 'trust <node>', 'let a node run any work and receive secrets and certificates', [
-    ['muster nodes trust laptop', 'undo --untrusted or muster nodes untrust'],
+    ['muster nodes trust laptop', 'let a lent node run any work, and receive secrets'],
   ]).remoteAction(run(async () => (await actions()).setTrust(true)));
 
   leaf(nodes, 'untrust <node>', 'treat a node as borrowed; work that requires trust moves off it', [
@@ -82,46 +83,11 @@ export function define(program: MusterCommand, run: Run): void {
     .remoteAction(run(async () => (await actions()).removeNode));
 }
 
-const untrustedHelp =
-  'admit a borrowed machine: it gets no secrets or certificates, and runs only work with --allow-untrusted';
-
 /** Defines the commands for join codes and join requests. */
 function defineJoining(nodes: MusterCommand, run: Run): void {
   const actions = () => import('./actions.ts');
 
-  leaf(nodes, 'invite', 'create a single-use join code', [
-    ['muster nodes invite', 'print the command for the new machine; valid for 10 minutes'],
-    ['muster nodes invite --ttl 1h --role worker', 'valid for an hour, for a worker-only node'],
-    ['muster nodes invite --gateway --allow-upgrades', 'for a server of your own'],
-    ['muster nodes invite --untrusted', 'for a borrowed machine'],
-    ['muster nodes invite --quiet', 'print only the code'],
-  ])
-    .duration('--ttl <duration>', 'how long the code is valid (default: 10m)', {
-      minMs: 1000,
-      maxMs: clusterLimits.joinCodeMsMax,
-    })
-    .choices('--role <role>', 'roles of the new node (default: worker and memory)', newRoleNames)
-    .addOption(
-      new Option(
-        '--allow-upgrades',
-        'include the owner’s consent to remote upgrades with the local build key',
-      ).conflicts('untrusted'),
-    )
-    .option(
-      '--allow-unisolated',
-      'include the owner’s consent to work that the node cannot isolate',
-    )
-    .option('--gateway', 'add the gateway role, to serve public domains and services with --auth')
-    .option('--untrusted', untrustedHelp)
-    .remoteAction(run(async () => (await actions()).inviteNode));
-
-  leaf(nodes, 'invites', 'list active join codes', [
-    ['muster nodes invites', 'the secret codes are not shown'],
-  ]).remoteAction(run(async () => (await actions()).listInvites));
-
-  leaf(nodes, 'uninvite <id>', 'revoke a join code', [
-    ['muster nodes uninvite 0123456789', 'use the ID from: muster nodes invites'],
-  ]).remoteAction(run(async () => (await actions()).revokeInvite));
+  defineNodeInvitations(nodes, run, newRoleNames);
 
   leaf(nodes, 'requests', 'list pending join requests', [
     ['muster nodes requests', 'includes the six verification digits'],
@@ -132,7 +98,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
     ['muster nodes approve laptop', 'by node name or request ID'],
     ['muster nodes approve laptop --digits 123456', 'approve only if the digits match'],
   ])
-    .option('--untrusted', untrustedHelp)
+    .option('--lent', 'the machine obeys only its owner, and gets only work that opts in')
     .option('--digits <digits>', 'the six verification digits shown on the joining machine')
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).approveRequest));

@@ -4,7 +4,7 @@ import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import { type ApiRole, type UserRecord, userOfActor } from '../../domain/roles.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import type { Call, ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { AuditedCommit } from '../../platform/store/controller/collection.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
 import { keys as keyEndpoints } from './api/keys.ts';
@@ -152,6 +152,8 @@ export function accountsModule(
     return identities.roleOfAnyOwner(owner) ?? 'submitter';
   }
 
+  const userHandlers = () =>
+    userOperations({ ...later(), createUser, onLimitsChanged, users, sessions, identities });
   const module: ControllerModule = {
     async start() {
       await keys.start();
@@ -178,10 +180,7 @@ export function accountsModule(
           sessionEndpoints,
           sessionOperations({ ...later(), sessions, identities, users, cluster, consoleOrigin }),
         )
-        .add(
-          userEndpoints,
-          userOperations({ ...later(), createUser, onLimitsChanged, users, sessions, identities }),
-        ),
+        .add(userEndpoints, userHandlers()),
   };
   return {
     ...module,
@@ -190,6 +189,8 @@ export function accountsModule(
     sessions,
     users,
     createUser,
+    removeUser: async (name: string, call: Call) =>
+      await userHandlers().remove({ name, work: 'stop' }, call),
     logins,
     identities,
     grants,

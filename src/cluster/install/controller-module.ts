@@ -4,7 +4,7 @@ import type { ExecutableFiles } from '../../lib/ports/process.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { programs as programEndpoints, upgrades as upgradeEndpoints } from './api.ts';
-import { ExecutableOperations } from './controller.ts';
+import { ExecutableOperations } from './controller/operations.ts';
 import type { UpgradeRequest } from './model/link-messages.ts';
 
 export interface InstallAdapters {

@@ -1,25 +1,25 @@
-# Installs Muster from a cluster node and joins that cluster. The command printed by
-# `muster nodes invite` downloads this script and verifies its SHA-256 before running it.
+# Accepts an invitation: installs Muster from a controller, and then joins its cluster, signs in, or both.
+# The invitation's command has authenticated this script. The controller prepends a line that sets `node`.
 set -eu
-join=$1 invitation=$2
-# The options that make curl or wget bypass the proxy. Empty if only the proxy reaches the node.
-direct=$3
-shift 3
-# The remaining arguments are flags for `muster join`.
-read -r code
 
 stop() {
   echo "muster: not installed: $*" >&2
   exit 1
 }
 
-# TLS verification is off because the certificate is not trusted yet; downloads are verified with
-# the join code instead. $2 limits the response size, since an untrusted server could send forever.
+# The token is the invitation's id, followed by its secret. Only shell built-ins get it as an argument.
+token=${MUSTER_JOIN:-}
+unset MUSTER_JOIN
+[ ${#token} = 34 ] || stop 'MUSTER_JOIN is missing or incomplete; paste the whole line, without sudo before it'
+invitation=${token%????????????????????????}
+
+# TLS verification is off because the certificate is not trusted yet; responses are verified with
+# the token instead. $2 limits the response size, since an untrusted server could send forever.
 get() {
   if command -v curl >/dev/null; then
-    (set -f; curl -fsSgk $direct "$1")
+    curl -fsSgk --connect-timeout 10 ${direct:+--noproxy '*'} "$1"
   else
-    wget -qO- $direct --no-check-certificate "$1"
+    wget -qO- -T 60 -t 1 ${direct:+-Y off} --no-check-certificate "$1"
   fi | head -c "$2"
 }
 
@@ -41,7 +41,7 @@ if [ "$(uname -s)" = Darwin ]; then
   platform=darwin-$processor
 elif [ -e /system/bin/linker64 ]; then
   platform=android-$processor
-elif [ -e $loader ]; then
+elif [ -e "$loader" ]; then
   platform=linux-$processor
 elif ls /lib/ld-musl-*.so.1 >/dev/null 2>&1; then
   platform=linux-$processor-musl
@@ -50,77 +50,122 @@ else
   stop "this $(uname -m) system is 32-bit, or its C library is in a non-standard location"
 fi
 
+direct=yes
+[ "$(get "${node:?}/i" 1 2>/dev/null)" ] || direct=
+
+program=$node/api/v1/join/executables/$platform
+key=$(printf %s "$token" | hash)
+echo "muster: requesting Muster for $platform from $node; the first build may take minutes" >&2
+while :; do
+  response=$(get "$program?invitation=$invitation" 8192)
+  offer=${response#* }
+  [ "${response%% *}" = "$(printf %s "$key$(printf %s "$offer" | hash)" | hash)" ] ||
+    stop "no valid response from $node: the invitation may be revoked or expired; request a new one"
+  case $offer in
+    building) echo "muster: waiting for the build …" >&2 ;;
+    'error '*) stop "${offer#error }" ;;
+    *) break ;;
+  esac
+done
+# `kind` is managed, lent or user. `user` is the user to sign in, or a dash.
+read -r _ sha256 kind user public summary <<EOF
+$offer
+EOF
+code=$public.$token
+echo "muster: $summary" >&2
+
+has_init() { [ -d /run/systemd/system ] || [ -e /run/openrc/softlevel ]; }
+
+# With MUSTER_HOME, the caller manages a node in that directory, which sudo would not use.
+sudo='' is_system=''
+if [ "$kind" != user ] && [ "${platform%%-*}" = linux ]; then
+  if [ "$(id -u)" = 0 ]; then
+    if has_init || [ -z "${MUSTER_HOME:-}" ]; then is_system=yes; fi
+  elif [ -z "${MUSTER_HOME:-}" ]; then
+    if sudo=$(command -v sudo || command -v doas) && $sudo true; then
+      is_system=yes
+    else
+      sudo=
+      echo "muster: sudo is not available, so the node will run as $(id -un), and no helper program is installed" >&2
+    fi
+  fi
+fi
+
 if [ -n "${MUSTER_INSTALL_DIR:-}" ]; then
   directory=$MUSTER_INSTALL_DIR
 elif [ -n "${PREFIX:-}" ] && [ $platform = android-arm64 ]; then
   directory=$PREFIX/bin
-elif [ "$(id -u)" = 0 ]; then
+elif [ "$sudo" ] || [ "$(id -u)" = 0 ]; then
   directory=/usr/local/bin
 else
   directory=$HOME/.local/bin
 fi
-mkdir -p "$directory"
-file=$(mktemp "$directory/.muster.XXXXXX") || stop "cannot write to $directory"
-trap 'rm -f "$file"' EXIT
-# Some shells skip the EXIT trap when they are interrupted by a signal.
-trap 'exit 130' HUP INT TERM
+muster=$directory/muster
 
-program=$join/executables/$platform
-node=${join%/api/*}
-echo "muster: requesting Muster for $platform from $node; the first build may take minutes" >&2
-# The response is "SHA256 PROOF", "making" or "cannot: REASON".
-while response=$(get "$program?invitation=$invitation" 1024) && [ "$response" = making ]; do
-  echo "muster: waiting for the build …" >&2
-done
-case $response in
-# The reason is not authenticated, so do not print it.
-  'cannot: '*) stop "$node cannot provide Muster for $platform: it needs free disk space and, for other \
-platforms, npm registry access or, if it runs a signed release, releases/muster-$platform in its data \
-directory. Or copy muster-$platform from a release or npm run build here, then run: muster join CODE" ;;
-esac
-sha256=${response%% *}
-key=$(printf %s "$code" | hash)
-if [ "$response" != "$sha256 $(printf %s "$key$sha256" | hash)" ]; then
-  stop "no valid response from $node: the join code may be used or expired; run muster nodes invite"
+download() {
+  $sudo mkdir -p "$directory"
+  file=$($sudo mktemp "$directory/.muster.XXXXXX") || stop "cannot write to $directory"
+  trap '$sudo rm -f "$file"' EXIT
+  # Some shells skip the EXIT trap when they are interrupted by a signal.
+  trap 'exit 130' HUP INT TERM
+  get "$program/file?invitation=$invitation" 536870912 | $sudo tee "$file" >/dev/null ||
+    stop "cannot write to $directory: is the disk full?"
+  $sudo chmod 755 "$file"
+  [ "$(hash <"$file")" = "$sha256" ] || stop "the download is incomplete or failed SHA-256 verification; try again"
+  "$file" --version >/dev/null || stop "cannot run Muster from $directory: set MUSTER_INSTALL_DIR to another directory"
+  $sudo mv -f "$file" "$muster"
+  trap - EXIT
+}
+
+if [ "$kind" = user ] && found=$(command -v "$muster" || command -v muster); then
+  muster=$found
+elif [ ! -e "$muster" ]; then
+  download
+elif [ ! -f "$muster" ] || [ "$(hash <"$muster")" != "$sha256" ]; then
+  # It may be newer, or belong to another cluster's node.
+  stop "a different $muster already exists: use it (muster join CODE, muster upgrade), or remove it"
 fi
-
-# Do not overwrite a different executable: it may be newer or belong to another cluster's node.
-if [ -e "$directory/muster" ] && ! { [ -f "$directory/muster" ] && [ "$(hash <"$directory/muster")" = "$sha256" ]; }; then
-  stop "a different $directory/muster already exists: use it (muster join CODE, muster upgrade), or remove it"
-fi
-
-get "$program/file?invitation=$invitation" 536870912 >"$file" || stop "cannot write to $directory: is the disk full?"
-[ "$(hash <"$file")" = "$sha256" ] || stop "the download is incomplete or failed SHA-256 verification; try again"
-chmod 755 "$file"
-"$file" --version >/dev/null || stop "cannot run Muster from $directory: set MUSTER_INSTALL_DIR to another directory"
-mv -f "$file" "$directory/muster"
-echo "muster: installed as $directory/muster" >&2
-echo "muster: to see the key that upgrades must be signed with, run: muster signing-key show" >&2
+echo "muster: installed as $muster" >&2
 case :$PATH: in
-  *:"$directory":*) ;;
-  *) echo "muster: add $directory to PATH to run muster by name" >&2 ;;
+  *:"${muster%/*}":*) ;;
+  *) echo "muster: to run muster by name: export PATH=\"${muster%/*}:\$PATH\"" >&2 ;;
 esac
 
-has_init() { [ -d /run/systemd/system ] || [ -e /run/openrc/softlevel ]; }
+if [ "$kind" = user ]; then
+  MUSTER_JOIN=$code "$muster" login
+  exit
+fi
 
 # Prepare the machine first, because joining tests its sandbox and its inbound ports.
-if [ "$(id -u)" = 0 ] && has_init; then
-  "$directory/muster" setup --yes --no-start || echo "muster: joining without a complete setup" >&2
-elif [ "${platform%%-*}" = linux ]; then
-  echo "muster: to install the helper programs, run: sudo $directory/muster setup --no-start" >&2
+if [ "$is_system" ]; then
+  $sudo "$muster" setup --yes --no-start || echo "muster: joining without a complete setup" >&2
 fi
 
-# Standard input held the join code. `join` needs the terminal to prompt on a machine without a sandbox.
-if [ -t 2 ] && (: </dev/tty) 2>/dev/null; then exec </dev/tty; fi
-MUSTER_JOIN=$code "$directory/muster" join --detach "$@"
+set -- join --detach ${is_system:+--quiet}
+if [ "$kind" = lent ]; then set -- "$@" --lent; fi
+# sudo clears the environment and logs its arguments, so the secrets go through standard input.
+# shellcheck disable=SC2016
+printf '%s\n' "$code" "${https_proxy:-${HTTPS_PROXY:-}}" |
+  $sudo sh -c 'read -r MUSTER_JOIN; read -r proxy; export MUSTER_JOIN ${proxy:+"HTTPS_PROXY=$proxy"}; exec "$@"' sh "$muster" "$@"
+
+status=0
+if [ "$user" != - ]; then MUSTER_JOIN=$code "$muster" login </dev/null || status=$?; fi
+
 if [ -z "$direct" ]; then
   echo "muster: to start Muster at boot, see the guide to remote machines: its service needs HTTPS_PROXY" >&2
-elif [ "$(id -u)" = 0 ] && has_init; then
-# Install the service so that the node starts at boot.
-  "$directory/muster" down
-  "$directory/muster" setup --yes
+elif [ "$is_system" ]; then
+  # Stop the gateway too, because it would otherwise stay in this login session.
+  $sudo "$muster" down --stop-tasks --kill-tasks --quiet
+  $sudo "$muster" setup --yes
+elif [ -z "${MUSTER_HOME:-}" ] && systemctl --user show-environment >/dev/null 2>&1; then
+  # If this is not permitted, `daemon install` prints the command for an administrator.
+  loginctl --no-ask-password enable-linger 2>/dev/null || true
+  "$muster" down --stop-tasks --kill-tasks --quiet
+  "$muster" daemon install
 elif [ -d /run/systemd/system ] || [ $platform = darwin-$processor ]; then
-  echo "muster: to start the node at boot, run: muster down && muster daemon install" >&2
+  echo "muster: to start the node at boot, run: $muster down && $muster daemon install" >&2
 else
-  echo "muster: systemd not found: to start the node at boot, run $directory/muster up --detach from an init script" >&2
+  echo "muster: systemd not found: to start the node at boot, run $muster up --detach from an init script" >&2
 fi
+echo "muster: this machine has joined the cluster as a $kind node" >&2
+exit $status

@@ -134,7 +134,7 @@ test('an untrusted node gains no role or name from what it reports', async () =>
     { roles: ['controller'] },
     { local_role: 'operator' },
   ]) {
-    assert.equal((await call('POST', 'join/codes', { untrusted: true, ...grant })).status, 400);
+    assert.equal((await call('POST', 'join/codes', { lent: true, ...grant })).status, 400);
   }
   assert.equal(
     (await call('POST', 'nodes/borrowed/local-role', { local_role: 'admin' })).status,

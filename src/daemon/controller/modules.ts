@@ -158,6 +158,7 @@ export function createControllerModules(
       work,
       services: services.services,
       clusterInfo: nodes.clusterInfo,
+      accounts,
     }),
   });
   const { enrolment, controllers } = joining;

@@ -85,7 +85,7 @@ export function createForwardingApp(deps: ForwardingAppDeps): App {
 
 /** What a worker serves to the network. None of it takes a user's credentials. */
 const workerPaths =
-  /^\/(health|ready|ca(-history)?\.(pem|crt)|api\/v1\/join\/(?!codes)[\w/.-]+)(\?|$)/;
+  /^\/(i|health|ready|ca(-history)?\.(pem|crt)|api\/v1\/join\/(?!codes)[\w/.-]+)(\?|$)/;
 
 /** Redirects a browser. A program gets an error, because it would send its key to this worker every time. */
 function redirect(request: FastifyRequest, reply: FastifyReply, origin: string): void {

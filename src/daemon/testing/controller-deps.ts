@@ -86,6 +86,7 @@ export async function testControllerDeps(
     baseDomain: null,
     acmeIssuer: null,
     createRelay: (deps) => new RelayServer(clock, deps),
+    serverKeyPem: () => keyPem,
     lanProbe: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
     programs: testPrograms,
     stdinDirectory: join(home, 'stdin'),

@@ -63,9 +63,20 @@ export function encodeJoinCode(code: JoinCode): string {
   return [codePrefix, ...(text.match(groups) ?? [])].join('-');
 }
 
-/** Decodes a join code, ignoring case, dashes and white space. Never throws. */
+/**
+ * Decodes a join code, ignoring case, dashes and white space. Never throws.
+ *
+ * An invitation's line has only a *token*: the code id and the secret in hex. Its script gets the other
+ * fields from the controller, which does not store the secret, and passes on `PUBLIC_CODE.TOKEN`.
+ */
 export function decodeJoinCode(text: string): Parsed<JoinCode> {
   if (text.length > textLengthMax) return parseFailure('the join code is too long');
+  const [, publicCode = text, hex] = /^([^.]+)\.[0-9a-f]{10}([0-9a-f]{24})$/.exec(text) ?? [];
+  const [code, secret] = [decodeText(publicCode), hex && fromHex(hex)];
+  return code.ok && secret ? { ok: true, value: { ...code.value, secret } } : code;
+}
+
+function decodeText(text: string): Parsed<JoinCode> {
   const compact = text.replace(/[\s-]+/g, '').toLowerCase();
   if (!compact.startsWith(codePrefix)) {
     return parseFailure(`this is not a join code: it must begin with ${codePrefix}-`);
@@ -116,21 +127,39 @@ export interface PoolWorkerGrant {
   readonly id: string;
 }
 
+/** The user whom an invitation signs in. */
+export interface LoginGrant {
+  readonly user: string;
+  readonly userCreatedAt: number;
+  /** Whether the user was created for this invitation. */
+  readonly isNewUser: boolean;
+  /** Revoking this credential also revokes the login. */
+  readonly maker?: Creator | null;
+}
+
 /** A stored join code (collection `join_codes`, keyed by id). Times are wall-clock ms. */
 export interface JoinCodeRecord {
   /** The code id in hex. */
   readonly id: string;
   /** SHA-256 of the secret, lower-case hex. */
   readonly secretHash: string;
-  /** SHA-256 of the code's text in lower-case hex, known only to the cluster and the invitee. */
-  readonly textHash: string;
+  /** SHA-256 of the token in lower-case hex, known only to the cluster and the invitee. */
+  readonly tokenHash: string;
+  /** The code's text with a secret of zeros. */
+  readonly publicCode: string;
   readonly createdAt: number;
   readonly expiresAt: number;
   /** Number of attempts with a wrong secret. */
   readonly wrongTries: number;
   /** Id of the node that joined with this code. */
   readonly usedBy: string | null;
-  /** Roles granted to the joining node. */
+  readonly firstUse?: { readonly at: number; readonly source: string };
+  /** The name that the node gets. Absent: the name that it requests. */
+  readonly name?: string;
+  readonly login?: LoginGrant;
+  /** Id of the login that was issued. Empty while it is being issued. */
+  readonly loginId?: string;
+  /** Roles granted to the joining node. The invitation of a user has none, and admits no node. */
   readonly roles: readonly NodeRole[];
   /** Whether the joining node is untrusted. Absent means false. */
   readonly isUntrusted?: boolean;
@@ -162,4 +191,26 @@ export function joinCodeVerdict(
   if (record.wrongTries >= clusterLimits.joinCodeAttemptsMax) return 'void';
   if (!equalBytes(fromHex(record.secretHash) ?? new Uint8Array(), secretHash)) return 'wrong';
   return record.usedBy === null || record.usedBy === nodeId ? 'good' : 'used';
+}
+
+export const invitationKinds = ['managed', 'lent', 'user'] as const;
+
+export function invitationKind(
+  record: Pick<JoinCodeRecord, 'roles' | 'isUntrusted'>,
+): (typeof invitationKinds)[number] {
+  if (record.roles.length === 0) return 'user';
+  return record.isUntrusted ? 'lent' : 'managed';
+}
+
+/** Describes the effect of an invitation. The inviter and the invitee see the same text. */
+export function invitationSummary(record: JoinCodeRecord, cluster: string): string {
+  const signIn = record.login ? `signs in as ${record.login.user}` : 'signs no user in';
+  const kind = invitationKind(record);
+  if (kind === 'user')
+    return `This invitation ${signIn} on the cluster ${cluster}. It adds no node.`;
+  const control =
+    kind === 'lent'
+      ? 'The machine obeys only the rules of its owner (muster lend).'
+      : 'The admins of the cluster can run any program on the machine, also as root.';
+  return `This invitation adds a ${kind} machine to the cluster ${cluster}, and ${signIn}. ${control}`;
 }

@@ -44,10 +44,14 @@ export const clusterLimits = {
    * Join requests per ten minutes from all sources. Each request is one guess at a six-digit code.
    */
   joinRequestsTotalMax: 1000,
-  /** Unused, unexpired join codes. Further codes are rejected with HTTP 429. */
+  /** Open invitations of machines, and of each user. Further ones are rejected with HTTP 429. */
   joinCodesMax: 32,
+  /** Used invitations of machines, and of each user, that `uninvite` can undo. The oldest is forgotten. */
+  usedJoinCodesMax: 64,
+  /** How long after its expiry a used invitation can be undone. */
+  usedJoinCodeMsMax: 7 * 24 * 3600 * 1000,
   /** Longest lifetime of a join code. */
-  joinCodeMsMax: 24 * 3600 * 1000,
+  joinCodeMsMax: 3 * 24 * 3600 * 1000,
   /**
    * Queued node joins, certificate renewals and node removals. Further requests are rejected with
    * HTTP 429.

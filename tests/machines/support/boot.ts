@@ -3,12 +3,23 @@ import { unpackedPackages } from './debian.ts';
 import type { MachineKind } from './machine-kind.ts';
 import { quote, shell } from './shell.ts';
 
-/** Returns a script that runs the machine on the LAN, and exits when the machine reboots. */
-export function prepareBoot(kind: MachineKind, root: string): Promise<string> {
-  return kind.host === 'vm' ? prepareVm(kind, root) : prepareContainer(kind, root);
+/**
+ * Returns a script that runs the machine on the LAN, and exits when the machine reboots.
+ * @param options Further options of systemd-nspawn.
+ */
+export function prepareBoot(
+  kind: MachineKind,
+  root: string,
+  options: readonly string[] = [],
+): Promise<string> {
+  return kind.host === 'vm' ? prepareVm(kind, root) : prepareContainer(kind, root, options);
 }
 
-async function prepareContainer({ host }: MachineKind, root: string): Promise<string> {
+async function prepareContainer(
+  { host }: MachineKind,
+  root: string,
+  options: readonly string[],
+): Promise<string> {
   // nspawn hides parts of /proc and /sys. A sandbox can mount them only if a complete copy is visible.
   await shell(
     `for type in proc sysfs; do echo "$type /run/whole/$type $type nofail"; done >"$root/etc/fstab"`,
@@ -22,7 +33,7 @@ async function prepareContainer({ host }: MachineKind, root: string): Promise<st
     export SYSTEMD_SECCOMP=0 SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
     exec systemd-nspawn --boot --directory=${quote(root)} --machine=box --network-bridge=lan ${ids} \\
       --register=no --keep-unit --resolv-conf=off --link-journal=no --console=read-only \\
-      --capability=CAP_IPC_LOCK`;
+      --capability=CAP_IPC_LOCK ${options.map(quote).join(' ')}`;
 }
 
 const hardware = {

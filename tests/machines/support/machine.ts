@@ -15,12 +15,26 @@ export interface Result {
   readonly output: string;
 }
 
-export class Machine {
-  readonly #lan = spawn('bash', [join(import.meta.dirname, 'lan.sh')], {
+/** Creates the LAN. It ends, with all its machines, when the process's input closes. */
+function createLan() {
+  const child = spawn('bash', [join(import.meta.dirname, 'lan.sh')], {
     env: hostEnvironment,
     stdio: ['pipe', 'pipe', 'inherit'],
   });
-  readonly #removed = once(this.#lan, 'close');
+  const removed = once(child, 'close');
+  return { child, removed, firstLine: Promise.race([once(child.stdout, 'data'), removed]) };
+}
+
+interface MachineOptions {
+  readonly isEmulated: boolean;
+  readonly address?: string;
+  /** A machine whose LAN this one shares. */
+  readonly beside?: Machine | undefined;
+}
+
+export class Machine {
+  readonly #lan: ReturnType<typeof createLan>;
+  readonly #address: string;
   #lanPid = '';
   #bootScript = '';
   #stopped: Promise<Result> | undefined;
@@ -28,7 +42,9 @@ export class Machine {
   /** The time after which a wait counts as a hang. */
   readonly timeoutMs: number;
 
-  constructor({ isEmulated }: { readonly isEmulated: boolean }) {
+  constructor({ isEmulated, address = machineAddress, beside }: MachineOptions) {
+    this.#lan = beside ? beside.#lan : createLan();
+    this.#address = address;
     this.timeoutMs = isEmulated ? 5 * timeoutMs : timeoutMs;
   }
 
@@ -38,7 +54,7 @@ export class Machine {
 
   /** @param prepare Writes the machine to a temporary directory, and returns a script that runs it. */
   async start(prepare: (directory: string) => Promise<string>): Promise<void> {
-    const line = await Promise.race([once(this.#lan.stdout, 'data'), this.#removed]);
+    const line = await this.#lan.firstLine;
     const [, pid = '', directory = ''] =
       /^(\d+) (.+)\n/.exec(String(line)) ?? assert.fail('cannot create the private LAN');
     this.#lanPid = pid;
@@ -53,15 +69,16 @@ export class Machine {
   }
 
   async remove(): Promise<void> {
-    this.#lan.stdin.end();
-    await Promise.all([this.#removed, this.#stopped]);
-    assert.equal(this.#lan.exitCode, 0, 'cannot remove the machine');
+    this.#lan.child.stdin.end();
+    await Promise.all([this.#lan.removed, this.#stopped]);
+    assert.equal(this.#lan.child.exitCode, 0, 'cannot remove the machine');
   }
 
-  /** Runs a script that stops at its first error: with sudo, or in a login session of the ordinary user. */
-  async run(account: 'root' | 'user', script: string): Promise<Result> {
+  /** Runs a script that stops at its first error: with sudo, or in a login session of an ordinary user. */
+  async run(account: string, script: string): Promise<Result> {
     const command = `sh -ec ${quote(script)}`;
-    const session = account === 'root' ? `sudo ${command}` : `runuser -l user -c ${quote(command)}`;
+    const session =
+      account === 'root' ? `sudo ${command}` : `runuser -l ${account} -c ${quote(command)}`;
     const response = await this.#send(
       `cd /root; output=$(${session} </dev/null 2>&1); printf '%s %s' $? "$output"`,
     );
@@ -83,7 +100,7 @@ export class Machine {
   }
 
   #send(script: string): Promise<Result> {
-    return this.runOnLan(`printf '%s\\n' ${quote(script)} | busybox nc ${machineAddress} 23`);
+    return this.runOnLan(`printf '%s\\n' ${quote(script)} | busybox nc ${this.#address} 23`);
   }
 
   async #boot(): Promise<void> {

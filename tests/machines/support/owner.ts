@@ -5,6 +5,9 @@ import type { MachineKind, Step } from './machine-kind.ts';
 import { Rejection } from './outcome.ts';
 import { quote } from './shell.ts';
 
+/** The variables that a command gets if the ordinary user runs it with sudo. */
+export const bySudo = 'SUDO_USER=user SUDO_UID=1000 SUDO_GID=1000 SUDO_HOME=/home/user';
+
 export class Owner {
   readonly kind: MachineKind;
   readonly machine: Machine;

@@ -13,6 +13,8 @@ const basePackages = ['systemd', 'systemd-sysv', 'libpam-systemd', 'dbus', 'udev
 const availablePackages = [
   ...helperPackages,
   'busybox',
+  'curl',
+  'python3',
   'docker.io',
   'podman',
   'crun',

@@ -191,11 +191,12 @@ export class Identities implements IdentitySource {
     ];
   }
 
-  /** Whether the creator of a join code is still allowed to create join codes. */
-  mayInvite({ kind, id }: Creator): boolean {
+  /** Whether the creator of a join code is still an admin, or is the user whose device it invites. */
+  mayInvite({ kind, id }: Creator, invitedUser?: string): boolean {
     const key = kind === 'key' ? this.#keys.byId(id) : undefined;
     if (kind === 'key' && key === undefined) return false;
     const user = kind === 'user' ? id : (key?.user ?? null);
+    if (user === invitedUser && (key === undefined || key.isLogin)) return true;
     return this.roleOf({ user, role: key?.role ?? 'admin' }) === 'admin';
   }
 }

@@ -1,7 +1,15 @@
-/** API schemas and endpoints for join codes and join requests. */
+/** API schemas and endpoints for invitations and join requests. */
 
-import { JoinAnswer, JoinOffer, JoinProgress } from '../../../domain/cluster/join-messages.ts';
+import { invitationKinds } from '../../../domain/cluster/join-code.ts';
+import {
+  JoinAnswer,
+  JoinByCode,
+  JoinOffer,
+  JoinProgress,
+} from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { nodeRoles } from '../../../domain/nodes/node-roles.ts';
+import { apiRoles } from '../../../domain/roles.ts';
 import { nullable, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -12,36 +20,49 @@ import {
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
 
-const trusted = Type.Boolean({ description: 'whether the machine joins as a trusted node' });
-const untrusted = Type.Optional(
+const lent = Type.Optional(
   Type.Boolean({
     description:
-      'admit a borrowed machine, which gets no secrets or certificates and runs only work that allows it; default false',
+      'admit a lent machine, which obeys only its owner, and gets only work that opts in until it is trusted; default false',
   }),
 );
 
-export const JoinCode = namedObject('JoinCode', {
-  id: Type.String({ description: 'used to revoke the code; not secret' }),
-  code: Type.String(),
+const invitationFields = {
+  id: Type.String({ description: 'used to revoke the invitation; not secret' }),
+  kind: Type.Enum([...invitationKinds], { description: 'the mode of the machine, or `user`' }),
+  name: nullable(Type.String({ description: 'the name that the node gets' })),
+  user: nullable(Type.String({ description: 'the user whom the invitation signs in' })),
+  creates_user: Type.Boolean(),
+  roles: Texts,
+  created_at: Time,
   expires_at: Time,
-  command: Type.String({ description: 'command to run on the joining machine' }),
+  used_from: nullable(Type.String({ description: 'address of the first use' })),
+};
+
+/** An open or recently used invitation, without its secret. */
+export const Invitation = namedObject('Invitation', invitationFields);
+export type InvitationView = Wire<typeof Invitation>;
+
+/** A new invitation. Its secret is returned only once. */
+export const JoinCode = namedObject('JoinCode', {
+  ...invitationFields,
+  summary: Type.String({ description: 'the effect of the invitation, in words' }),
+  code: Type.String(),
+  command: Type.String({ description: 'shell command for a machine that has Muster' }),
   install_command: Type.String({
-    description: 'shell command that installs Muster and then joins',
+    description: 'shell command that first installs Muster with curl',
   }),
+  wget_command: Type.String({ description: 'the same with wget' }),
   powershell_command: Type.String({ description: 'the same for PowerShell on Windows' }),
-  trusted,
 });
 export type JoinCodeView = Wire<typeof JoinCode>;
 
-/** A join code that is still valid. The code itself is returned only when it is created. */
-export const ActiveJoinCode = namedObject('ActiveJoinCode', {
-  id: Type.String(),
-  created_at: Time,
-  expires_at: Time,
-  roles: Texts,
-  trusted,
+export const LoginByCode = Type.Object({
+  code_id: JoinByCode.properties.code_id,
+  secret: JoinByCode.properties.secret,
+  device: Type.String({ maxLength: 255, description: 'host name of the client' }),
 });
-export type ActiveJoinCodeView = Wire<typeof ActiveJoinCode>;
+export type LoginByCode = Wire<typeof LoginByCode>;
 
 export const JoinRequest = namedObject('JoinRequest', {
   id: Type.String(),
@@ -61,60 +82,118 @@ export const JoinResponseSchema = named('JoinResponse', JoinAnswer);
 export const JoinOfferSchema = named('JoinOffer', JoinOffer);
 export const JoinProgressSchema = named('JoinProgress', JoinProgress);
 
-/**
- * Endpoints for administering enrolment. The routes that joining machines call are in `routes.ts`.
- */
-export const joining = defineEndpoints('nodes', {
+const inviteFields = {
+  ttl_ms: Type.Optional(
+    Type.Integer({
+      minimum: 1000,
+      maximum: clusterLimits.joinCodeMsMax,
+      description:
+        'lifetime; default: 10 minutes, or 3 days for a lent machine and for roles up to submitter',
+    }),
+  ),
+  address: Type.Optional(
+    Type.String({
+      maxLength: 260,
+      description: '`host[:port]` at which the machine reaches the leader',
+    }),
+  ),
+};
+const revokeFields = {
+  id: Id,
+  undo: Type.Optional(
+    Type.Boolean({
+      description:
+        'required for a used invitation: removes the node, login or user that it created',
+    }),
+  ),
+};
+const Name = Type.String({ minLength: 1, maxLength: 64 });
+
+export const nodeInvitations = defineEndpoints('nodes', {
   invite: endpoint({
     route: 'POST /join/codes',
-    summary: 'Create a join code',
-    description: 'The code enrols one machine.',
+    summary: 'Invite a machine',
+    description: 'The invitation enrols one machine.',
     role: 'admin',
     input: {
-      ttl_ms: Type.Optional(
-        Type.Integer({ minimum: 1000, description: 'lifetime of the code; default: 10 minutes' }),
-      ),
+      ...inviteFields,
+      name: Type.Optional({ ...Name, description: 'node name; default: the host name' }),
       roles: Type.Optional(
         Type.Array(Type.Enum([...nodeRoles]), { minItems: 1, uniqueItems: true }),
       ),
-      allow_upgrades: Type.Optional(
-        Type.Boolean({
-          description:
-            'adds `--allow-upgrades` to the commands, with which the machine’s owner allows remote upgrades with a local build key',
-        }),
-      ),
-      allow_unisolated: Type.Optional(
-        Type.Boolean({
-          description:
-            'adds `--allow-unisolated` to the commands, with which the machine’s owner allows work that the node cannot isolate',
-        }),
-      ),
       gateway: Type.Optional(Type.Boolean({ description: 'adds the gateway role to `roles`' })),
-      untrusted,
+      lent,
+      login: Type.Optional(
+        Type.Boolean({ description: 'also signs the caller in on the machine' }),
+      ),
     },
     output: refTo(JoinCode),
     creates: true,
     audit: (input) => ({
       action: 'join_code.create',
-      subject: 'join code',
-      ...(input.untrusted && { details: 'untrusted' }),
+      subject: input.name ?? 'join code',
+      ...((input.lent || input.login) && { details: input.lent ? 'lent' : 'with login' }),
     }),
   }),
-  invitations: endpoint({
+  list: endpoint({
     route: 'GET /join/codes',
-    summary: 'List valid join codes',
+    summary: 'List the open and recently used invitations of machines',
     role: 'admin',
-    output: Type.Array(refTo(ActiveJoinCode)),
+    output: Type.Array(refTo(Invitation)),
   }),
-  endInvitation: endpoint({
+  revoke: endpoint({
     route: 'DELETE /join/codes/:id',
-    summary: 'Revoke a join code',
-    description: 'The code can no longer be used to join.',
+    summary: 'Revoke the invitation of a machine',
     role: 'admin',
-    input: { id: Id },
-    output: refTo(ActiveJoinCode),
+    input: revokeFields,
+    output: refTo(Invitation),
     audit: ({ id }) => ({ action: 'join_code.end', subject: id }),
   }),
+});
+
+const ownDevices = 'Users other than admins can manage only the invitations of their own devices.';
+
+export const userInvitations = defineEndpoints('users', {
+  invite: endpoint({
+    route: 'POST /user-invitations',
+    summary: 'Invite a new user, or a device of an existing user',
+    description: ownDevices,
+    role: 'viewer',
+    input: {
+      ...inviteFields,
+      name: Name,
+      role: Type.Optional(
+        Type.Enum([...apiRoles], { description: 'role of a new user; default: submitter' }),
+      ),
+    },
+    output: refTo(JoinCode),
+    creates: true,
+    audit: ({ name, role }) => ({
+      action: 'user.invite',
+      subject: name,
+      ...(role && { details: role }),
+    }),
+  }),
+  list: endpoint({
+    route: 'GET /user-invitations',
+    summary: 'List the open and recently used invitations of users',
+    description: ownDevices,
+    role: 'viewer',
+    output: Type.Array(refTo(Invitation)),
+  }),
+  revoke: endpoint({
+    route: 'DELETE /user-invitations/:id',
+    summary: 'Revoke the invitation of a user',
+    description: ownDevices,
+    role: 'viewer',
+    input: revokeFields,
+    output: refTo(Invitation),
+    audit: ({ id }) => ({ action: 'user.uninvite', subject: id }),
+  }),
+});
+
+/** Endpoints for join requests. The routes that joining machines call are in `routes.ts`. */
+export const joining = defineEndpoints('nodes', {
   requests: endpoint({
     route: 'GET /nodes/requests',
     summary: 'List pending join requests',
@@ -127,7 +206,7 @@ export const joining = defineEndpoints('nodes', {
     role: 'admin',
     input: {
       id: Id,
-      untrusted,
+      lent,
       digits: Type.Optional(
         Type.String({
           pattern: '^[0-9]{6}$',
@@ -136,10 +215,10 @@ export const joining = defineEndpoints('nodes', {
       ),
     },
     output: refTo(JoinRequest),
-    audit: ({ id, untrusted: isUntrusted = false }) => ({
+    audit: (input) => ({
       action: 'node.approve',
-      subject: id,
-      details: isUntrusted ? 'untrusted' : 'trusted',
+      subject: input.id,
+      details: input.lent ? 'lent' : 'managed',
     }),
   }),
   deny: endpoint({

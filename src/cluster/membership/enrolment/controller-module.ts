@@ -6,18 +6,21 @@ import { toMusterError } from '../../../lib/errors.ts';
 import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
-import type { ExecutableOperations } from '../../install/controller.ts';
+import type { ExecutableOperations } from '../../install/controller/operations.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import type { ControllerView } from './api.ts';
-import { joining } from './api.ts';
+import { joining, nodeInvitations, userInvitations } from './api.ts';
 import type { DialBack, JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
 import { Enrolment } from './controller/enrolment.ts';
+import { Invitations, type InvitedAccounts } from './controller/invitations.ts';
 import { invitationAddresses, JoinOperations, joiningOperations } from './controller/operations.ts';
 
 export interface EnrolmentAdapters {
   readonly lanProbe: LanProbe;
   readonly dialBack?: DialBack;
   readonly nodesMax?: number;
+  /** The key or certificate of this node's API server, which invitations pin. */
+  serverKeyPem(this: void): string;
   /** Called when a machine is waiting for approval to join. */
   onJoinRequest(request: JoinRequestInfo): void;
 }
@@ -29,6 +32,7 @@ interface EnrolmentDeps {
   later(): {
     readonly identities: Identities;
     readonly services: { find(name: string): object | undefined };
+    readonly accounts: InvitedAccounts;
     clusterInfo(): ClusterFacts;
   };
 }
@@ -51,7 +55,7 @@ export function enrolmentModule(
     facts: () => later().clusterInfo(),
     isService: (name) => later().services.find(name) !== undefined,
     stableName: context.stableName,
-    mayInvite: (creator) => later().identities.mayInvite(creator),
+    mayInvite: (creator, user) => later().identities.mayInvite(creator, user),
     onRequest: context.onJoinRequest,
     onChanged: onNodeChanged,
   });
@@ -80,11 +84,29 @@ export function enrolmentModule(
     return (await enrolment.renew(context.node().id, request, addresses, names)).certificate_pem;
   }
 
+  const joinAddresses = () => invitationAddresses(controllerAddresses());
+  const invitations = new Invitations({
+    enrolment,
+    programs,
+    clusterName: cluster.name,
+    addresses: joinAddresses,
+    serverKeyPem: context.serverKeyPem,
+    accounts: () => later().accounts,
+    removeNode: (id, commit) =>
+      enrolment.removeNode(
+        id,
+        commit.with(() => later().identities.revokeCreatedBy({ kind: 'node', id })),
+      ),
+  });
+
   const module: ControllerModule = {
     start: () => enrolment.start(),
     stop: () => enrolment.stop(),
     addEndpoints: (endpoints) =>
-      endpoints.add(joining, joiningOperations({ enrolment, controllers: controllerAddresses })),
+      endpoints
+        .add(joining, joiningOperations(enrolment))
+        .add(nodeInvitations, invitations.forNodes)
+        .add(userInvitations, invitations.forUsers),
     linkHandlers: {
       async renew({ addresses, https_port: httpsPort, ...request }, nodeId) {
         const claim = addresses && httpsPort ? { addresses, httpsPort } : null;
@@ -107,7 +129,6 @@ export function enrolmentModule(
       return [];
     },
   };
-  const join = new JoinOperations(enrolment, programs);
-  const joinAddresses = () => invitationAddresses(controllerAddresses());
-  return { ...module, enrolment, join, joinAddresses, controllers, certify };
+  const join = new JoinOperations(enrolment);
+  return { ...module, enrolment, join, invitations, joinAddresses, controllers, certify };
 }

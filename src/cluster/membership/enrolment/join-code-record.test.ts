@@ -10,7 +10,8 @@ const wrongHash = fromHex('cd'.repeat(32)) ?? assert.fail();
 const record: JoinCodeRecord = {
   id: '0102030405',
   secretHash: 'ab'.repeat(32),
-  textHash: 'cd'.repeat(32),
+  publicCode: '',
+  tokenHash: 'cd'.repeat(32),
   createdAt: 1000,
   expiresAt: 601_000,
   wrongTries: 0,

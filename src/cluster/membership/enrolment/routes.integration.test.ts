@@ -9,7 +9,7 @@ import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';
 import { HttpsControllerFiles, HttpsJoinClient } from '../../../platform/link/controller-client.ts';
-import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from './api.ts';
+import type { InvitationView, JoinCodeView, JoinRequestView } from './api.ts';
 import { joinByApproval, joinByCode } from './node.ts';
 import { testApplicant } from './testing.ts';
 
@@ -58,7 +58,7 @@ test('a machine joins with a single-use join code and is listed as a node', asyn
 test('an active join code is listed without its secret, and is rejected once it is revoked', async () => {
   const created = await newCode({ roles: ['memory'], local_role: 'none' });
   const list = async () =>
-    (await admin.call('GET', '/api/v1/join/codes')).json.data as readonly ActiveJoinCodeView[];
+    (await admin.call('GET', '/api/v1/join/codes')).json.data as readonly InvitationView[];
   const [open] = await list();
   assert.ok(open);
   assert.deepEqual([open.id, open.roles, open.local_role], [created.id, ['memory'], 'none']);

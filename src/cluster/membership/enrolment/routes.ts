@@ -13,6 +13,7 @@ import {
 } from '../../../domain/cluster/join-messages.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { executableFileName } from '../../../lib/executable.ts';
+import { withDefaultPort } from '../../../lib/ip-address.ts';
 import type { ExecutableFile } from '../../../lib/ports/process.ts';
 import { Type } from '../../../lib/schema.ts';
 import { closed, refTo } from '../../../platform/http/api/endpoint.ts';
@@ -28,16 +29,19 @@ import {
 } from '../../../platform/http/route-schema.ts';
 import type { FailedSignins } from '../../../platform/http/signin-throttle.ts';
 import { abortOnPermissionLoss } from '../../../platform/http/streams.ts';
+import { Login } from '../../accounts/api/logins.ts';
 import { PlatformField } from '../../install/api.ts';
-import { type ExecutableOperations, installScript } from '../../install/controller.ts';
-import { JoinOfferSchema, JoinProgressSchema, JoinResponseSchema } from './api.ts';
+import { installScript } from '../../install/controller/invitation-commands.ts';
+import type { ExecutableOperations } from '../../install/controller/operations.ts';
+import { JoinOfferSchema, JoinProgressSchema, JoinResponseSchema, LoginByCode } from './api.ts';
+import type { Invitations } from './controller/invitations.ts';
 import type { JoinOperations } from './controller/operations.ts';
 import type { enrolmentModule } from './controller-module.ts';
 
 /** Adds the hand-written routes of enrolment. */
 export function addEnrolmentRoutes(
   { app, api, failedSignins }: RouteContext,
-  { join }: ReturnType<typeof enrolmentModule>,
+  { join, invitations }: ReturnType<typeof enrolmentModule>,
   programs: ExecutableOperations,
   auditInvalidCode: (source: string) => void,
 ): void {
@@ -53,8 +57,20 @@ export function addEnrolmentRoutes(
     renewalRoute(scope, join, failedSignins);
     joinRoutes(scope, join, guardCode);
     routesForNodes(scope, programs);
-    routesForInvited(scope, join, guardCode);
+    routesForInvited(scope, invitations, guardCode);
   });
+  app.get(
+    '/i',
+    {
+      config: { open: true },
+      schema: {
+        ...routeMetadata('joining', 'Get the script that the line of an invitation runs', 'public'),
+        response: contentResponses('A POSIX shell script', plainText),
+      },
+    },
+    async ({ host }, reply) =>
+      reply.type(plainText).send(installScript(withDefaultPort(host, 443))),
+  );
   app.get(
     '/internal/executables/:platform',
     {
@@ -195,21 +211,24 @@ function routesForNodes(app: App, programs: ExecutableOperations): void {
   );
 }
 
-function routesForInvited(app: App, join: JoinOperations, guardCode: CodeGuard): void {
-  app.get(
-    '/join/install.sh',
+function routesForInvited(app: App, invitations: Invitations, guardCode: CodeGuard): void {
+  app.post(
+    '/join/login',
     {
       config: { open: true },
       schema: {
-        ...routeMetadata(
-          'joining',
-          'Get the install script that an invitation command runs',
-          'public',
-        ),
-        response: contentResponses('A POSIX shell script', plainText),
+        ...routeMetadata('joining', 'Exchange an invitation for a login', 'public'),
+        body: LoginByCode,
+        response: jsonResponses(200, refTo(Login)),
       },
     },
-    async (_request, reply) => reply.type(plainText).send(installScript),
+    async (request) => {
+      const { source } = request.caller;
+      return success(
+        request,
+        await guardCode(source, () => invitations.signIn(request.body, source)),
+      );
+    },
   );
   app.get(
     '/join/executables/:platform',
@@ -220,8 +239,7 @@ function routesForInvited(app: App, join: JoinOperations, guardCode: CodeGuard):
           'joining',
           'Get the checksum of the executable for a joining machine',
           'public',
-          'Used by the install script. Returns the SHA-256 and a proof that the join code holder can ' +
-            'verify, `making` while the executable is being prepared, or `cannot:` and the reason.',
+          'Used by the install script. Returns a proof that the invitee can verify, followed by `building`, `error` and a message, or `ready`, the SHA-256 and the terms of the invitation.',
         ),
         params: PlatformParams,
         querystring: Invitation,
@@ -230,14 +248,8 @@ function routesForInvited(app: App, join: JoinOperations, guardCode: CodeGuard):
     },
     async (request, reply) => {
       const { caller, params, query } = request;
-      const work = () => join.program(query.invitation, params.platform);
-      const line = await guardCode(caller.source, work).then(
-        (program) => (program === null ? 'making' : `${program.sha256} ${program.proof}`),
-        (error: unknown) => {
-          if (!(error instanceof MusterError) || error.code !== 'UNAVAILABLE') throw error;
-          // Return status 200, because curl and wget do not print the body of an error response.
-          return `cannot: ${error.message} (${error.details}); ${error.suggestion}`;
-        },
+      const line = await guardCode(caller.source, () =>
+        invitations.offer(query.invitation, params.platform),
       );
       return reply.type(plainText).send(`${line}\n`);
     },
@@ -255,7 +267,7 @@ function routesForInvited(app: App, join: JoinOperations, guardCode: CodeGuard):
     },
     async (request, reply) => {
       const { caller, params, query } = request;
-      const work = () => join.openProgram(query.invitation, params.platform);
+      const work = () => invitations.executable(query.invitation, params.platform);
       const file = await guardCode(caller.source, work);
       return sendFile(reply, file, executableFileName(params.platform));
     },

@@ -139,7 +139,7 @@ test('a rotation revokes the join codes of the old CA', async () => {
   const { ca, enrolment } = await (await machine()).start();
   await enrolment.createJoinCode({ addresses }, audit);
   await ca.replace(planned, audit);
-  assert.deepEqual(await enrolment.openJoinCodes(), []);
+  assert.deepEqual(await enrolment.listJoinCodes(), []);
 });
 
 test('a second rotation is rejected while one is in progress, unless the key is compromised', async () => {

@@ -86,7 +86,7 @@ async function hasLeader(nodeId: string, to: Endpoint, caPem: string): Promise<b
   const response = await sendRequest({
     protocol: 'https:',
     ...to,
-    path: '/api/v1/join/install.sh',
+    path: '/i',
     agent: false,
     timeoutMs: probeMs,
     responseBytesMax: 1 << 20,

@@ -90,7 +90,7 @@ export interface EnrolmentDeps {
   /** Without it, a node is outbound-only only if it requests that. */
   readonly dialBack?: DialBack | undefined;
   /** Whether the API key or account that created a join code may still invite. Defaults to true. */
-  mayInvite?(maker: Creator): boolean;
+  mayInvite?(maker: Creator, invitedUser?: string): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */
   isService?(name: string): boolean;
   /** The name that resolves to the leader. No node may take it. Defaults to null. */
@@ -113,6 +113,8 @@ export interface Grant {
   readonly roles: readonly NodeRole[];
   /** Also applies to a node that rejoins, so that joining again can lower trust but never raise it. */
   readonly isUntrusted?: boolean;
+  /** Overrides the name that a new node requests. */
+  readonly name?: string;
   /** Admits the node only as an ephemeral worker, with the worker's id as its name. */
   readonly poolWorker?: PoolWorkerGrant;
 }
@@ -235,7 +237,8 @@ export class Admission {
     if (outbound) checkOutboundRoles(roles, outbound);
     const now = this.#deps.clock.wallNow();
     const others = this.#registry.active().filter((node) => node.id !== nodeId);
-    const name = known?.name ?? this.freeName(poolWorker?.id ?? application.name, nodeId);
+    const name =
+      known?.name ?? this.freeName(poolWorker?.id ?? grant.name ?? application.name, nodeId);
     const addresses = isEphemeral ? [] : unclaimedAddresses(application.addresses, others);
     const isUntrusted = known?.isUntrusted === true || grant.isUntrusted === true;
     const subject = { nodeId, name, addresses, isClientOnly: isUntrusted || isEphemeral };

@@ -32,6 +32,7 @@ import {
 } from '../../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../../platform/store/ports.ts';
 import { checkTrustAllows } from '../../identity/model/trust.ts';
+import type { LoginByCode } from '../api.ts';
 import {
   Admission,
   type CertificateAltNames,
@@ -43,7 +44,12 @@ import {
   type RenewalRequest,
   verifyClaim,
 } from './admission.ts';
-import { type CreatedJoinCode, type JoinCodeOptions, JoinCodes } from './join-codes.ts';
+import {
+  type CreatedJoinCode,
+  type IssueLogin,
+  type JoinCodeOptions,
+  JoinCodes,
+} from './join-codes.ts';
 import { JoinRequests } from './join-requests.ts';
 import { NodeRegistry } from './node-registry.ts';
 
@@ -128,9 +134,24 @@ export class Enrolment {
     return this.#exclusive.run(() => this.#codes.create(options, audit));
   }
 
-  /** Returns the usable join codes, newest first. */
-  openJoinCodes(): Promise<readonly JoinCodeRecord[]> {
-    return this.#codes.open();
+  /** Returns the open and the used join codes, newest first. */
+  listJoinCodes(): Promise<readonly JoinCodeRecord[]> {
+    return this.#codes.list();
+  }
+
+  /** Returns a code, and why it cannot be used. Rejects with UNAUTHENTICATED if the id is unknown. */
+  inspectJoinCode(id: string) {
+    return this.#codes.inspect(id);
+  }
+
+  /** Issues the login of an invitation, at most once. Rejects with UNAUTHENTICATED. */
+  async redeemLogin<Login extends { readonly id: string }>(
+    message: LoginByCode,
+    source: string,
+    issue: IssueLogin<Login>,
+  ): Promise<Login> {
+    await this.#codes.screenLogin(message);
+    return await this.#exclusive.run(() => this.#codes.redeemLogin(message, source, issue));
   }
 
   /** Deletes a join code in any state. */
@@ -138,9 +159,9 @@ export class Enrolment {
     return this.#exclusive.run(() => this.#codes.discard(id));
   }
 
-  /** Revokes a join code. Rejects with NOT_FOUND unless it is still usable. */
-  endJoinCode(id: string, audit: AuditedCommit): Promise<JoinCodeRecord> {
-    return this.#exclusive.run(() => this.#codes.end(id, audit));
+  /** Revokes a join code. Rejects with CONFLICT if it was used since the caller read it. */
+  endJoinCode(record: JoinCodeRecord, audit: AuditedCommit): Promise<void> {
+    return this.#exclusive.run(() => this.#codes.end(record, audit));
   }
 
   /**

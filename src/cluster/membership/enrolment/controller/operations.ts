@@ -1,10 +1,9 @@
 /**
- * API handlers for enrolment: managing join codes and requests, and the endpoints for joining
+ * API handlers for enrolment: managing join requests, and the endpoints for joining
  * nodes.
  */
 
-import { createHash } from 'node:crypto';
-import { codeAddressesMax, type JoinCodeRecord } from '../../../../domain/cluster/join-code.ts';
+import { codeAddressesMax } from '../../../../domain/cluster/join-code.ts';
 import type {
   ControllerAddress,
   JoinAnswer,
@@ -17,35 +16,17 @@ import type {
   NodeRenewal,
   NodeRenewed,
 } from '../../../../domain/cluster/join-messages.ts';
-import { defaultRoles } from '../../../../domain/nodes/node-record.ts';
 import { MusterError } from '../../../../lib/errors.ts';
-import type { Platform } from '../../../../lib/executable.ts';
-import type { ExecutableFile } from '../../../../lib/ports/process.ts';
 import { isoTime } from '../../../../lib/wall-time.ts';
 import type { Call } from '../../../../platform/controller.ts';
-import { type Caller, creatorOfCaller } from '../../../../platform/http/api/caller.ts';
+import type { Caller } from '../../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../../platform/http/api/endpoint.ts';
-import {
-  buildInstallCommand,
-  buildPowerShellCommand,
-  type ExecutableOperations,
-} from '../../../install/controller.ts';
-import { checkGatewayIsWorker } from '../../identity/model/trust.ts';
-import type { ActiveJoinCodeView, joining as endpoints, JoinRequestView } from '../api.ts';
+import type { joining as endpoints, JoinRequestView } from '../api.ts';
 import type { JoinRequestInfo } from './admission.ts';
 import type { Enrolment } from './enrolment.ts';
 
-export interface JoiningDeps {
-  readonly enrolment: Enrolment;
-  /** The controllers, the leader first. */
-  controllers(): readonly ControllerAddress[];
-}
-
-/** Creates the handlers that manage join codes and join requests. */
-export function joiningOperations({
-  enrolment,
-  controllers,
-}: JoiningDeps): Operations<typeof endpoints, Call> {
+/** Creates the handlers that manage join requests. */
+export function joiningOperations(enrolment: Enrolment): Operations<typeof endpoints, Call> {
   const requestOf = (id: string): JoinRequestInfo => {
     const request = enrolment.listRequests().find((other) => other.id === id);
     if (request !== undefined) return request;
@@ -55,46 +36,12 @@ export function joiningOperations({
     });
   };
   return {
-    async invite(input, { caller, commit }) {
-      const { ttl_ms: ttlMs, roles = defaultRoles, untrusted: isUntrusted = false } = input;
-      const addresses = invitationAddresses(controllers());
-      const options = {
-        addresses,
-        ...(ttlMs !== undefined && { ttlMs }),
-        roles: input.gateway ? [...new Set([...roles, 'gateway' as const])] : roles,
-        isUntrusted,
-        maker: creatorOfCaller(caller),
-      };
-      checkGatewayIsWorker(options.roles);
-      const created = await enrolment.createJoinCode(options, commit);
-      const origins = addresses.map((address) => `https://${address}`);
-      const portableFlags = input.allow_unisolated ? ['--allow-unisolated'] : [];
-      const joinFlags = [...(input.allow_upgrades ? ['--allow-upgrades'] : []), ...portableFlags];
-      return {
-        id: created.id,
-        code: created.code,
-        expires_at: isoTime(created.expiresAt),
-        command: ['muster join', created.code, ...joinFlags].join(' '),
-        install_command: buildInstallCommand(origins, created.id, created.code, joinFlags),
-        powershell_command: buildPowerShellCommand(
-          origins,
-          created.id,
-          created.code,
-          portableFlags,
-        ),
-        trusted: !isUntrusted,
-      };
-    },
-    /** Newest first. */
-    invitations: async () => (await enrolment.openJoinCodes()).map(openJoinCodeView),
-    endInvitation: async ({ id }, { commit }) =>
-      openJoinCodeView(await enrolment.endJoinCode(id, commit)),
     requests: () => enrolment.listRequests().map(requestView),
     /**
      * Approves a join request. If `digits` is given, it must match the request's verification
      * digits.
      */
-    async approve({ id, digits, untrusted: isUntrusted = false }, { commit }) {
+    async approve({ id, digits, lent: isUntrusted = false }, { commit }) {
       const request = requestOf(id);
       if (digits !== undefined && digits !== request.digits) throw digitsMismatchError(request);
       const node = await enrolment.approve(id, commit, { isUntrusted });
@@ -115,16 +62,6 @@ export function invitationAddresses(controllers: readonly ControllerAddress[]): 
   );
   const sorted = ranked.toSorted((a, b) => a.rank - b.rank).map(({ address }) => address);
   return [...new Set(sorted)].slice(0, codeAddressesMax);
-}
-
-function openJoinCodeView(record: JoinCodeRecord): ActiveJoinCodeView {
-  return {
-    id: record.id,
-    created_at: isoTime(record.createdAt),
-    expires_at: isoTime(record.expiresAt),
-    roles: record.roles,
-    trusted: record.isUntrusted !== true,
-  };
 }
 
 function requestView(request: JoinRequestInfo): JoinRequestView {
@@ -155,11 +92,9 @@ function digitsMismatchError(request: JoinRequestInfo): MusterError {
  */
 export class JoinOperations {
   readonly #enrolment: Enrolment;
-  readonly #programs: ExecutableOperations;
 
-  constructor(enrolment: Enrolment, programs: ExecutableOperations) {
+  constructor(enrolment: Enrolment) {
     this.#enrolment = enrolment;
-    this.#programs = programs;
   }
 
   redeem(caller: Caller, message: JoinByCode): Promise<JoinAnswer> {
@@ -177,39 +112,6 @@ export class JoinOperations {
   reveal(id: string, message: JoinReveal): void {
     checkId(id, message);
     this.#enrolment.reveal(message);
-  }
-
-  /**
-   * Returns the SHA-256 digest of the Muster executable for a platform, with a proof that it comes
-   * from this cluster. The proof is keyed by the join code, because the machine trusts no
-   * certificate yet. Returns null while the executable is being prepared; the client should retry.
-   * @param invitation Id of a usable join code; otherwise rejects with UNAUTHENTICATED.
-   */
-  async program(
-    invitation: string,
-    platform: Platform,
-  ): Promise<{ readonly sha256: string; readonly proof: string } | null> {
-    const key = await this.#keyOf(invitation);
-    const file = await this.#programs.waitForFile(platform);
-    if (file === null) return null;
-    // Both inputs have a fixed length, which prevents a length extension attack.
-    const proof = createHash('sha256').update(key + file.sha256);
-    return { sha256: file.sha256, proof: proof.digest('hex') };
-  }
-
-  async openProgram(invitation: string, platform: Platform): Promise<ExecutableFile> {
-    await this.#keyOf(invitation);
-    return await this.#programs.file(platform);
-  }
-
-  async #keyOf(invitation: string): Promise<string> {
-    const codes = await this.#enrolment.openJoinCodes();
-    const key = codes.find(({ id }) => id === invitation)?.textHash;
-    if (key !== undefined) return key;
-    throw new MusterError('UNAUTHENTICATED', 'invalid invitation', {
-      details: 'the join code may have been used, expired or revoked',
-      suggestion: 'create a new code on a cluster node: muster nodes invite',
-    });
   }
 
   async poll(id: string, message: JoinPoll): Promise<JoinProgress> {

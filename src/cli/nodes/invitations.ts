@@ -1,0 +1,128 @@
+/** Handlers for `invite`, `invites` and `uninvite`, of both nodes and users. */
+
+import type { InvitationView, JoinCodeView } from '../../cluster/membership/enrolment/api.ts';
+import type { NodeRole } from '../../domain/nodes/node-roles.ts';
+import type { ApiRole } from '../../domain/roles.ts';
+import { toMusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
+import { type Cli, listing } from '../cli.ts';
+import { requireConfirmation } from '../prompt.ts';
+import { fromNow, viewOf } from '../render/column.ts';
+
+type Arguments = readonly string[];
+
+const commandFields = {
+  curl: 'install_command',
+  wget: 'wget_command',
+  windows: 'powershell_command',
+} as const;
+
+interface InviteOptions {
+  readonly ttl?: number;
+  readonly address?: string;
+  readonly for?: keyof typeof commandFields;
+}
+
+export async function inviteNode(
+  cli: Cli,
+  [name]: Arguments,
+  options: InviteOptions & {
+    role?: readonly NodeRole[];
+    gateway?: boolean;
+    lent?: boolean;
+    login?: boolean;
+  },
+): Promise<void> {
+  const { ttl, address, role, gateway, lent, login } = options;
+  const input = { name, ttl_ms: ttl, address, roles: role, gateway, lent, login };
+  await showInvitation(cli, await cli.request('POST /join/codes', input), options);
+}
+
+export async function inviteUser(
+  cli: Cli,
+  [name = '']: Arguments,
+  options: InviteOptions & { role?: ApiRole },
+): Promise<void> {
+  const input = { name, ttl_ms: options.ttl, address: options.address, role: options.role };
+  await showInvitation(cli, await cli.request('POST /user-invitations', input), options);
+}
+
+/** Only the line goes to standard output, so that a script can pass it on. */
+async function showInvitation(
+  cli: Cli,
+  created: JoinCodeView,
+  options: InviteOptions,
+): Promise<void> {
+  if (cli.format !== 'table' || cli.quiet) return await cli.showOne(createdView, created);
+  const { id, kind, user, summary, expires_at: expiresAt } = created;
+  if (created.creates_user) await cli.note(`Created the user ${printable(user ?? '')}.`);
+  const shell = options.for === 'windows' ? 'PowerShell' : 'a shell';
+  await cli.note(`${printable(summary)}\nPaste this line into ${shell} on that machine:\n`);
+  await cli.out.write(`${printable(created[commandFields[options.for ?? 'curl']])}\n`);
+  await cli.note(
+    `\nIt works once, and expires ${fromNow(expiresAt, Date.now())}. To revoke it: muster ${kind === 'user' ? 'users' : 'nodes'} uninvite ${id}`,
+  );
+  if (kind === 'managed' && user === null)
+    await cli.note('To sign in there too, add --login. For another person’s machine, use --lent.');
+}
+
+const expires = { title: 'expires', as: fromNow };
+const createdView = viewOf<
+  Pick<JoinCodeView, 'id' | 'kind' | 'user' | 'code' | 'install_command' | 'expires_at'>
+>('code', {
+  id: {},
+  kind: {},
+  user: {},
+  code: {},
+  install_command: {},
+  expires_at: expires,
+});
+const invitationView = viewOf<InvitationView>('id', {
+  id: {},
+  kind: {},
+  name: { title: 'node' },
+  user: {},
+  creates_user: [],
+  roles: { value: ({ roles }) => roles.join(' ') },
+  created_at: {},
+  expires_at: expires,
+  used_from: { title: 'used from' },
+});
+
+export const listNodeInvitations = listing(
+  invitationView,
+  (cli) => cli.request('GET /join/codes'),
+  'no invitations; create one with: muster nodes invite',
+);
+export const listUserInvitations = listing(
+  invitationView,
+  (cli) => cli.request('GET /user-invitations'),
+  'no invitations; create one with: muster users invite NAME',
+);
+
+function revoking(route: 'DELETE /join/codes/:id' | 'DELETE /user-invitations/:id') {
+  return async (
+    cli: Cli,
+    [id = '']: Arguments,
+    { yes = false }: { yes?: boolean },
+  ): Promise<number> => {
+    const revoked = await cli.request(route, { id, undo: yes }).catch(async (error: unknown) => {
+      const { code, message } = toMusterError(error);
+      if (yes || code !== 'CONFLICT') throw error;
+      await cli.note(
+        `${printable(message)}; revoking it removes the node, login or user that it created`,
+      );
+      const isConfirmed = await requireConfirmation(
+        cli,
+        'revoking a used invitation requires confirmation',
+      );
+      return isConfirmed ? await cli.request(route, { id, undo: true }) : undefined;
+    });
+    if (revoked === undefined) return 1;
+    await cli.showOne(invitationView, revoked);
+    return 0;
+  };
+}
+
+export const uninviteNode = revoking('DELETE /join/codes/:id');
+export const uninviteUser = revoking('DELETE /user-invitations/:id');

@@ -1,0 +1,306 @@
+/** Invitations of machines and users: their API handlers, and the requests of an invited machine. */
+import {
+  codeAddressesMax,
+  defaultHttpsPort,
+  invitationKind,
+  invitationSummary,
+  type JoinCodeRecord,
+  joinCodeMsDefault,
+  type LoginGrant,
+} from '../../../../domain/cluster/join-code.ts';
+import { clusterLimits } from '../../../../domain/cluster/limits.ts';
+import { defaultRoles } from '../../../../domain/nodes/node-record.ts';
+import {
+  type ApiRole,
+  lesserRole,
+  type UserRecord,
+  userOfActor,
+} from '../../../../domain/roles.ts';
+import { errorText, MusterError } from '../../../../lib/errors.ts';
+import type { Platform } from '../../../../lib/executable.ts';
+import { withDefaultPort } from '../../../../lib/ip-address.ts';
+import type { ExecutableFile } from '../../../../lib/ports/process.ts';
+import { isoTime } from '../../../../lib/wall-time.ts';
+import type { Call } from '../../../../platform/controller.ts';
+import { creatorOfCaller } from '../../../../platform/http/api/caller.ts';
+import type { Operations } from '../../../../platform/http/api/endpoint.ts';
+import type { AuditedCommit } from '../../../../platform/store/controller/collection.ts';
+import type { LoginView } from '../../../accounts/api/logins.ts';
+import type { Logins } from '../../../accounts/controller/logins.ts';
+import {
+  curlCommand,
+  originOf,
+  powerShellCommand,
+  wgetCommand,
+  withProof,
+} from '../../../install/controller/invitation-commands.ts';
+import type { ExecutableOperations } from '../../../install/controller/operations.ts';
+import { checkGatewayIsWorker } from '../../identity/model/trust.ts';
+import type {
+  InvitationView,
+  JoinCodeView,
+  LoginByCode,
+  nodeInvitations,
+  userInvitations,
+} from '../api.ts';
+import type { Enrolment } from './enrolment.ts';
+import type { JoinCodeOptions } from './join-codes.ts';
+
+export interface InvitedAccounts {
+  readonly users: { find(name: string): UserRecord | undefined };
+  readonly logins: Pick<Logins, 'issue' | 'revoke'>;
+  createUser(user: { name: string; role: ApiRole }, commit: AuditedCommit): Promise<UserRecord>;
+  /** Also stops the user's work. */
+  removeUser(name: string, call: Call): Promise<unknown>;
+}
+
+interface InvitationDeps {
+  readonly enrolment: Enrolment;
+  readonly programs: ExecutableOperations;
+  readonly clusterName: string;
+  /** The controllers' API addresses. The first is this controller's. */
+  addresses(): readonly string[];
+  serverKeyPem(): string;
+  accounts(): InvitedAccounts;
+  removeNode(id: string, commit: AuditedCommit): Promise<void>;
+}
+
+export class Invitations {
+  readonly #deps: InvitationDeps;
+
+  constructor(deps: InvitationDeps) {
+    this.#deps = deps;
+  }
+
+  readonly forNodes: Operations<typeof nodeInvitations, Call> = {
+    invite: async ({ name, lent = false, roles = defaultRoles, ...input }, call) => {
+      const options = {
+        addresses: this.#addresses(input.address),
+        ttlMs: input.ttl_ms ?? (lent ? clusterLimits.joinCodeMsMax : joinCodeMsDefault),
+        roles: input.gateway ? [...new Set([...roles, 'gateway' as const])] : roles,
+        isUntrusted: lent,
+        ...(name !== undefined && { name }),
+        ...(input.login && { login: this.#ownLogin(call, lent) }),
+      };
+      checkGatewayIsWorker(options.roles);
+      return await this.#create(options, call);
+    },
+    list: async () => (await this.#ofNodes()).map(invitationView),
+    revoke: async (input, call) => await this.#revoke(await this.#ofNodes(), input, call),
+  };
+
+  readonly forUsers: Operations<typeof userInvitations, Call> = {
+    invite: async ({ name, role, address, ttl_ms: ttlMs }, call) => {
+      const accounts = this.#deps.accounts();
+      const known = accounts.users.find(name);
+      if (!isAdmin(call) && !(known && actsAs(call, known))) {
+        throw new MusterError('PERMISSION_DENIED', 'only an admin can invite another user', {
+          suggestion: `ask an admin to run: muster users invite ${name}`,
+        });
+      }
+      if (known && role !== undefined && role !== known.role) {
+        throw new MusterError('CONFLICT', `${name} already exists, with the role ${known.role}`, {
+          suggestion: `omit --role, or first run: muster users role ${name} ${role}`,
+        });
+      }
+      if (known?.disabled) {
+        throw new MusterError('CONFLICT', `the user ${name} is disabled`, {
+          suggestion: `first run: muster users enable ${name}`,
+        });
+      }
+      const addresses = this.#addresses(address);
+      const user =
+        known ?? (await accounts.createUser({ name, role: role ?? 'submitter' }, call.commit));
+      // Otherwise, the thief of a login could keep access through a further device.
+      const maker = isAdmin(call) ? null : creatorOfCaller(call.caller);
+      const isPowerful = lesserRole(user.role, 'submitter') !== user.role;
+      const options = {
+        addresses,
+        ttlMs: ttlMs ?? (isPowerful ? joinCodeMsDefault : clusterLimits.joinCodeMsMax),
+        roles: [],
+        login: { user: name, userCreatedAt: user.createdAt, isNewUser: known === undefined, maker },
+      };
+      return await this.#create(options, call);
+    },
+    list: async (_, call) => (await this.#ofUsers(call)).map(invitationView),
+    revoke: async (input, call) => await this.#revoke(await this.#ofUsers(call), input, call),
+  };
+
+  /**
+   * Returns the line that install.sh reads: a proof, and then `building`, `error MESSAGE`, or
+   * `ready SHA256 KIND USER PUBLIC_CODE SUMMARY`. Rejects with UNAUTHENTICATED for an unknown id.
+   */
+  async offer(id: string, platform: Platform): Promise<string> {
+    const { enrolment, programs, clusterName } = this.#deps;
+    const { record, problem } = await enrolment.inspectJoinCode(id);
+    try {
+      if (problem) throw problem;
+      const file = await programs.waitForFile(platform);
+      if (file === null) return withProof(record.tokenHash, 'building');
+      const fields = [
+        file.sha256,
+        invitationKind(record),
+        record.login?.user ?? '-',
+        record.publicCode,
+      ];
+      return withProof(
+        record.tokenHash,
+        `ready ${fields.join(' ')} ${invitationSummary(record, clusterName)}`,
+      );
+    } catch (error) {
+      if (!(error instanceof MusterError)) throw error;
+      // The status must be 200, because curl and wget do not print the body of an error response.
+      const text = [errorText(error), error.suggestion].filter(Boolean).join('; ');
+      return withProof(
+        record.tokenHash,
+        `error ${text.replaceAll(/[^ -~]+/g, ' ').slice(0, 4000)}`,
+      );
+    }
+  }
+
+  /** Rejects with UNAUTHENTICATED unless the invitation is open. */
+  async executable(id: string, platform: Platform): Promise<ExecutableFile> {
+    const { problem } = await this.#deps.enrolment.inspectJoinCode(id);
+    if (problem) throw problem;
+    return await this.#deps.programs.file(platform);
+  }
+
+  /** Exchanges an invitation for its login. Rejects with UNAUTHENTICATED. */
+  signIn(message: LoginByCode, source: string): Promise<LoginView> {
+    return this.#deps.enrolment.redeemLogin(message, source, (grant, nodeId, commit) => {
+      const user = this.#userOf(grant);
+      if (user === undefined || user.disabled)
+        throw new MusterError('UNAUTHENTICATED', `the user ${grant.user} was removed or disabled`);
+      const login = {
+        user: user.name,
+        device: message.device,
+        maker: grant.maker ?? null,
+        ...(nodeId && { nodeId }),
+      };
+      return this.#deps.accounts().logins.issue(login, commit);
+    });
+  }
+
+  /** A later user of the same name is another user. */
+  #userOf({ user, userCreatedAt }: LoginGrant): UserRecord | undefined {
+    const found = this.#deps.accounts().users.find(user);
+    return found?.createdAt === userCreatedAt ? found : undefined;
+  }
+
+  #ownLogin({ caller }: Call, isLent: boolean): LoginGrant {
+    const user = this.#deps.accounts().users.find(userOfActor(caller.principal.actor) ?? '');
+    if (user && !isLent)
+      return { user: user.name, userCreatedAt: user.createdAt, isNewUser: false };
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      isLent
+        ? 'the owner of a lent machine could read your login'
+        : 'an API key has no user to sign in',
+      { suggestion: 'omit --login, and invite the machine’s user with: muster users invite NAME' },
+    );
+  }
+
+  #addresses(given: string | undefined): readonly string[] {
+    if (given === undefined) return this.#deps.addresses();
+    const known = this.#deps.addresses();
+    const port = Number(known[0]?.split(':').at(-1) ?? defaultHttpsPort);
+    const first = originOf(withDefaultPort(given, port)).slice('https://'.length);
+    return [...new Set([first, ...known])].slice(0, codeAddressesMax);
+  }
+
+  async #create(options: JoinCodeOptions, { caller, commit }: Call): Promise<JoinCodeView> {
+    const { code, token, record } = await this.#deps.enrolment.createJoinCode(
+      { ...options, maker: creatorOfCaller(caller) },
+      commit,
+    );
+    const target = {
+      address: options.addresses[0] ?? '',
+      serverKeyPem: this.#deps.serverKeyPem(),
+      token,
+    };
+    return {
+      ...invitationView(record),
+      summary: invitationSummary(record, this.#deps.clusterName),
+      code,
+      command: commandWithoutInstall(record, code),
+      install_command: curlCommand(target),
+      wget_command: wgetCommand(target),
+      powershell_command: powerShellCommand(target),
+    };
+  }
+
+  async #ofNodes(): Promise<readonly JoinCodeRecord[]> {
+    return (await this.#deps.enrolment.listJoinCodes()).filter(
+      (it) => invitationKind(it) !== 'user',
+    );
+  }
+
+  async #ofUsers(call: Call): Promise<readonly JoinCodeRecord[]> {
+    return (await this.#deps.enrolment.listJoinCodes()).filter((record) => {
+      const user = invitationKind(record) === 'user' && record.login && this.#userOf(record.login);
+      // Otherwise, the thief of a first invitation could delete the evidence.
+      return user && (isAdmin(call) || (actsAs(call, user) && !record.login?.isNewUser));
+    });
+  }
+
+  async #revoke(
+    visible: readonly JoinCodeRecord[],
+    { id, undo = false }: { readonly id: string; readonly undo?: boolean | undefined },
+    call: Call,
+  ): Promise<InvitationView> {
+    const { enrolment } = this.#deps;
+    const record = visible.find((it) => it.id === id);
+    if (record === undefined) {
+      throw new MusterError('NOT_FOUND', 'invitation not found', {
+        details: 'it may have been revoked, or may have expired',
+        suggestion: 'see: muster nodes invites, or muster users invites',
+      });
+    }
+    const { firstUse, usedBy, login } = record;
+    if (firstUse && !undo) {
+      throw new MusterError('CONFLICT', `the invitation was already used from ${firstUse.source}`, {
+        suggestion: 'set `undo` to remove the node, the login or the user that it created',
+      });
+    }
+    const accounts = this.#deps.accounts();
+    const node = usedBy === null ? undefined : enrolment.node(usedBy);
+    // A node that only rejoined was not created by this invitation.
+    if (node?.state === 'active' && node.joinedAt >= record.createdAt)
+      await this.#deps.removeNode(node.id, call.commit);
+    if (firstUse && login?.isNewUser && this.#userOf(login))
+      await accounts.removeUser(login.user, call);
+    const commit = call.commit.with(() =>
+      record.loginId ? accounts.logins.revoke(record.loginId) : [],
+    );
+    await enrolment.endJoinCode(record, commit);
+    return invitationView(record);
+  }
+}
+
+const isAdmin = ({ caller }: Call) => caller.principal.role === 'admin';
+
+/** A login has all of its user's role, so a credential with less must not create one. */
+function actsAs({ caller: { principal } }: Call, user: UserRecord): boolean {
+  return userOfActor(principal.actor) === user.name && principal.role === user.role;
+}
+
+function commandWithoutInstall(record: JoinCodeRecord, code: string): string {
+  const kind = invitationKind(record);
+  if (kind === 'user') return `MUSTER_JOIN=${code} muster login`;
+  if (record.login) return `MUSTER_JOIN=${code} sh -c 'muster join --detach && muster login'`;
+  return `muster join ${code}${kind === 'lent' ? ' --lent' : ''}`;
+}
+
+function invitationView(record: JoinCodeRecord): InvitationView {
+  return {
+    id: record.id,
+    kind: invitationKind(record),
+    name: record.name ?? null,
+    user: record.login?.user ?? null,
+    creates_user: record.login?.isNewUser === true,
+    roles: record.roles,
+    created_at: isoTime(record.createdAt),
+    expires_at: isoTime(record.expiresAt),
+    used_from: record.firstUse?.source ?? null,
+  };
+}
