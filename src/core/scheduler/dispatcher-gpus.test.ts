@@ -89,3 +89,19 @@ test('a worker rejects conflicting GPU assignments and reports the GPUs in use',
   worker.assign('w', 1, oneGpu, ['GPU-0']);
   assert.ok(worker.done().includes('launch w/1'));
 });
+
+test('requests without a size share all GPUs of their vendor', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 3 });
+  heartbeat(
+    cluster,
+    (['nvidia', 'amd', 'nvidia'] as const).map((vendor, id) => testGpu(id, { vendor })),
+  );
+  const requirements = { node: 'vendor:nvidia' };
+  const exclusive = cluster.add({ ...oneGpu, requirements });
+  const resources = { all_gpus: true, gpu_memory_bytes: 0 } as const;
+  const ids = [1, 2].map(() => cluster.add({ resources, requirements }));
+  for (const id of ids) assert.equal(cluster.state(id), 'queued');
+  cluster.end(exclusive);
+  for (const id of ids) assert.deepEqual(heldBy(cluster, id), ['GPU-0', 'GPU-2']);
+});

@@ -119,6 +119,9 @@ function exceededQuota(
       quota: `${formatSize(maxMemoryBytes)} of memory`,
       requested: formatSize(memoryBytes),
     };
+  // The number is known only after placement.
+  if (maxGpus != null && demand.gpus?.isAll)
+    return { ...counted('GPU', maxGpus, gpus), requested: 'all of a node' };
   return maxGpus != null && exceeds(gpus, held.gpus, maxGpus)
     ? counted('GPU', maxGpus, gpus)
     : null;

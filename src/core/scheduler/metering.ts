@@ -23,7 +23,8 @@ export class Metering {
     const cpuMsMax = ((elapsedMs + sampleGapMsMax) * node.capacity.milliCpus) / 1000;
     this.#meter.add(task.account, node.id, {
       cpuMs: (elapsedMs * resources.milliCpus) / 1000,
-      gpuMs: elapsedMs * (gpus?.count ?? 0),
+      gpuMs:
+        elapsedMs * (gpus?.isAll ? node.gpus.reservations.of(task.id).length : (gpus?.count ?? 0)),
       cpuUsedMs: Math.min(cpuMsMax, Math.max(0, (cpuMs ?? 0) - meteredCpuMs)),
     });
     task.meteredMs = nowMs;

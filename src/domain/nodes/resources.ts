@@ -7,6 +7,7 @@ export interface LentGpu {
   readonly id: number;
   readonly uuid: string;
   readonly model: string;
+  readonly vendor?: string | null | undefined;
   readonly memoryBytes: number;
   /** Free memory at the last measurement. */
   readonly freeBytes: number;
@@ -38,7 +39,9 @@ export interface Resources {
 /** A task's GPU request. */
 export interface GpuDemand {
   readonly count: number;
-  /** Memory to reserve on each shared GPU, or null for exclusive use. */
+  /** Whether the task gets every suitable GPU of its node. `count` is then the minimum. */
+  readonly isAll?: boolean;
+  /** Memory to reserve on each shared GPU, which may be 0, or null for exclusive use. */
   readonly memoryBytes: number | null;
   /** Minimum compute capability, such as 8.6, or null for any. */
   readonly computeCapability: number | null;

@@ -573,10 +573,14 @@ export const TaskSpec = Type.Object(
               description:
                 'number of GPUs; exclusive unless gpu_memory_bytes is set, which allows sharing',
             }),
+            all_gpus: Type.Literal(true, {
+              description: 'assign every suitable GPU of the node; `gpus` is then the minimum',
+            }),
             gpu_memory_bytes: Type.Integer({
-              minimum: 1 << 20,
+              minimum: 0,
               maximum: 2 ** 50,
-              description: 'free memory that each GPU must have; it is reserved for the task',
+              description:
+                'free memory that each GPU must have; it is reserved for the task. 0 shares a GPU without a reservation',
             }),
             gpu_compute_capability: Type.Number({
               minimum: 1,

@@ -96,7 +96,7 @@ function evaluate(
   const permissions: Permission[] = [];
   const obstacles: { readonly draft: Draft; readonly text: string }[] = [];
   const warnings: typeof obstacles = [];
-  const reserved = { milliCpus: 0, memoryBytes: 0, gpus: 0 };
+  const reserved = { milliCpus: 0, memoryBytes: 0 };
   let preference = 0;
   let isHeld = false;
   let isSelected = true;
@@ -145,7 +145,6 @@ function evaluate(
     if (draft.replicas === 0) return { ...completed, spec, node };
     reserved.milliCpus += demand.resources.milliCpus;
     reserved.memoryBytes += demand.resources.memoryBytes;
-    if (demand.gpus?.memoryBytes === null) reserved.gpus += demand.gpus.count;
     const { milliCpus, memoryBytes } = node.capacity;
     if (
       obstacles.length === 0 &&
@@ -154,11 +153,6 @@ function evaluate(
       obstacles.push({
         draft,
         text: 'together, the services reserve more CPUs or memory than the node has',
-      });
-    } else if (obstacles.length === 0 && reserved.gpus > node.gpus.count) {
-      obstacles.push({
-        draft,
-        text: 'the node has too few GPUs; to share one, set x-muster.gpu_memory',
       });
     }
     return { ...completed, spec, node };

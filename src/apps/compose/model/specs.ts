@@ -244,7 +244,9 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       { ...rest, ...(address !== undefined && !isAlsoPublic && { private: true }) },
     ] as const;
   });
-  const selector = draft.constraints.join(' ');
+  const selector = draft.constraints
+    .concat(draft.gpuVendor ? `vendor:${draft.gpuVendor}` : [])
+    .join(' ');
   const container = hostPaths.length > 0 && {
     container: { ...draft.spec.container, host_paths: hostPaths },
   };

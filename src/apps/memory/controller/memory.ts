@@ -592,7 +592,7 @@ function gpuTestOf(selector: string | undefined, id: number | undefined): FindOp
   if (matches === null && id === undefined) return undefined;
   return (gpu) =>
     (id ?? gpu.id) === gpu.id &&
-    matches?.({ model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 }) !== false;
+    matches?.({ ...gpu, memoryBytes: gpu.memory_total_bytes ?? 0 }) !== false;
 }
 
 function isNvidia({ vendor, state = 'ok' }: NodeGpu): boolean {

@@ -3,6 +3,7 @@
  * docs/reference/policy-fields.md are all derived from these tables.
  */
 
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { type ApiRole, apiRoles } from '../../../domain/roles.ts';
 import {
   canonicalImageName,
@@ -120,7 +121,14 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
     'Requested disk space, or 0.',
     ({ resources }) => resources?.disk_bytes ?? 0,
   ),
-  gpus: field('int', 'Number of GPUs.', (spec) => demandOf(spec).gpus?.count ?? 0),
+  gpus: field(
+    'int',
+    `Number of GPUs. A request for all GPUs of a node counts as ${clusterLimits.devicesPerNodeMax}.`,
+    (spec) =>
+      spec.resources?.all_gpus
+        ? clusterLimits.devicesPerNodeMax
+        : (demandOf(spec).gpus?.count ?? 0),
+  ),
   gpu_memory_bytes: field(
     'int',
     'Memory reserved on each shared GPU, or 0.',

@@ -286,7 +286,7 @@ function gpuDemandOf(
 ): GpuDemand | null {
   const { resources: requested = {} } = spec;
   const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = requested;
-  const impliesGpu = memoryBytes !== null || capability !== undefined;
+  const impliesGpu = memoryBytes !== null || capability !== undefined || requested.all_gpus;
   const count = requested.gpus ?? (impliesGpu ? 1 : 0);
   if (count === 0) return null;
   const matchesSelector = where?.gpu && { matchesSelector: where.gpu };
@@ -294,6 +294,7 @@ function gpuDemandOf(
   const runtimes = levels.map((level) => gpuRuntimeOf(level, spec.image !== undefined)).reverse();
   return {
     count,
+    ...(requested.all_gpus && { isAll: true }),
     runtimes,
     memoryBytes,
     computeCapability: capability ?? null,
@@ -313,6 +314,7 @@ export function demandKey(demand: Demand, priority: number): string {
     resources.memoryBytes,
     demand.nodeCount,
     gpus?.count,
+    gpus?.isAll,
     gpus?.runtimes?.join(),
     gpus?.memoryBytes,
     gpus?.computeCapability,

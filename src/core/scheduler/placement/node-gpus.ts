@@ -31,6 +31,7 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
     id: gpu.id,
     uuid,
     model: gpu.model,
+    vendor: gpu.vendor,
     memoryBytes,
     freeBytes: freeBytes ?? memoryBytes,
     utilisationQuarters: Math.round(4 * utilisation(gpu)),
@@ -136,7 +137,9 @@ export class NodeGpus {
    */
   pick(demand: GpuDemand): readonly string[] | null {
     const fitting = this.#gpus.filter((gpu) => this.#fits(gpu, demand));
-    if (fitting.length < demand.count) return null;
+    const suitable = demand.isAll ? this.#gpus.filter((gpu) => isSuitable(gpu, demand)) : [];
+    const count = Math.max(demand.count, suitable.length);
+    if (fitting.length < count) return null;
     // For a task that can share a GPU, prefer a GPU that other tasks already share, so that the
     // remaining GPUs stay free. Do not prefer a GPU that is saturated or hot.
     const isShared = (gpu: LentGpu) =>
@@ -147,7 +150,7 @@ export class NodeGpus {
         (isShared(a) ? this.availableBytes(a) - this.availableBytes(b) : compareIdle(a, b)) ||
         a.id - b.id,
     );
-    return order.slice(0, demand.count).map(({ uuid }) => uuid);
+    return order.slice(0, count).map(({ uuid }) => uuid);
   }
 
   /**

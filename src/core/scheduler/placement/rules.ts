@@ -32,10 +32,11 @@ export interface Rule {
 
 const cpus = (milliCpus: number) => `${milliCpus / 1000} CPU${milliCpus === 1000 ? '' : 's'}`;
 const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
-const gpuRequestText = ({ count, memoryBytes, computeCapability }: GpuDemand) =>
+const gpuRequestText = ({ count, isAll, memoryBytes, computeCapability }: GpuDemand) =>
   [
-    count === 1 ? '1 GPU' : `${count} GPUs`,
-    ...(memoryBytes === null ? ['for exclusive use'] : [`with ${mebibytes(memoryBytes)} free`]),
+    isAll ? 'all GPUs' : `${count} GPU${count === 1 ? '' : 's'}`,
+    ...(memoryBytes === null ? ['for exclusive use'] : []),
+    ...(memoryBytes ? [`with ${mebibytes(memoryBytes)} free`] : []),
     ...(computeCapability === null ? [] : [`of compute capability ${computeCapability}`]),
   ].join(' ');
 const list = (items: Iterable<string | number>) => [...items].join(', ') || 'none';

@@ -37,7 +37,7 @@ export type SelectableNode = Pick<
   'id' | 'name' | 'labels' | 'os' | 'platform' | 'architecture' | 'tags' | 'capacity'
 > & { readonly gpus: Pick<Candidate['gpus'], 'count'> };
 /** The GPU properties that a selector can test. */
-export type SelectableGpu = Pick<LentGpu, 'model' | 'memoryBytes'>;
+export type SelectableGpu = Pick<LentGpu, 'vendor' | 'model' | 'memoryBytes'>;
 
 /** Node properties that are constant after startup, named like the console's columns. */
 const nodeFields: Fields<SelectableNode> = {
@@ -50,6 +50,7 @@ const nodeFields: Fields<SelectableNode> = {
 };
 
 const gpuFields: Fields<SelectableGpu | null> = {
+  vendor: (gpu) => gpu?.vendor,
   model: (gpu) => gpu?.model,
   // Round to the advertised size: a 24 GiB card reports 23.99 GiB.
   vram: (gpu) => gpu && Math.round(gpu.memoryBytes / 2 ** 30) * 2 ** 30,

@@ -327,7 +327,7 @@ function checkMicrovm(spec: TaskSpec): Violation | undefined {
   if (setting !== undefined) return unsupported(`container/${setting}`, 'apply this setting');
   if (spec.host_network) return unsupported('host_network', 'use the host network');
   if (spec.project_network) return unsupported('project_network', 'join a project network');
-  if (resources.gpus || resources.gpu_memory_bytes || resources.gpu_compute_capability)
+  if (resources.gpus || gpuRequirements.some((name) => resources[name] !== undefined))
     return unsupported('resources/gpus', 'use a GPU');
   if ((limits.cpus ?? resources.cpus ?? 1) <= driverLimits.microvmCpusMax) return undefined;
   return violation('resources/cpus', `a microVM has at most ${driverLimits.microvmCpusMax} CPUs`);
@@ -488,11 +488,12 @@ function checkFiles(spec: TaskSpec): Violation | undefined {
   return undefined;
 }
 
+/** The fields that imply one GPU. */
+const gpuRequirements = ['all_gpus', 'gpu_memory_bytes', 'gpu_compute_capability'] as const;
+
 function checkGpus({ resources }: TaskSpec): Violation | undefined {
   if (resources?.gpus !== 0) return undefined;
-  const field = (['gpu_memory_bytes', 'gpu_compute_capability'] as const).find(
-    (name) => resources[name] !== undefined,
-  );
+  const field = gpuRequirements.find((name) => resources[name] !== undefined);
   if (field === undefined) return undefined;
   return violation(
     `resources/${field}`,

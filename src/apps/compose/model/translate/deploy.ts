@@ -37,20 +37,41 @@ export function reserve(
     );
 }
 
-export function requestGpus({ spec }: Draft, request: Value): void {
+export function requestGpus(draft: Draft, request: Value): void {
   const fields = request.fields('capabilities', 'driver', 'count', 'device_ids', 'options');
   const capabilities = fields.capabilities?.texts() ?? ['gpu'];
   if (!capabilities.includes('gpu') && fields.driver?.data !== 'nvidia') {
     return request.problem('only GPUs can be reserved; use devices for other hardware');
   }
   fields.options?.problem('driver options are not supported');
-  fields.device_ids?.note('Muster reserves this number of GPUs, and chooses them itself');
-  const isAll =
-    fields.count === undefined || fields.count.data === 'all' || fields.count.data === '-1';
-  if (isAll && !fields.device_ids) request.note('one GPU is reserved; set count for more');
+  const driver = fields.driver?.text();
   const count =
-    fields.device_ids?.items().length ?? (isAll ? 1 : (fields.count.integer(0, 64) ?? 0));
-  spec.resources = { ...spec.resources, gpus: (spec.resources?.gpus ?? 0) + count };
+    fields.count?.data === 'all' || fields.count?.data === '-1' ? undefined : fields.count;
+  if (!fields.device_ids) shareGpus(draft, count?.integer(0, 64) ?? 'all', driver);
+  for (const id of fields.device_ids?.items() ?? [])
+    requestGpuById(draft, id, id.text() ?? '', driver);
+}
+
+/** @param id An index, a UUID, `all`, or one of these as a CDI name, such as `nvidia.com/gpu=0`. */
+export function requestGpuById(draft: Draft, at: Value, id: string, driver?: string): void {
+  const [, vendor = driver, name = id] = /^(\w+)[\w.]*\/gpu=(.*)/.exec(id) ?? [];
+  if (name !== 'all')
+    at.note(
+      'Muster chooses the GPU; to select a kind, set x-muster.node to a selector such as model:4090',
+    );
+  shareGpus(draft, name === 'all' ? 'all' : 1, vendor);
+}
+
+/** As in Docker, other containers can use the same GPUs, and no memory is reserved. */
+export function shareGpus(draft: Draft, count: number | 'all', vendor = ''): void {
+  if (count === 0) return;
+  const { gpus = 0, ...others } = draft.spec.resources ?? {};
+  draft.spec.resources = {
+    gpu_memory_bytes: 0,
+    ...others,
+    ...(count === 'all' ? { gpus: Math.max(1, gpus), all_gpus: true } : { gpus: gpus + count }),
+  };
+  if (['nvidia', 'amd', 'intel'].includes(vendor)) draft.gpuVendor = vendor;
 }
 
 function setRestart(

@@ -71,6 +71,8 @@ export interface Draft {
   readonly dependsOn: (Dependency & { readonly at: Value; readonly followsUpdates: boolean })[];
   /** Terms of a node selector. A service that has any is placed on its own. */
   readonly constraints: string[];
+  /** Unlike a constraint, this does not let the service run apart from its project. */
+  gpuVendor?: string;
   isStartFirst: boolean;
   pullPolicy?: PullPolicy;
   networks?: readonly NetworkSettings[];

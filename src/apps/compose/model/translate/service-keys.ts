@@ -10,9 +10,11 @@ import {
   readPlatform,
   readReplicas,
   readRestart,
+  requestGpuById,
   requestGpus,
   reserve,
   setLimit,
+  shareGpus,
 } from './deploy.ts';
 import { assign, type ContainerOptions, type KeyReader, textEntries } from './draft.ts';
 import { gatewayKeys, readGatewayKeys } from './gateway.ts';
@@ -100,7 +102,7 @@ const readDevices: KeyReader = (value, draft) => {
   for (const item of value.items()) {
     const { source, target, permissions } = item.fields('source', 'target', 'permissions');
     const host = source?.text() ?? item.problem('source is required') ?? '';
-    if (/^[\w.]+\/gpu=/.test(host)) requestGpus(draft, item.withFields({}));
+    if (/^[\w.]+\/gpu=/.test(host)) requestGpuById(draft, item, host);
     else {
       const device = {
         host,
@@ -239,7 +241,7 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
   mem_reservation: honoured('only together with a memory limit', (value, draft) =>
     reserve(draft, 'memory_bytes', value),
   ),
-  gpus: honoured('`all` reserves one GPU', (value, draft) => {
+  gpus: honoured('the GPUs are shared with other containers', (value, draft) => {
     for (const request of value.data === 'all' ? [value.withFields({})] : value.items())
       requestGpus(draft, request);
   }),
@@ -261,10 +263,11 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
     into('host_ipc', (value) => value.choice('host', 'private', 'shareable') === 'host'),
   ),
   runtime: mapped(
-    '`nvidia` reserves a GPU, and `runc` is the default; other runtimes are rejected',
+    '`nvidia` shares the NVIDIA GPUs, and `runc` is the default; other runtimes are rejected',
     (value, draft) => {
-      if (value.choice('runc', 'nvidia') === 'nvidia' && !draft.spec.resources?.gpus)
-        requestGpus(draft, value.withFields({}));
+      if (value.choice('runc', 'nvidia') !== 'nvidia') return;
+      if (draft.spec.resources?.gpus) draft.gpuVendor = 'nvidia';
+      else shareGpus(draft, 'all', 'nvidia');
     },
   ),
   pull_policy: honoured(

@@ -194,6 +194,26 @@ test('every key that gives power over the host makes the spec privileged', () =>
   );
 });
 
+test('a GPU request is shared, keeps its vendor, and means all GPUs unless it has a count', () => {
+  const one = { gpus: 1, gpu_memory_bytes: 0 };
+  const all = { ...one, all_gpus: true };
+  const reserve = (fields: string) =>
+    `deploy: {resources: {reservations: {devices: [{capabilities: [gpu], ${fields}}]}}}`;
+  for (const [text, expected, vendor] of [
+    [reserve('driver: nvidia, count: 1'), one, 'nvidia'],
+    [reserve('driver: nvidia, count: all'), all, 'nvidia'],
+    [reserve('driver: cdi, device_ids: [nvidia.com/gpu=all]'), all, 'nvidia'],
+    [`runtime: nvidia\n${reserve('device_ids: ["1"]')}`, one, 'nvidia'],
+    ['runtime: nvidia', all, 'nvidia'],
+    ['devices: [amd.com/gpu=0]', one, 'amd'],
+    ['gpus: all\nx-muster: {gpu_memory: 1g}', { ...all, gpu_memory_bytes: 2 ** 30 }, undefined],
+  ] as const) {
+    const { resources, requirements } = translated(app(text)).specs['app'] ?? {};
+    assert.deepEqual(resources, expected, text);
+    assert.equal(/vendor:(\w+)/.exec(requirements?.node ?? '')?.[1], vendor, text);
+  }
+});
+
 test('restart policies, health checks and resources have the defaults of Docker', () => {
   assert.equal(translated(app('')).specs['app']?.restart, 'no');
   const { restart, max_retries, health, limits, resources } =
@@ -204,7 +224,7 @@ deploy: {resources: {limits: {cpus: "0.5", memory: 1G}, reservations: {devices: 
     ).specs['app'] ?? {};
   assert.deepEqual(
     [restart, max_retries, limits, resources],
-    ['on-failure', 4, { cpus: 0.5, memory_bytes: 1 << 30 }, { gpus: 2 }],
+    ['on-failure', 4, { cpus: 0.5, memory_bytes: 1 << 30 }, { gpus: 2, gpu_memory_bytes: 0 }],
   );
   assert.deepEqual(health, {
     command: ['/bin/sh', '-c', 'check'],

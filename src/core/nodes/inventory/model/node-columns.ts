@@ -110,7 +110,8 @@ export function filterFields(columns: Fields<NodeRow>, filter: string): Fields<N
       if (last?.[0] !== node) last = [node, selectableNode(node)];
       return last[1];
     },
-    ({ gpu }) => gpu && { model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 },
+    ({ gpu }) =>
+      gpu && { vendor: gpu.vendor, model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 },
     columns,
   );
 }
