@@ -105,3 +105,22 @@ test('requests without a size share all GPUs of their vendor', () => {
   cluster.end(exclusive);
   for (const id of ids) assert.deepEqual(heldBy(cluster, id), ['GPU-0', 'GPU-2']);
 });
+
+test('an exclusive request waits while outside programs hold much of a GPU, but not for a desktop', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 1 });
+  const use = (usedBytes: number, name: string, bytes: number) => {
+    const processes = [{ pid: 7, name, memory_bytes: bytes }];
+    heartbeat(cluster, [testGpu(0, { memory_free_bytes: 8 * gib - usedBytes, processes })]);
+  };
+  use(3 * gib, 'ollama', 3 * gib);
+  const id = cluster.add(oneGpu);
+  const why = () =>
+    cluster.dispatcher.view.explain(cluster.at.wallMs, cluster.task(id).spec).summary;
+  assert.match(why(), /outside Muster: ollama \(pid 7, 3072 MiB\)/);
+  use(7 * gib, 'kwin_wayland', gib / 4);
+  assert.match(why(), /programs that the driver does not list/);
+  assert.equal(cluster.state(id), 'queued');
+  use(2.5 * gib, 'kwin_wayland', gib / 4);
+  assert.equal(cluster.state(id), 'assigned');
+});

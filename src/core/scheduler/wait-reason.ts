@@ -161,7 +161,12 @@ function holders(
     .flatMap((id) => taskOf(id) ?? [])
     .filter(({ demand }) => !ofGpus || demand.gpus !== null)
     .toSorted((a, b) => b.demand.resources.milliCpus - a.demand.resources.milliCpus);
-  if (tasks.length === 0) return 'used by processes outside Muster';
+  if (tasks.length === 0) {
+    const named = ofGpus
+      ? nodes.flatMap(({ gpus }) => gpus.all.flatMap((it) => it.outsideUse ?? []))
+      : [];
+    return `used by processes outside Muster${named.length > 0 ? `: ${listed(named)}` : ''}`;
+  }
   const text = `held by ${listed(tasks.map(nameOf))}`;
   const leftMs = Math.min(...nodes.map((node) => capacityAt(node, needed, context))) - wallMs;
   if (leftMs === Number.POSITIVE_INFINITY) return text;

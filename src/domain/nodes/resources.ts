@@ -23,6 +23,8 @@ export interface LentGpu {
   readonly isExclusive: boolean;
   /** Whether processes that are not Muster tasks are using the GPU. */
   readonly hasExternalProcesses: boolean;
+  /** Names the programs outside Muster if they hold much of the memory. Otherwise null. */
+  readonly outsideUse: string | null;
   /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
   readonly pcieLanes: number;
   readonly selfTests?: readonly GpuTest[];

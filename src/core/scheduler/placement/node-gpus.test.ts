@@ -63,7 +63,7 @@ test('a GPU in exclusive compute mode is not shared, and is not assigned while i
 });
 
 test('an exclusive request gets the emptiest GPU and blocks other requests for it', () => {
-  const all = node(testGpu(0, { memory_free_bytes: gib }), testGpu(1));
+  const all = node(testGpu(0, { memory_free_bytes: 6 * gib }), testGpu(1));
   assert.deepEqual(hold(all, 'a', alone()), ['GPU-1']);
   assert.deepEqual(hold(all, 'b', alone()), ['GPU-0']);
   assert.equal(hold(all, 'c', alone()), null);

@@ -3,10 +3,12 @@
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import type { GpuDemand, LentGpu } from '../../../domain/nodes/resources.ts';
 import { gpuFailures } from '../../../domain/runtimes/gpu-runtimes.ts';
+import { printable } from '../../../lib/printable.ts';
 import { GpuReservations } from './gpu-reservations.ts';
 
 /** Maximum number of unusable GPUs per node that an explanation lists. */
 const brokenMax = 4;
+const namedProcessesMax = 3;
 /** A GPU with less memory than this is assumed to be integrated graphics that uses system RAM. */
 const lentMemoryBytesMin = 2 ** 30;
 
@@ -40,11 +42,37 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
     isExclusive: gpu.compute_mode === 'exclusive',
     hasExternalProcesses:
       gpu.processes?.some(({ task_id: taskId }) => taskId === undefined) ?? false,
+    outsideUse: outsideUseOf(gpu),
     pcieLanes: lanesOf(gpu.pcie?.bottleneck),
     computeCapability: Number.isFinite(capability) ? capability : null,
     usedByTask,
     ...(gpu.self_tests && { selfTests: gpu.self_tests }),
   };
+}
+
+/**
+ * Drivers list only compute processes. A desktop with a browser uses up to about 2 GiB without being listed,
+ * and so does a game with far more. Memory without a process therefore has the higher threshold.
+ */
+function outsideUseOf(gpu: Gpu): string | null {
+  const { memory_total_bytes: total = 0, memory_free_bytes: free = total, processes = [] } = gpu;
+  const bytesOf = (some: typeof processes) =>
+    some.reduce((sum, { memory_bytes: bytes = 0 }) => sum + bytes, 0);
+  const { outside = [], own = [] } = Object.groupBy(processes, (it) =>
+    it.task_id === undefined ? 'outside' : 'own',
+  );
+  if (bytesOf(outside) > Math.max(total / 4, 2 ** 30)) {
+    return outside
+      .toSorted((a, b) => bytesOf([b]) - bytesOf([a]))
+      .slice(0, namedProcessesMax)
+      .map((it) => `${printable(it.name)} (pid ${it.pid}, ${mebibytes(bytesOf([it]))})`)
+      .join(', ');
+  }
+  // Unified memory also holds the programs that do not use the GPU.
+  const usedBytes = gpu.is_memory_unified ? 0 : total - free - bytesOf(own);
+  return usedBytes > Math.max(total / 2, 2 ** 31)
+    ? `programs that the driver does not list (${mebibytes(usedBytes)})`
+    : null;
 }
 
 /** Returns a human-readable reason why the GPU is unusable, or undefined if it is usable. */
@@ -78,14 +106,17 @@ export class NodeGpus {
 
   /** Stores a new measurement. Returns true if a task that did not fit before might fit now. */
   recordMeasurement(gpus: readonly Gpu[]): boolean {
-    const before = new Map(this.#gpus.map((gpu) => [gpu.uuid, gpu.freeBytes]));
+    const before = new Map(this.#gpus.map((gpu) => [gpu.uuid, gpu]));
     this.#gpus = gpus.map(lentGpu).filter((gpu) => gpu !== undefined);
     this.#broken = gpus
       .map((gpu) => ({ id: gpu.id, why: whyNotUsable(gpu) }))
       .filter(({ why }) => why !== undefined)
       .slice(0, brokenMax)
       .map(({ id, why }) => `GPU ${id} cannot be used: ${why}`);
-    return this.#gpus.some(({ uuid, freeBytes }) => freeBytes > (before.get(uuid) ?? -1));
+    return this.#gpus.some(({ uuid, freeBytes, outsideUse }) => {
+      const old = before.get(uuid);
+      return !old || freeBytes > old.freeBytes || (old.outsideUse !== null && outsideUse === null);
+    });
   }
 
   /** Whether any GPU passes the test. On a node without GPUs, the test is called once with null. */
@@ -173,7 +204,8 @@ export class NodeGpus {
         ...ended.map(([, bytes]) => bytes),
         ...unattributed.map(({ memoryBytes }) => memoryBytes ?? gpu.memoryBytes),
       ].reduce((sum, bytes) => sum + bytes, 0);
-      return { ...gpu, freeBytes: Math.min(gpu.memoryBytes, gpu.freeBytes + freedBytes) };
+      const freeBytes = Math.min(gpu.memoryBytes, gpu.freeBytes + freedBytes);
+      return { ...gpu, freeBytes, outsideUse: unattributed.length > 0 ? null : gpu.outsideUse };
     });
     return next;
   }
@@ -207,14 +239,16 @@ export class NodeGpus {
     if (gpu.isExclusive && gpu.hasExternalProcesses)
       return 'allows one process at a time and is in use';
     if (demand.memoryBytes !== null) return `has ${mebibytes(this.availableBytes(gpu))} free`;
-    return this.reservations.isFree(gpu.uuid) ? 'is free' : 'is shared by tasks';
+    if (!this.reservations.isFree(gpu.uuid)) return 'is shared by tasks';
+    return gpu.outsideUse === null ? 'is free' : `is in use by ${gpu.outsideUse}`;
   }
 
   #fits(gpu: LentGpu, demand: GpuDemand): boolean {
     if (!isSuitable(gpu, demand)) return false;
     if (gpu.isExclusive && (gpu.hasExternalProcesses || !this.reservations.isFree(gpu.uuid)))
       return false;
-    if (demand.memoryBytes === null) return this.reservations.isFree(gpu.uuid);
+    if (demand.memoryBytes === null)
+      return gpu.outsideUse === null && this.reservations.isFree(gpu.uuid);
     const isShareable = this.reservations.isShareable(gpu.uuid);
     return isShareable && this.availableBytes(gpu) >= demand.memoryBytes;
   }
