@@ -124,3 +124,45 @@ test('an exclusive request waits while outside programs hold much of a GPU, but 
   use(2.5 * gib, 'kwin_wayland', gib / 4);
   assert.equal(cluster.state(id), 'assigned');
 });
+
+const integrated = testGpu(9, { vendor: 'amd', model: 'Radeon 780M', is_memory_unified: true });
+
+test('an integrated GPU is assigned only on request, or if the cluster has no other', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  heartbeat(cluster, [integrated]);
+  const getsIntegrated = (node?: string) => {
+    const id = cluster.add({ ...oneGpu, ...(node && { requirements: { node } }) });
+    const isAssigned = heldBy(cluster, id)?.includes('GPU-9') === true;
+    if (isAssigned) cluster.end(id);
+    return isAssigned;
+  };
+  assert.equal(getsIntegrated(), true);
+  cluster.join('b', { gpus: 1 });
+  for (const selector of [undefined, undefined, 'vram>4g'])
+    assert.equal(getsIntegrated(selector), false, selector);
+  for (const selector of ['vendor:amd', 'model:"Radeon 780M"', 'name-a'])
+    assert.equal(getsIntegrated(selector), true, selector);
+  heartbeat(cluster, [
+    testGpu(0, { vendor: 'nvidia', state: 'no_driver' }),
+    integrated,
+    testGpu(1, { state: 'lost' }),
+  ]);
+  assert.equal(getsIntegrated('name-a'), false);
+});
+
+test('after a restart, an integrated GPU waits until the other nodes have had time to register', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  cluster.join('b', { gpus: 1 });
+  cluster.restart();
+  cluster.register('a');
+  heartbeat(cluster, [integrated]);
+  const id = cluster.add(oneGpu);
+  assert.equal(cluster.state(id), 'queued');
+  for (let seconds = 0; seconds < 120 && cluster.state(id) === 'queued'; seconds++) {
+    cluster.advance(1000);
+    heartbeat(cluster, [integrated]);
+  }
+  assert.equal(cluster.state(id), 'assigned');
+});

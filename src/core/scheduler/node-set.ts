@@ -5,6 +5,7 @@ import type { NodeChange } from '../../domain/nodes/liveness.ts';
 import { servesShares } from '../../domain/nodes/served-shares.ts';
 import type { Moment, Timing } from '../../domain/tasks/timing.ts';
 import type { Demand } from './placement/demand.ts';
+import { DiscreteGpus } from './placement/discrete-gpus.ts';
 import { admits, type RankedNode, Rankings } from './placement/rankings.ts';
 import { ShareWriters } from './placement/share-writers.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
@@ -24,6 +25,10 @@ export class NodeSet {
   /** The nodes that serve shares, each with the state on which the rankings of other nodes depend. */
   readonly #servers = new Map<SchedulerNode, Pick<SchedulerNode, 'online' | 'shares'>>();
   readonly #shareWriters = new ShareWriters(() => this.#reconsiderAll());
+  readonly #discreteGpus = new DiscreteGpus<SchedulerNode>((node) => {
+    node.changed();
+    this.#onNodeOnline();
+  });
   readonly openings = new Openings();
   readonly #onChange: (change: NodeChange) => void;
   #nextSweepMs = Number.POSITIVE_INFINITY;
@@ -57,6 +62,7 @@ export class NodeSet {
     this.#isResized = true;
     this.#rankings.delete(node);
     this.openings.delete(node);
+    this.#discreteGpus.delete(node);
     this.#shareWriters.update({ id: node.id });
     if (this.#servers.delete(node)) this.#reconsiderAll();
   }
@@ -103,6 +109,8 @@ export class NodeSet {
     this.#nodes.set(enrolled.id, node);
     node.shareServers = { [Symbol.iterator]: () => this.#servers.keys() };
     node.shareWriters = this.#shareWriters;
+    node.gpus.clusterHasDiscrete = (demand) => this.#discreteGpus.existFor(demand);
+    if (!isNew) this.#discreteGpus.awaitRegistration(node);
     node.changed = () => {
       this.#updateServer(node);
       this.#rankings.changed(node);
@@ -113,6 +121,7 @@ export class NodeSet {
       this.#policy?.readsLoad ? this.#rankings.changed(node) : this.#rankings.worsened(node);
     node.resized = () => {
       this.#isResized = true;
+      if (node.registration !== null) this.#discreteGpus.update(node);
     };
     node.changed();
     this.sweepBefore(node.contact.leaseUntilMs);
@@ -164,6 +173,8 @@ export class NodeSet {
   observe(at: Moment, node: SchedulerNode): void {
     const liveness = node.contact.liveness(at.nowMs);
     const { state, cause } = liveness;
+    if (node.registration === null && at.nowMs >= node.contact.leaseUntilMs)
+      this.#discreteGpus.delete(node);
     const wasOnline = node.online;
     node.online = state === 'online' && node.contact.session !== null && !node.contact.stopping;
     if (node.online && !wasOnline) {

@@ -23,6 +23,8 @@ export interface LentGpu {
   readonly isExclusive: boolean;
   /** Whether processes that are not Muster tasks are using the GPU. */
   readonly hasExternalProcesses: boolean;
+  /** Whether this is the graphics unit of an AMD or Intel processor. */
+  readonly isIntegrated: boolean;
   /** Names the programs outside Muster if they hold much of the memory. Otherwise null. */
   readonly outsideUse: string | null;
   /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
@@ -49,8 +51,10 @@ export interface GpuDemand {
   readonly computeCapability: number | null;
   /** The task uses the first of these that the node has. */
   readonly runtimes?: readonly GpuRuntime[];
+  /** The text of the task's node selector. */
+  readonly selector?: string | undefined;
   /** Filter from the node selector. If absent, any GPU is acceptable. */
-  readonly matchesSelector?: (gpu: LentGpu) => boolean;
+  readonly matchesSelector?: (gpu: Pick<LentGpu, 'vendor' | 'model' | 'memoryBytes'>) => boolean;
 }
 
 /** Default memory reservation of a task: enough for a small interpreter. */

@@ -296,6 +296,7 @@ function gpuDemandOf(
     count,
     ...(requested.all_gpus && { isAll: true }),
     runtimes,
+    selector: spec.requirements?.node,
     memoryBytes,
     computeCapability: capability ?? null,
     ...matchesSelector,

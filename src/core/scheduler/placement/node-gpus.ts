@@ -42,12 +42,26 @@ export function lentGpu(gpu: Gpu): LentGpu | undefined {
     isExclusive: gpu.compute_mode === 'exclusive',
     hasExternalProcesses:
       gpu.processes?.some(({ task_id: taskId }) => taskId === undefined) ?? false,
+    isIntegrated: isIntegrated(gpu),
     outsideUse: outsideUseOf(gpu),
     pcieLanes: lanesOf(gpu.pcie?.bottleneck),
     computeCapability: Number.isFinite(capability) ? capability : null,
     usedByTask,
     ...(gpu.self_tests && { selfTests: gpu.self_tests }),
   };
+}
+
+/** NVIDIA's GPUs with unified memory, such as Jetson and DGX Spark, are built for computing. */
+function isIntegrated({ vendor, is_memory_unified: isUnified = false }: Gpu): boolean {
+  return isUnified && (vendor === 'amd' || vendor === 'intel');
+}
+
+/** A broken card counts, so that its work waits instead of running on the CPU or far more slowly. */
+function isDiscrete(gpu: Gpu): boolean {
+  return (
+    gpu.vendor === 'nvidia' ||
+    (!isIntegrated(gpu) && (gpu.state === 'lost' || lentGpu(gpu) !== undefined))
+  );
 }
 
 /**
@@ -103,11 +117,15 @@ export class NodeGpus {
   #gpus: readonly LentGpu[] = [];
   /** Human-readable reasons why other GPUs of the node are unusable. */
   #broken: readonly string[] = [];
+  #discrete: readonly Gpu[] = [];
+  /** Whether any node that the task may use has a discrete GPU for it. See `DiscreteGpus`. */
+  clusterHasDiscrete = (demand: GpuDemand) => this.hasDiscrete(demand);
 
   /** Stores a new measurement. Returns true if a task that did not fit before might fit now. */
   recordMeasurement(gpus: readonly Gpu[]): boolean {
     const before = new Map(this.#gpus.map((gpu) => [gpu.uuid, gpu]));
     this.#gpus = gpus.map(lentGpu).filter((gpu) => gpu !== undefined);
+    this.#discrete = gpus.filter(isDiscrete);
     this.#broken = gpus
       .map((gpu) => ({ id: gpu.id, why: whyNotUsable(gpu) }))
       .filter(({ why }) => why !== undefined)
@@ -122,6 +140,26 @@ export class NodeGpus {
   /** Whether any GPU passes the test. On a node without GPUs, the test is called once with null. */
   some(test: (gpu: LentGpu | null) => boolean): boolean {
     return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);
+  }
+
+  /** Whether the node has a discrete GPU of the requested kind and size, even a busy or broken one. */
+  hasDiscrete({ memoryBytes: neededBytes, matchesSelector }: Partial<GpuDemand> = {}): boolean {
+    return this.#discrete.some(
+      ({ vendor, model, memory_total_bytes: memoryBytes = Infinity }) =>
+        memoryBytes >= (neededBytes ?? 0) &&
+        matchesSelector?.({ vendor, model, memoryBytes }) !== false,
+    );
+  }
+
+  #isEligible(gpu: LentGpu, demand: GpuDemand): boolean {
+    return isSuitable(gpu, demand) && !(gpu.isIntegrated && this.clusterHasDiscrete(demand));
+  }
+
+  #failuresOf(gpu: LentGpu, demand: GpuDemand): readonly string[] {
+    if (!isSuitable(gpu, demand) || this.#isEligible(gpu, demand)) return failureOf(gpu, demand);
+    return [
+      `is integrated; to use it, pass --on 'model:"${printable(gpu.model).replace(/['"].*/, '')}"'`,
+    ];
   }
 
   /** The GPUs that tasks can use. */
@@ -139,10 +177,10 @@ export class NodeGpus {
     return [`usable GPUs on the node: ${this.count}`, ...this.#broken].join('; ');
   }
 
-  /** Describes the GPUs whose driver does not work in the runtime that the task would use. */
+  /** Describes the GPUs that are integrated, or whose driver does not work in the task's runtime. */
   failuresFor(demand: GpuDemand): readonly string[] {
     return this.#gpus
-      .flatMap((gpu) => failureOf(gpu, demand).map((text) => `GPU ${gpu.id} ${text}`))
+      .flatMap((gpu) => this.#failuresOf(gpu, demand).map((text) => `GPU ${gpu.id} ${text}`))
       .slice(0, brokenMax);
   }
 
@@ -150,6 +188,7 @@ export class NodeGpus {
   get signature(): string {
     return this.#gpus
       .map(({ selfTests }) => `[${selfTests?.map(({ state }) => state).join()}]`)
+      .concat(String(this.#discrete.length))
       .join();
   }
 
@@ -160,7 +199,7 @@ export class NodeGpus {
 
   /** Whether the node has enough suitable GPUs, ignoring current reservations. */
   couldFit(demand: GpuDemand): boolean {
-    return this.#gpus.filter((gpu) => isSuitable(gpu, demand)).length >= demand.count;
+    return this.#gpus.filter((gpu) => this.#isEligible(gpu, demand)).length >= demand.count;
   }
 
   /**
@@ -168,7 +207,7 @@ export class NodeGpus {
    */
   pick(demand: GpuDemand): readonly string[] | null {
     const fitting = this.#gpus.filter((gpu) => this.#fits(gpu, demand));
-    const suitable = demand.isAll ? this.#gpus.filter((gpu) => isSuitable(gpu, demand)) : [];
+    const suitable = demand.isAll ? this.#gpus.filter((gpu) => this.#isEligible(gpu, demand)) : [];
     const count = Math.max(demand.count, suitable.length);
     if (fitting.length < count) return null;
     // For a task that can share a GPU, prefer a GPU that other tasks already share, so that the
@@ -190,6 +229,7 @@ export class NodeGpus {
    */
   without(taskIds: ReadonlySet<string>): NodeGpus {
     const next = new NodeGpus();
+    next.clusterHasDiscrete = this.clusterHasDiscrete;
     for (const [taskId, reservation] of this.reservations.entries())
       if (!taskIds.has(taskId)) next.reservations.reserve(taskId, reservation);
     next.#gpus = this.#gpus.map((gpu) => {
@@ -232,9 +272,9 @@ export class NodeGpus {
 
   #state(gpu: LentGpu, demand: GpuDemand): string {
     if (demand.matchesSelector?.(gpu) === false) return `does not match --on (${gpu.model})`;
-    const [failure] = failureOf(gpu, demand);
+    const [failure] = this.#failuresOf(gpu, demand);
     if (failure !== undefined) return failure;
-    if (!isSuitable(gpu, demand)) return `is too small or too old (${kindText(gpu)})`;
+    if (!this.#isEligible(gpu, demand)) return `is too small or too old (${kindText(gpu)})`;
     if (!this.reservations.isShareable(gpu.uuid)) return 'is held by a task';
     if (gpu.isExclusive && gpu.hasExternalProcesses)
       return 'allows one process at a time and is in use';
@@ -244,7 +284,7 @@ export class NodeGpus {
   }
 
   #fits(gpu: LentGpu, demand: GpuDemand): boolean {
-    if (!isSuitable(gpu, demand)) return false;
+    if (!this.#isEligible(gpu, demand)) return false;
     if (gpu.isExclusive && (gpu.hasExternalProcesses || !this.reservations.isFree(gpu.uuid)))
       return false;
     if (demand.memoryBytes === null)

@@ -156,7 +156,8 @@ export class Rankings<Node extends RankedNode> {
     if (volumes.length > 0) return this.#first(newRanking(demand), mayUse) ?? null;
     const kind = this.#kinds.get(demand) ?? { shared: null, own: null };
     this.#kinds.set(demand, kind);
-    if (node !== null && where?.gpu === null) {
+    // For a task that needs a GPU, the selector also decides whether an integrated one qualifies.
+    if (node !== null && where?.gpu === null && demand.gpus === null) {
       // Many tasks differ only in their node selector. To avoid building a ranking for each
       // selector, first look for a matching node at the top of a shared ranking that ignores
       // selectors.
