@@ -85,7 +85,7 @@ export class Controller {
     return this.#process?.queue.dispatcher;
   }
 
-  get services(): Pick<Services, 'find' | 'routes'> | undefined {
+  get services(): Pick<Services, 'find' | 'routes' | 'markUsed'> | undefined {
     return this.#process?.services;
   }
 

@@ -339,7 +339,7 @@ export class Daemon {
           memory_total: capacity.memoryBytes,
           disk_space: 2 ** 40,
           network_interfaces: [],
-          gpus: [],
+          gpus: this.machine.gpus,
         },
         capabilities: [...tags],
         drivers: ['exec'],
@@ -387,6 +387,7 @@ export class Daemon {
       message_type: 'heartbeat',
       data: {
         system_metrics: { disk_free_bytes: 2 ** 40 },
+        gpus: this.machine.gpus,
         status,
         active_tasks: this.executor.activeCount,
         last_activity: null,

@@ -1,5 +1,6 @@
 /** A simulated worker machine. */
 
+import type { Gpu } from '../../src/domain/nodes/inventory.ts';
 import type { Resources } from '../../src/domain/nodes/resources.ts';
 import type { Assignment } from '../../src/domain/tasks/assignment.ts';
 import type { Timing } from '../../src/domain/tasks/timing.ts';
@@ -33,6 +34,7 @@ export class Machine {
   readonly id: string;
   readonly capacity: Resources;
   readonly tags: readonly string[];
+  readonly gpus: Gpu[];
   readonly clock: Clock;
   readonly uplink: Lane;
   readonly downlink: Lane;
@@ -48,13 +50,14 @@ export class Machine {
   constructor(
     environment: SimEnvironment,
     id: string,
-    shape: { capacity: Resources; tags: string[] },
+    shape: { capacity: Resources; tags: string[]; gpus?: Gpu[] },
   ) {
     const { random } = environment.world;
     this.environment = environment;
     this.id = id;
     this.capacity = shape.capacity;
     this.tags = shape.tags;
+    this.gpus = shape.gpus ?? [];
     const { clockError, delayMs } = environment.faults;
     this.clock = new Clock(environment.world, 1 + (2 * random.float() - 1) * clockError);
     this.kernel = new Host(environment.world, this.clock);

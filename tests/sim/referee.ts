@@ -79,14 +79,16 @@ export class Referee {
       failAssignment(`silent for ${silentMs} ms`);
   }
 
-  /** Checks that only a preemptible task is preempted, and only for an urgent task. */
+  /** Checks that only a preemptible task is preempted, and only for a replica or an urgent task. */
   #checkPreemption({ draft }: Send): void {
     if (draft.message_type !== 'task_preempt') return;
     const { task_id: taskId, reason } = draft.data;
     const victim = this.#dispatcher.view.task(taskId);
     if (victim && !victim.spec.preemptible) this.#world.fail(`${taskId} is not preemptible`);
-    const cause = this.#dispatcher.view.task(/urgent task (\w+)/.exec(reason)?.[1] ?? '');
-    if (cause && cause.spec.priority !== 'urgent')
+    const cause = this.#dispatcher.view.task(
+      /(?:urgent task|replica) (\w+)/.exec(reason)?.[1] ?? '',
+    );
+    if (cause && cause.spec.priority !== 'urgent' && cause.spec.lifetime !== 'service')
       this.#world.fail(`${taskId} is preempted for ${cause.id}, which is not urgent`);
   }
 

@@ -61,7 +61,7 @@ class TaskOptions(TypedDict, total=False):
     grace: Union[float, str]
     #: A directory in the working directory that is saved regularly and restored for the next attempt.
     checkpoint: str
-    #: Lets urgent tasks stop the task, which is then queued again.
+    #: Lets services and urgent tasks stop the task, which is then queued again.
     preemptible: bool
     #: A shell command that builds an environment, which each node caches.
     setup: str

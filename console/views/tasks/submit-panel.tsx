@@ -201,7 +201,7 @@ export function SubmitPanel() {
             <SelectField label="Placement" value={field('placement')} options={placements} />
           </Fields>
           <Checkbox
-            label="Preemptible: urgent tasks may stop and requeue it"
+            label="Preemptible: services and urgent tasks may stop and requeue it"
             isOn={form.isPreemptible}
             onChange={(isPreemptible) => set({ isPreemptible })}
           />

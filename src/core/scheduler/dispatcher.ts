@@ -53,7 +53,7 @@ import { kindOf } from './placement/run-history.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
-import { mayPreempt, Preemption } from './preemption.ts';
+import { claimantKind, mayPreempt, Preemption } from './preemption.ts';
 import { Reservation } from './reservation.ts';
 import type { EnrolledNode, SchedulerNode } from './scheduler-node.ts';
 import type { UsageRow } from './usage-meter.ts';
@@ -397,7 +397,7 @@ export class Dispatcher {
     return demand.volumes.length > 0 ? 0 : retryAtMs;
   }
 
-  /** Claims a node for an urgent task, and stops tasks there. Returns false if no node can be freed. */
+  /** Claims a node for a task, and stops tasks there. Returns false if no node can be freed. */
   #preemptFor(task: ActiveTask, mayUse: (node: SchedulerNode) => boolean): boolean {
     const plan = this.#preemption.plan(task, mayUse);
     if (plan === null) {
@@ -409,7 +409,7 @@ export class Dispatcher {
     for (const victim of plan.victims.flatMap((one) => this.#tasks.gangOf(one))) {
       const node = this.#nodes.get(victim.record.nodeId ?? '');
       if (!node || !victim.isPlaced || victim.preemptionReason !== null) continue;
-      const reason = `preempted by the urgent task ${task.id} (${publicTitle(task.record.spec)})`;
+      const reason = `preempted by the ${claimantKind(task)} ${task.id} (${publicTitle(task.record.spec)})`;
       this.#tasks.preempting(victim, reason);
       this.#send(node, preemptDraft(victim.ref, reason));
     }

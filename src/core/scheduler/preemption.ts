@@ -1,9 +1,9 @@
 /**
- * Preemption: an urgent task that fits nowhere stops `preemptible` tasks on one node, and holds a *claim*
- * on the resources that they free.
+ * Preemption: an urgent task or a replica that fits nowhere stops `preemptible` tasks on one node, and holds
+ * a *claim* on the resources that they free.
  *
- * Invariants: an urgent task is never preempted, so tasks cannot preempt each other in a cycle. Nothing
- * is preempted unless the urgent task then fits. No other task is placed on resources that a claim
+ * Invariants: a claimant is never preempted, so tasks cannot preempt each other in a cycle. Nothing
+ * is preempted unless the claimant then fits. No other task is placed on resources that a claim
  * needs. Claims are not stored: a new controller decides again.
  */
 
@@ -15,7 +15,7 @@ import { rules } from './placement/rules.ts';
 import { transientRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
-/** A node on which an urgent task fits once the victims, and the tasks that are stopping, have ended. */
+/** A node on which a claimant fits once the victims, and the tasks that are stopping, have ended. */
 export interface PreemptionPlan {
   readonly node: SchedulerNode;
   readonly victims: readonly ActiveTask[];
@@ -32,8 +32,13 @@ export type Claimant = Pick<ActiveTask, 'account' | 'demand' | 'demandKey'>;
 /** The queue tries only the first of an account's identical tasks, so those tasks share one claim. */
 const keyOf = ({ account, demandKey }: Claimant) => `${account}\u0000${demandKey}`;
 
-export function mayPreempt({ priority }: { readonly priority: number }): boolean {
-  return priority === priorities.urgent;
+export function mayPreempt({ priority, demand }: Pick<ActiveTask, 'priority' | 'demand'>): boolean {
+  return priority === priorities.urgent || demand.isService;
+}
+
+/** What messages call a task that may preempt. */
+export function claimantKind({ demand }: Claimant): string {
+  return demand.isService ? 'replica' : 'urgent task';
 }
 
 /** Chooses the tasks to preempt, and holds the claims. */
@@ -97,7 +102,7 @@ export class Preemption {
     return this.#claims.size === 0 ? undefined : this.#claims.get(keyOf(task))?.node;
   }
 
-  /** Returns an urgent task whose claim leaves too little of the node for this task, or null. */
+  /** Returns a task whose claim leaves too little of the node for this task, or null. */
   blockerOf(task: Claimant, node: SchedulerNode): ActiveTask | null {
     if (this.#claims.size === 0) return null;
     const own = keyOf(task);

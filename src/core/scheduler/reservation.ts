@@ -129,6 +129,8 @@ export class Reservation {
   isBlocked({ wallMs }: Moment, task: ActiveTask, node: SchedulerNode): boolean {
     const other = this.taskFor(node);
     if (other === null || other === task || task.priority > other.priority) return false;
+    // A replica would preempt that task as soon as it had started.
+    if (task.demand.isService && other.record.spec.preemptible) return false;
     // The queue tries identical tasks of one account strictly in order. If this task is identical
     // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
     if (task.demandKey === other.demandKey && task.account === other.account) return false;

@@ -325,10 +325,14 @@ export class DispatcherView {
     if (active?.wasPreempted && reason !== null)
       return { ...found, summary: `${reason}; ${found.summary}` };
     const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
-    const mayUse = (node: SchedulerNode) =>
-      !mayPreempt(this.#state.reservation.taskFor(node) ?? { priority: 0 });
+    const mayUse = (node: SchedulerNode) => {
+      const other = this.#state.reservation.taskFor(node);
+      return other === null || other.priority < priority || other.record.spec.preemptible === true;
+    };
     const plan =
-      isWaiting && mayPreempt({ priority }) && this.#state.preemption.plan(claimant, mayUse);
+      isWaiting &&
+      mayPreempt({ priority, demand }) &&
+      this.#state.preemption.plan(claimant, mayUse);
     if (!plan) return found;
     if (spec.nodes !== undefined)
       return { ...found, summary: `${found.summary}; a multi-node job does not preempt tasks` };

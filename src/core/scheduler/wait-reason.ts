@@ -8,14 +8,14 @@ import type { ActiveTask } from './active-task.ts';
 import type { Demand } from './placement/demand.ts';
 import type { Explanation, RuleVerdict } from './placement/explanation.ts';
 import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from './placement/place.ts';
-import type { PreemptionPlan } from './preemption.ts';
+import { claimantKind, type PreemptionPlan } from './preemption.ts';
 import type { Reservation } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
 interface WaitContext {
   readonly nodes: readonly SchedulerNode[];
   readonly reservation: Reservation;
-  /** Returns the urgent task for which preemption has freed what this task needs on the node. */
+  /** Returns the task for which preemption has freed what this task needs on the node. */
   claimOn(node: SchedulerNode): ActiveTask | null;
   /** Describes the account's limit that holds the task back, or is null. */
   readonly reachedLimit: string | null;
@@ -36,9 +36,9 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
   if (reachedLimit !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimit);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
-    const urgent = node && verdict.fits ? context.claimOn(node) : null;
-    if (urgent) {
-      const detail = `the free resources are reserved for the urgent task ${nameOf(urgent)}`;
+    const claimant = node && verdict.fits ? context.claimOn(node) : null;
+    if (claimant) {
+      const detail = `the free resources are reserved for the ${claimantKind(claimant)} ${nameOf(claimant)}`;
       const rule: RuleVerdict = { rule: 'preemption', pass: false, detail };
       return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
     }
@@ -69,7 +69,7 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
   return { summary: clauses.join('; '), nodes: verdicts };
 }
 
-/** Summarises how an urgent task gets its node. `stopping` are the tasks there that are being stopped. */
+/** Summarises how a claimant gets its node. `stopping` are the tasks there that are being stopped. */
 export function explainPreemption(
   { node, victims }: PreemptionPlan,
   stopping: readonly ActiveTask[],

@@ -674,7 +674,7 @@ export const TaskSpec = Type.Object(
       ),
       preemptible: Type.Boolean({
         description:
-          'an urgent task may stop this task, which is then queued again without using up a retry',
+          'a service or an urgent task may stop this task, which is then queued again without using up a retry',
       }),
       timeout_ms: Type.Integer({
         minimum: 1,

@@ -86,7 +86,7 @@ export const attemptTransitions: Readonly<
     rejected: 'the node rejected the attempt, with a reason',
     lost: 'the node was lost or no longer had the attempt',
     returned: 'the node stopped lending',
-    preempted: 'an urgent task needed the resources',
+    preempted: 'a service or an urgent task needed the resources',
   },
   running: {
     completed: 'the process exited with status 0',
@@ -95,7 +95,7 @@ export const attemptTransitions: Readonly<
     timeout: 'the attempt exceeded its timeout',
     lost: 'the node was unreachable for longer than its lease',
     returned: 'the node stopped lending',
-    preempted: 'an urgent task needed the resources',
+    preempted: 'a service or an urgent task needed the resources',
   },
   completed: {},
   failed: {},

@@ -141,7 +141,7 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
   ),
   preemptible: field(
     'bool',
-    'Whether urgent tasks may stop the task.',
+    'Whether services and urgent tasks may stop the task.',
     (spec) => spec.preemptible === true,
   ),
   timeout_ms: field(

@@ -42,6 +42,7 @@ export interface Demand extends PolicyDemand {
   readonly resources: Resources;
   /** Number of nodes that must each provide the resources at once. Above 1 only for a multi-node job. */
   readonly nodeCount: number;
+  readonly isService: boolean;
   /** Null if the task needs no GPU. */
   readonly gpus: GpuDemand | null;
   /** Required free disk space. Never less than `taskLimits.diskFreeBytesMin`. */
@@ -171,6 +172,7 @@ export function demandOf(
       memoryBytes: memoryBytesOf(spec),
     },
     nodeCount: spec.nodes ?? 1,
+    isService: spec.lifetime === 'service',
     gpus: gpuDemandOf(spec, where, isolationLevels),
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
     timeoutMs: spec.timeout_ms ?? 0,
@@ -314,6 +316,7 @@ export function demandKey(demand: Demand, priority: number): string {
     resources.milliCpus,
     resources.memoryBytes,
     demand.nodeCount,
+    demand.isService,
     gpus?.count,
     gpus?.isAll,
     gpus?.runtimes?.join(),
