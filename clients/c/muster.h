@@ -512,7 +512,10 @@ muster_conn_t *muster_connect(const char *host, int port) { return muster_open(m
 
 int muster_auth(muster_conn_t *conn, const char *api_key) {
   uint64_t none = 0;
-  int64_t response = muster_request(conn, 0x0f, &none, NULL, 0, api_key, strlen(api_key), NULL, 0);
+  /* A node gets only the key's memory ticket, which is its first 72 characters. */
+  size_t length = strlen(api_key);
+  if (length > 72 && strncmp(api_key, "mk1_", 4) == 0) length = 72;
+  int64_t response = muster_request(conn, 0x0f, &none, NULL, 0, api_key, length, NULL, 0);
   if (response < 0) return (int)response;
   free(conn->key);
   conn->key = strdup(api_key);

@@ -33,6 +33,8 @@ _PING = 0x01
 #: The most that a node forwards in one request for a region on another node.
 _CHUNK_BYTES = 1 << 20
 _TIMEOUT_SECONDS = 60.0
+#: A node gets only the start of an API key, which is its memory ticket.
+_TICKET_LENGTH = 72
 #: The end of an ALLOC payload that lets the cluster select the node: the flag, any GPU and an empty selector.
 _ANY_NODE = b"\x04\xff\xff\x00"
 
@@ -50,7 +52,7 @@ class Connection:
             raise _memory._network_error(error, f"check that a node lends memory at {host}:{port}") from error
         try:
             if key:
-                self._request(_memory._AUTH, 0, key.encode())
+                self._request(_memory._AUTH, 0, key.strip()[:_TICKET_LENGTH].encode())
         except Error:
             self._channel.close()
             raise

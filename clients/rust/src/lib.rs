@@ -259,7 +259,9 @@ impl Machine {
 
     /// Authenticates with an API key. Required for processes and for regions that outlive the connection.
     pub fn sign_in(&mut self, api_key: &str) -> Result<()> {
-        self.request(command::AUTH, 0, &[api_key.as_bytes()])?;
+        // A node gets only the key's memory ticket, which is its first 72 characters.
+        let ticket = api_key.get(..72).filter(|_| api_key.starts_with("mk1_"));
+        self.request(command::AUTH, 0, &[ticket.unwrap_or(api_key).as_bytes()])?;
         self.key = Some(api_key.into());
         Ok(())
     }

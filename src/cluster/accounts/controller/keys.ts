@@ -22,6 +22,8 @@ import {
   apiKeyVerdict,
   formatApiKey,
   parseApiKey,
+  ticketOf,
+  ticketSecretBytes,
 } from '../model/api-key.ts';
 
 /**
@@ -59,6 +61,11 @@ export interface NewKey {
   readonly maker?: Creator | null;
 }
 
+interface VerifiedKey {
+  readonly id: string;
+  readonly isTicket: boolean;
+}
+
 type RemovedKey = Pick<ApiKeyRecord, 'role' | 'user' | 'createdAt'>;
 
 /** The cluster's API keys. Only hashes of the secrets are stored. */
@@ -71,7 +78,7 @@ export class Keys {
   /**
    * Maps the SHA-256 of a verified key string to the key id, which avoids parsing on every request.
    */
-  readonly #verifiedKeys = new Map<string, string>();
+  readonly #verifiedKeys = new Map<string, VerifiedKey>();
 
   constructor(deps: KeysDeps) {
     this.#deps = deps;
@@ -88,11 +95,9 @@ export class Keys {
     // Look up the hash instead of the secret string, so that timing reveals nothing about the
     // secret.
     const textHash = hash('sha256', text, 'base64');
-    const knownId = this.#verifiedKeys.get(textHash);
-    const record = knownId === undefined ? this.#verify(text) : this.#records.get(knownId);
-    if (record === undefined || hasExpired(record, this.#deps.clock.wallNow())) return undefined;
-    if (knownId === undefined) this.#remember(textHash, record.id);
-    return record;
+    const verified = this.#verifiedKeys.get(textHash) ?? this.#verify(text, textHash);
+    const record = verified && this.#recordOf(verified);
+    return record && !hasExpired(record, this.#deps.clock.wallNow()) ? record : undefined;
   }
 
   /** Newest first. */
@@ -144,6 +149,7 @@ export class Keys {
       ...(request.maker && { maker: request.maker }),
       ...(request.requestsPerMinute && { requestsPerMinute: request.requestsPerMinute }),
       hash: hash('sha256', secret, 'hex'),
+      ticketHash: hash('sha256', secret.subarray(0, ticketSecretBytes), 'hex'),
       createdAt,
       expiresAt: request.expiresInMs === null ? null : createdAt + request.expiresInMs,
     };
@@ -193,18 +199,22 @@ export class Keys {
     return [this.#records.delete(id), this.#formerNames.put(name, removed)];
   }
 
-  #verify(text: string): ApiKeyRecord | undefined {
-    const parsed = parseApiKey(text);
-    if (!parsed.ok) return undefined;
-    const record = this.#records.get(parsed.value.keyId);
-    const secretHash = hash('sha256', parsed.value.secret, 'buffer');
-    const verdict = apiKeyVerdict(record, secretHash, this.#deps.clock.wallNow());
-    return verdict === 'valid' ? record : undefined;
+  #recordOf({ id, isTicket }: VerifiedKey): ApiKeyRecord | undefined {
+    const record = this.#records.get(id);
+    return record && isTicket ? ticketOf(record) : record;
   }
 
-  #remember(textHash: string, id: string): void {
+  #verify(text: string, textHash: string): VerifiedKey | undefined {
+    const parsed = parseApiKey(text);
+    if (!parsed.ok) return undefined;
+    const { keyId: id, secret } = parsed.value;
+    const key = { id, isTicket: secret.length === ticketSecretBytes };
+    const secretHash = hash('sha256', secret, 'buffer');
+    if (apiKeyVerdict(this.#recordOf(key), secretHash, this.#deps.clock.wallNow()) !== 'valid')
+      return undefined;
     if (this.#verifiedKeys.size >= verifiedKeysMax) this.#verifiedKeys.clear();
-    this.#verifiedKeys.set(textHash, id);
+    this.#verifiedKeys.set(textHash, key);
+    return key;
   }
 }
 

@@ -1,6 +1,6 @@
 /** The format, parsing and validation of API keys. */
 import { caFingerprintBytes } from '../../../domain/cluster/join-code.ts';
-import type { ApiRole, Creator, Scope } from '../../../domain/roles.ts';
+import { type ApiRole, type Creator, lesserRole, type Scope } from '../../../domain/roles.ts';
 import { decodeBase32, encodeBase32 } from '../../../lib/base32.ts';
 import { equalBytes, fromHex } from '../../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../../lib/errors.ts';
@@ -9,13 +9,16 @@ import { type Parsed, parseFailure } from '../../../lib/errors.ts';
  * An API key has the form `mk1_<CA fingerprint>_<key id>_<secret>`, with each part in base32. The
  * fingerprint lets a client that has only a server address and the key download `/ca.pem` over an
  * unverified connection, check it, and trust that CA from then on.
+ *
+ * A key without the second half of its secret is its *memory ticket*. A client that cannot request tickets
+ * over HTTPS derives this one without cryptography, and sends it to memory servers in place of the key.
  */
 export interface ApiKey {
   /** First 16 bytes of the SHA-256 of the cluster CA's certificate (DER). */
   readonly caFingerprint: Uint8Array;
   /** Identifies the stored record: 8 base32 characters. */
   readonly keyId: string;
-  /** 20 random bytes. That is too much entropy to guess, so an unsalted hash is safe to store. */
+  /** 40 random bytes, or 20 in a ticket. That is too much to guess, so an unsalted hash is safe to store. */
   readonly secret: Uint8Array;
 }
 
@@ -45,6 +48,8 @@ export interface ApiKeyRecord {
   readonly requestsPerMinute?: number | null;
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
+  /** The same for the secret of the memory ticket. */
+  readonly ticketHash?: string;
   readonly createdAt: number;
   /** Null if the key never expires. */
   readonly expiresAt: number | null;
@@ -55,11 +60,22 @@ export function principalOfKey({ user, isLogin }: ApiKeyRecord): string | undefi
   return isLogin ? `user:${user}` : undefined;
 }
 
+/**
+ * Returns what a key's memory ticket may do: the commands of the memory protocol, as a submitter. A login's
+ * ticket starts no processes, because a task could read the user's secrets and files.
+ */
+export function ticketOf(key: ApiKeyRecord): ApiKeyRecord {
+  const needed: readonly Scope[] = key.isLogin ? ['memory', 'nodes'] : ['memory', 'nodes', 'tasks'];
+  const scopes = needed.filter((scope) => key.scopes?.includes(scope) ?? true);
+  return { ...key, role: lesserRole(key.role, 'submitter'), scopes, hash: key.ticketHash ?? '' };
+}
+
 /** Number of random bytes in a key id. */
 export const apiKeyIdBytes = 5;
 /** Number of random bytes in a secret. */
-export const apiKeySecretBytes = 20;
-const pattern = /^mk1_([0-9a-z]{26})_([0-9a-z]{8})_([0-9a-z]{32})$/;
+export const apiKeySecretBytes = 40;
+export const ticketSecretBytes = 20;
+const pattern = /^mk1_([0-9a-z]{26})_([0-9a-z]{8})_([0-9a-z]{32}|[0-9a-z]{64})$/;
 
 /** Formats a key as a string. Does not check the sizes of the parts. */
 export function formatApiKey(key: ApiKey): string {
