@@ -16,8 +16,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -62,33 +60,69 @@ type api struct {
 }
 
 func newAPI(options Options) (*api, error) {
-	if options.Server == "" {
-		path := filepath.Join(options.home(), "muster.sock")
-		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", path)
-		}
-		client := http.Client{Transport: &http.Transport{DialContext: dial}}
-		return &api{origin: "http://localhost", client: client, timeout: options.Timeout}, nil
-	}
-	origin := options.Server
-	if !strings.Contains(origin, "://") {
-		origin = "https://" + origin
-	}
-	parsed, err := url.Parse(origin)
-	if err != nil || parsed.Scheme != "https" || parsed.Hostname() == "" {
-		return nil, &Error{Code: "INVALID_CONFIG", Message: "invalid server address", Details: options.Server}
-	}
-	if parsed.Port() == "" {
-		parsed.Host = net.JoinHostPort(parsed.Hostname(), "7443")
-	}
-	origin = "https://" + parsed.Host
-	tlsConfig, err := fetchClusterCA(origin, options.APIKey, options.Timeout)
+	to, err := findTarget(options)
 	if err != nil {
 		return nil, err
 	}
-	dialer := &net.Dialer{Timeout: connectTimeout}
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, DialContext: dialer.DialContext}}
-	return &api{origin, strings.TrimSpace(options.APIKey), client, options.Timeout}, nil
+	key := strings.TrimSpace(to.key)
+	if len(to.servers) == 0 {
+		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, "unix", to.socket)
+		}
+		return &api{"http://localhost", key, http.Client{Transport: &http.Transport{DialContext: dial}}, options.Timeout}, nil
+	}
+	addresses, err := addressesOf(to.servers)
+	if err != nil {
+		return nil, err
+	}
+	var tlsConfig *tls.Config
+	if block, _ := pem.Decode([]byte(to.caPEM)); block != nil {
+		tlsConfig, err = tlsConfigFor(block.Bytes)
+	} else {
+		tlsConfig, addresses, err = fetchClusterCA(addresses, key, options.Timeout)
+	}
+	if err != nil {
+		return nil, err
+	}
+	verifyChain := tlsConfig.VerifyConnection
+	tlsConfig.VerifyConnection = func(state tls.ConnectionState) error {
+		if names := state.PeerCertificates[0].Subject.Organization; len(names) != 1 || names[0] != "controller" {
+			return fmt.Errorf("the server is not a controller, and gets no credentials")
+		}
+		return verifyChain(state)
+	}
+	return &api{"https://" + addresses[0], key, http.Client{Transport: transportTo(addresses, tlsConfig)}, options.Timeout}, nil
+}
+
+// addressesOf converts server names and URLs to host:port.
+func addressesOf(servers []string) (addresses []string, err error) {
+	for _, server := range servers {
+		if !strings.Contains(server, "://") {
+			server = "https://" + server
+		}
+		parsed, err := url.Parse(server)
+		if err != nil || parsed.Scheme != "https" || parsed.Hostname() == "" {
+			return nil, &Error{Code: "INVALID_CONFIG", Message: "invalid server address", Details: server}
+		}
+		if parsed.Port() == "" {
+			parsed.Host = net.JoinHostPort(parsed.Hostname(), "7443")
+		}
+		addresses = append(addresses, parsed.Host)
+	}
+	return addresses, nil
+}
+
+// transportTo opens each connection to the first of the addresses that completes a handshake.
+func transportTo(addresses []string, config *tls.Config) *http.Transport {
+	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: connectTimeout}, Config: config}
+	return &http.Transport{DialTLSContext: func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
+		for _, address := range addresses {
+			if conn, err = dialer.DialContext(ctx, network, address); err == nil {
+				break
+			}
+		}
+		return conn, err
+	}}
 }
 
 // call returns the raw response body. It repeats GET requests and requests with an idempotency-key header during a
@@ -187,33 +221,39 @@ func unreachable(err error) error {
 }
 
 // fetchClusterCA downloads the CA certificate from the node and checks it against the fingerprint in the API key.
-func fetchClusterCA(origin, key string, timeout time.Duration) (*tls.Config, error) {
+// It also returns the addresses to use, because a worker names the controllers.
+func fetchClusterCA(addresses []string, key string, timeout time.Duration) (*tls.Config, []string, error) {
+	origin := "https://" + addresses[0]
 	parts := strings.Split(strings.TrimSpace(key), "_")
 	encoding := base32.NewEncoding("0123456789abcdefghjkmnpqrstvwxyz").WithPadding(base32.NoPadding)
 	if len(parts) != 4 || parts[0] != "mk1" {
-		return nil, malformedKey()
+		return nil, nil, malformedKey()
 	}
 	fingerprint, err := encoding.DecodeString(strings.ToLower(parts[1]))
 	if err != nil || len(fingerprint) != 16 {
-		return nil, malformedKey()
+		return nil, nil, malformedKey()
 	}
 	// Skipping verification is safe here, because the downloaded CA must match the key's fingerprint.
-	unverified := http.Client{Timeout: timeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	unverified := http.Client{Timeout: timeout, Transport: transportTo(addresses, &tls.Config{InsecureSkipVerify: true})}
 	response, err := unverified.Get(origin + "/ca.pem")
 	if err != nil {
-		return nil, unreachable(err)
+		return nil, nil, unreachable(err)
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(response.Body, 1<<20))
 	if err != nil {
-		return nil, unreachable(err)
+		return nil, nil, unreachable(err)
 	}
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if digest := sha256.Sum256(block.Bytes); bytes.Equal(digest[:16], fingerprint) {
-			return tlsConfigFor(block.Bytes)
+			if listed := response.Header.Get("muster-controllers"); listed != "" {
+				addresses = strings.Split(listed, ",")
+			}
+			config, err := tlsConfigFor(block.Bytes)
+			return config, addresses, err
 		}
 	}
-	return nil, &Error{
+	return nil, nil, &Error{
 		Code: "UNAUTHENTICATED", Message: "the API key belongs to a different cluster", Details: origin,
 		Suggestion: "check MUSTER_SERVER, or create a new key with `muster keys create`",
 	}
@@ -241,20 +281,4 @@ func tlsConfigFor(ca []byte) (*tls.Config, error) {
 	}
 	// InsecureSkipVerify disables the default checks. VerifyConnection still verifies the chain.
 	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: verify}, nil
-}
-
-func (o Options) home() string {
-	if o.Home != "" {
-		return o.Home
-	}
-	if home := os.Getenv("MUSTER_HOME"); home != "" {
-		return home
-	}
-	if os.Getuid() == 0 {
-		return "/var/lib/muster"
-	}
-	if data := os.Getenv("XDG_DATA_HOME"); filepath.IsAbs(data) {
-		return filepath.Join(data, "muster")
-	}
-	return filepath.Join(os.Getenv("HOME"), ".local/share/muster")
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // Options selects the cluster. Server and APIKey default to MUSTER_SERVER and MUSTER_API_KEY. Without a
-// server, the client uses the local node.
+// key, the client uses the saved login, and then the local node's socket.
 type Options struct {
 	Server, APIKey string
 	// Home overrides the local node's data directory.
@@ -38,7 +38,7 @@ func Connect(options Options) (*Cluster, error) {
 	if options.Server == "" && options.Home == "" {
 		options.Server = os.Getenv("MUSTER_SERVER")
 	}
-	if options.APIKey == "" {
+	if options.APIKey == "" && (options.Server != "" || os.Getenv("MUSTER_SERVER") == "") {
 		options.APIKey = os.Getenv("MUSTER_API_KEY")
 	}
 	if options.Timeout == 0 {

@@ -16,7 +16,7 @@ import uuid
 from contextlib import contextmanager
 from functools import partial
 from itertools import count
-from typing import Any, Callable, Iterator, Mapping, Optional
+from typing import Any, Callable, Iterator, Mapping, Optional, Sequence
 from urllib.parse import quote, urlencode, urlsplit
 
 from ._stream import Stream, upgrade
@@ -24,6 +24,8 @@ from ._stream import Stream, upgrade
 _ALPHABET = "0123456789abcdefghjkmnpqrstvwxyz"
 _FINGERPRINT_BYTES = 16
 _DEFAULT_PORT = 7443
+#: Connection timeout while another controller remains to be tried.
+_CONNECT_SECONDS = 3.0
 #: How long an idempotent request is repeated while the cluster's leader changes.
 _FAILOVER_SECONDS = 15.0
 _FAILOVER_PAUSE_SECONDS = 0.25
@@ -83,6 +85,8 @@ class Api:
         server: Optional[str] = None,
         api_key: Optional[str] = None,
         ca_file: Optional[str] = None,
+        ca_pem: Optional[str] = None,
+        controllers: Sequence[str] = (),
     ) -> None:
         self._timeout = timeout
         self._headers: dict[str, str] = {}
@@ -95,6 +99,8 @@ class Api:
         self._idle: list[http.client.HTTPConnection] = []
         self._pid = os.getpid()
         self._socket_path = socket_path
+        if api_key:
+            self._headers["authorization"] = "Bearer " + api_key.strip()
         if server is None:
             return
         if not api_key:
@@ -103,12 +109,12 @@ class Api:
                 "a remote server requires an API key",
                 suggestion="create a key with `muster keys create` and set MUSTER_API_KEY",
             )
-        parts = urlsplit(server if "://" in server else "https://" + server)
-        if parts.scheme != "https" or not parts.hostname:
-            raise MusterError("INVALID_CONFIG", "invalid server address", server, "use https://HOST:PORT")
-        self._host, self._port = parts.hostname, parts.port or _DEFAULT_PORT
-        self._headers["authorization"] = "Bearer " + api_key.strip()
-        self._context = _read_ca(ca_file, api_key) if ca_file else self._fetch_ca(api_key)
+        #: The server that responded last comes first.
+        self._addresses = list(dict.fromkeys(map(_address_of, [server, *controllers])))
+        if ca_pem:
+            self._context = tls_context_for(ca_pem)
+        else:
+            self._context = _read_ca(ca_file, api_key) if ca_file else self._fetch_ca(api_key)
 
     def json(
         self,
@@ -310,7 +316,7 @@ class Api:
     def _connect(self, timeout: float) -> http.client.HTTPConnection:
         if self._context is None:
             return _LocalConnection(self._socket_path, timeout)
-        return http.client.HTTPSConnection(self._host, self._port, timeout=timeout, context=self._context)
+        return _ControllerConnection(self._addresses, timeout, self._context)
 
     def _unreachable(self, error: Exception) -> MusterError:
         if isinstance(error, socket.timeout):
@@ -322,7 +328,7 @@ class Api:
 
     @property
     def _address(self) -> str:
-        return self._socket_path or f"{self._host}:{self._port}"
+        return self._socket_path or "{}:{}".format(*self._addresses[0])
 
     def _fetch_ca(self, api_key: str) -> ssl.SSLContext:
         """Downloads the CA from the node and trusts it if it matches the fingerprint in the API key."""
@@ -330,15 +336,19 @@ class Api:
         unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         unverified.check_hostname = False
         unverified.verify_mode = ssl.CERT_NONE
-        connection = http.client.HTTPSConnection(self._host, self._port, timeout=self._timeout, context=unverified)
+        connection = _ControllerConnection(self._addresses, self._timeout, unverified)
         try:
             connection.request("GET", "/ca.pem")
-            text = connection.getresponse().read(1 << 20).decode("ascii", "replace")
+            response = connection.getresponse()
+            text = response.read(1 << 20).decode("ascii", "replace")
         except (OSError, http.client.HTTPException) as error:
             raise self._unreachable(error) from error
         finally:
             connection.close()
         if context := _pinned_context(text, expected):
+            # A worker accepts no credentials, and names the controllers instead.
+            if listed := response.getheader("muster-controllers"):
+                self._addresses = [_address_of(address) for address in listed.split(",")]
             return context
         raise MusterError(
             "UNAUTHENTICATED",
@@ -407,6 +417,46 @@ def is_readable(connection: socket.socket) -> bool:
     poll = select.poll()
     poll.register(connection, select.POLLIN)
     return bool(poll.poll(0))
+
+
+def _address_of(server: str) -> tuple[str, int]:
+    parts = urlsplit(server if "://" in server else "https://" + server)
+    if parts.scheme != "https" or not parts.hostname:
+        raise MusterError("INVALID_CONFIG", "invalid server address", server, "use https://HOST:PORT")
+    return parts.hostname, parts.port or _DEFAULT_PORT
+
+
+class _ControllerConnection(http.client.HTTPConnection):
+    """Connects to the first controller that responds, and moves its address to the front of the list."""
+
+    def __init__(self, addresses: list[tuple[str, int]], timeout: float, context: ssl.SSLContext) -> None:
+        super().__init__(*addresses[0], timeout=timeout)
+        self._addresses, self._tls = addresses, context
+
+    def connect(self) -> None:
+        candidates = list(self._addresses)
+        for address in candidates:
+            is_last = address == candidates[-1]
+            try:
+                self.sock = self._dial(address, self.timeout if is_last else _CONNECT_SECONDS)
+            except (OSError, MusterError):
+                if is_last:
+                    raise
+            else:
+                self._addresses[:] = dict.fromkeys([address, *candidates])
+                return
+
+    def _dial(self, address: tuple[str, int], timeout: Optional[float]) -> ssl.SSLSocket:
+        secure = self._tls.wrap_socket(socket.create_connection(address, timeout), server_hostname=address[0])
+        is_cluster_ca = self._tls.verify_mode == ssl.CERT_REQUIRED and not self._tls.check_hostname
+        subject: Any = (secure.getpeercert() or {}).get("subject", ())
+        if is_cluster_ca and (("organizationName", "controller"),) not in subject:
+            secure.close()
+            problem = f"the server at {address[0]} is not a controller"
+            raise MusterError("UNAUTHENTICATED", problem, None, "use the address of a controller")
+        secure.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        secure.settimeout(self.timeout)
+        return secure
 
 
 class _LocalConnection(http.client.HTTPConnection):
