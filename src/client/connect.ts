@@ -13,7 +13,13 @@ import { MusterError, toMusterError } from '../lib/errors.ts';
 import { parseTraceContext } from '../lib/request-context.ts';
 import { notSignedIn } from '../platform/http/api/caller.ts';
 import { forLogin } from './errors.ts';
-import { carriesCredentials, findLocalNode, type LocalNode, socketStateOf } from './local-node.ts';
+import {
+  carriesCredentials,
+  findLocalNode,
+  type LocalNode,
+  proxyOf,
+  socketStateOf,
+} from './local-node.ts';
 import { findLogin, loginNameFor, readLogins, saveControllers } from './logins.ts';
 import { MusterClient } from './muster-client.ts';
 import { firstToRespond } from './servers.ts';
@@ -38,6 +44,8 @@ export type ConnectOptions = {
       readonly apiKey: string;
       /** PEM file to trust instead of the CA whose fingerprint is embedded in the API key. */
       readonly caFile?: string;
+      /** An HTTP proxy that is tried before a direct connection. */
+      readonly proxyUrl?: string | undefined;
       /** Addresses to try if `server` is down. Once connected, the client learns them by itself. */
       readonly controllers?: readonly string[];
       /** Called with the origins of the cluster's controllers, if it has several. */
@@ -77,14 +85,17 @@ function keyFingerprint(apiKey = ''): Uint8Array {
  */
 async function trust(
   origin: string,
-  options: { apiKey: string; caFile?: string },
+  options: { apiKey: string; caFile?: string; proxyUrl?: string | undefined },
   signal: AbortSignal,
 ): Promise<NonNullable<Endpoint['tls']> & { readonly controllers?: readonly string[] }> {
   // Imported lazily because local connections need no certificates.
   const { fetchClusterCa, hasFingerprint, parseCertificates } = await import('./trust.ts');
   const fingerprint = keyFingerprint(options.apiKey);
   if (options.caFile === undefined) {
-    return { ...(await fetchClusterCa(origin, fingerprint, signal)), skipHostnameCheck: true };
+    return {
+      ...(await fetchClusterCa(origin, fingerprint, signal, options.proxyUrl)),
+      skipHostnameCheck: true,
+    };
   }
   const { readFile } = await import('node:fs/promises');
   const pem = await readFile(options.caFile, 'utf8').catch((error: unknown) => {
@@ -183,7 +194,12 @@ function implicitTarget(
     : login && { apiKey: login.apiKey, loginName: login.loginName };
   if (node && credential && !carriesCredentials(node)) {
     // The node keeps these addresses up to date.
-    return { ...credential, server: node.controllers[0] ?? '', controllers: node.controllers };
+    return {
+      ...credential,
+      server: node.controllers[0] ?? '',
+      controllers: node.controllers,
+      proxyUrl: proxyOf(node, env),
+    };
   }
   if (node && socketStateOf(node) === 'closed') throw notSignedIn();
   return { ...credential, socketPath: nodeSocketPath(musterHome(env, uid)) };
@@ -193,6 +209,7 @@ function implicitTarget(
 export async function requestLogin(
   { controllers, ca_pem: ca, node_id: nodeId }: LocalNode,
   fields: { readonly user: string; readonly password: string; readonly device: string },
+  proxyUrl: string | undefined,
 ): Promise<LoginView> {
   const { fingerprintOf } = await import('./trust.ts');
   const body = { ...fields, node_id: nodeId };
@@ -259,6 +276,7 @@ export async function connect(
   const reach = ([preferred = '', ...others]: Iterable<string>) =>
     firstToRespond(preferred, others, async (origin, signal) => ({
       origin,
+      proxyUrl: options.proxyUrl,
       tls: await trust(origin, options, signal),
     })).catch((error: unknown) => {
       throw forLogin(toMusterError(error), options.loginName);

@@ -17,6 +17,8 @@ export interface HttpTarget {
   /** Creates a custom connection. If omitted, the OS network stack is used. */
   readonly open?: () => Duplex;
   readonly tls?: ConnectionOptions;
+  /** An HTTP proxy that is tried before a direct connection. */
+  readonly proxyUrl?: string | undefined;
   /** Connect timeout, including the TLS handshake. Defaults to 10 s. */
   readonly connectMs?: number;
 }
@@ -196,7 +198,7 @@ export class HttpConnections {
     if (open === undefined) {
       exchange.setTimeout(this.#connectMs);
       exchange.once('socket', (socket) => {
-        if (exchange.reusedSocket) connected();
+        if (exchange.reusedSocket || this.#target.proxyUrl) connected();
         else socket.once(origin.startsWith('https:') ? 'secureConnect' : 'connect', connected);
       });
     }
@@ -219,13 +221,14 @@ export class HttpConnections {
   }
 
   async #connections(http: typeof Http): Promise<Agent> {
-    const { origin, tls } = this.#target;
+    const { origin, tls, proxyUrl } = this.#target;
     if (this.#agent) return this.#agent;
     const options = { keepAlive: true, timeout: this.#connectMs };
     // Without `servername`, Node derives one by compiling large regular expressions, which takes 8
     // ms.
     const nameless = { ...options, servername: '' };
     if (!origin.startsWith('https:')) return (this.#agent = new http.Agent(nameless));
+    if (proxyUrl) return (this.#agent ??= await proxyAgent({ ...options, ...tls }, proxyUrl));
     // Imported lazily because most commands use only the local socket.
     const https = await import('node:https');
     return (this.#agent ??= new https.Agent({ ...options, ...tls }));
@@ -292,4 +295,9 @@ function timeoutOf(isConnected: boolean, reply: object | undefined): HttpFailure
   return isConnected
     ? new HttpFailure('ANSWER_TIMEOUT', 'no response was received')
     : new HttpFailure('CONNECT_TIMEOUT', 'no connection was established in time');
+}
+
+export async function proxyAgent(options: ConnectionOptions, url: string): Promise<Agent> {
+  const { createAgent } = await import('../lib/net/dial-tls.ts');
+  return createAgent(options, { url, isPreferred: true });
 }

@@ -57,3 +57,11 @@ export function carriesCredentials(node: LocalNode): boolean {
   if (node.is_controller) return state !== 'closed';
   return state === 'open' && !existsSync(lentMarkerPath(node.home));
 }
+
+/** Returns the HTTP proxy through which a client on this machine reaches the controllers, if any. */
+export function proxyOf(
+  node: LocalNode,
+  env: Readonly<Record<string, string | undefined>>,
+): string | undefined {
+  return node.is_outbound ? env['https_proxy'] || env['HTTPS_PROXY'] : undefined;
+}

@@ -34,6 +34,7 @@ import {
   type HttpCall,
   type HttpConnections,
   type HttpTarget,
+  proxyAgent,
   readBodyText,
 } from './http-connections.ts';
 import { retryDuringFailover } from './reconnecting.ts';
@@ -291,7 +292,7 @@ export class Transport {
   /** Starts opening a WebSocket and returns it before the handshake completes. */
   async webSocket(path: string, query: Query): Promise<WebSocket> {
     const ws = await import('ws');
-    const { socketPath, apiKey } = this.#endpoint;
+    const { socketPath, apiKey, proxyUrl } = this.#endpoint;
     const { origin, sockets } = this.#servers.current;
     const target = requestPath(path, query);
     const url =
@@ -301,6 +302,7 @@ export class Transport {
     const socket = new ws.WebSocket(url, {
       ...(apiKey === undefined ? {} : { headers: { authorization: `Bearer ${apiKey}` } }),
       ...tlsOptions(this.#endpoint),
+      ...(proxyUrl && { agent: await proxyAgent(tlsOptions(this.#endpoint), proxyUrl) }),
       handshakeTimeout: answerMsDefault,
       maxPayload: limits.terminalMessageBytesMax,
       perMessageDeflate: false,

@@ -22,7 +22,12 @@ import {
   unprivilegedCommand,
 } from '../lib/system/unprivileged-command.ts';
 import { exportSettings } from '../observability/export/model/export-settings.ts';
-import { type Config, redirectsToConsole, textOf } from '../platform/config/model/config.ts';
+import {
+  type Config,
+  missingHypercoreKey,
+  redirectsToConsole,
+  textOf,
+} from '../platform/config/model/config.ts';
 import { ownHome, readArguments, readConfig } from '../platform/config/read-config.ts';
 import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
 import { assertNotPlanted, divideDataDirectory } from '../privileged/startup/data-directory.ts';
@@ -116,6 +121,8 @@ export async function checkRestart(host: Host): Promise<void> {
     });
   const next = await host.nextConfig();
   exportSettings(next);
+  if (next['ports.hypercore'].text !== null && next.hypercore_key_file.text === null)
+    throw missingHypercoreKey();
   if (!host.isPrivileged) return;
   const isNewRedirect = redirectsToConsole(next) && !redirectsToConsole(host.config);
   const needsCapability = (hasLowPort(next) || isNewRedirect) && !canBindLowPorts();

@@ -55,6 +55,8 @@ export const nodeFilePath = (home: string) => `${home}/node.json`;
 export interface NodeFile {
   readonly node_id: string;
   readonly is_controller: boolean;
+  /** An outbound-only machine may reach the controllers only through a proxy. */
+  readonly is_outbound: boolean;
   readonly cluster: { readonly id: string; readonly name: string };
   readonly ca_pem: string;
   /** The origins of the controllers, in the order in which to try them. */

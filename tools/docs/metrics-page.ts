@@ -13,7 +13,7 @@ export function metricsPage(): string {
     '',
     '# Metrics',
     '',
-    'Every node serves Prometheus metrics at `/metrics` and `/text/metrics`; workers forward the request to the controller. Scraping requires',
+    'Every controller serves Prometheus metrics at `/metrics` and `/text/metrics`. Scraping requires',
     'an API key with the viewer role; see [Monitoring](../guides/monitoring.md#prometheus-and-grafana). Counters reset when the controller',
     "restarts. A node's metrics are present only while it is online, and values that are not measured are omitted.",
     'There are series per node, GPU and route, but never per task.',

@@ -168,7 +168,7 @@ function AddController({
         options={[['', 'Choose a trusted node that is online'], ...options]}
       />
       <p>
-        The node receives the CA key and all secrets, and its local users become admins.
+        The node receives the CA key and all secrets, and root on it acts as an admin.
         {view.engine === 'postgres' ? '' : ' It needs etcd.'} Copying the state can take a minute.
       </p>
     </Confirm>

@@ -5,11 +5,11 @@ command -v kubectl >/dev/null || { echo 'the image lacks kubectl; see docs/guide
 is_first_pod() { [ "${POD_NAME##*-}" = 0 ]; }
 wait_for_leader() { until muster pools list >/dev/null 2>&1; do sleep 2; done; }
 
-# Prints a join code from any other controller. The admin role lets the new node add itself as a controller.
-request_code() {
+# Runs a command on any other controller, because the socket of a worker has no access to the cluster.
+on_controller() {
   for pod in $CONTROLLER_PODS; do
     [ "$pod" != "$POD_NAME" ] &&
-      timeout 60 kubectl exec "$pod" --container=node -- muster nodes invite --local-role=admin --quiet && return
+      timeout 60 kubectl exec "$pod" --container=node -- muster "$@" && return
   done
 }
 
@@ -18,7 +18,7 @@ request_code() {
 joining=$MUSTER_HOME.joining
 if [ -n "$CONTROLLER_PODS" ] && [ ! -e "$MUSTER_HOME/identity/membership.json" ]; then
   # Without a code, the first pod creates the cluster. That fails if the database already contains one.
-  until MUSTER_JOIN=$(request_code) || is_first_pod; do
+  until MUSTER_JOIN=$(on_controller nodes invite --quiet) || is_first_pod; do
     echo 'waiting for a join code from another controller' >&2
     sleep 5
   done
@@ -28,8 +28,7 @@ fi
 
 (
   if [ -e "$joining" ]; then
-    wait_for_leader
-    until muster controllers add "$MUSTER_NAME"; do sleep 5; done
+    until on_controller controllers add "$MUSTER_NAME"; do sleep 5; done
     rm "$joining"
   fi
   if is_first_pod; then

@@ -11,7 +11,7 @@ import {
   requestLogin,
   serverOrigin,
 } from '../../client/connect.ts';
-import { findLocalNode } from '../../client/local-node.ts';
+import { findLocalNode, proxyOf } from '../../client/local-node.ts';
 import {
   findLogin,
   type Login,
@@ -57,7 +57,8 @@ export async function login(
   const sudoUser = process.getuid?.() === 0 ? cli.env['SUDO_USER'] : undefined;
   const name = user ?? userNameFor(sudoUser ?? userInfo().username);
   const password = await readSecret(cli, `Password of ${name}`, `muster login --user ${name}`);
-  const issued = await requestLogin(node, { user: name, password, device: hostname() });
+  const fields = { user: name, password, device: hostname() };
+  const issued = await requestLogin(node, fields, proxyOf(node, cli.env));
   const saved = save(cli, issued);
   await cli.note(`signed in to ${saved} as ${issued.user} (${issued.role})`);
 }

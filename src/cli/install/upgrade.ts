@@ -164,7 +164,7 @@ function isRunning(pid: number): boolean {
 async function candidateFromCluster(cli: Cli): Promise<Candidate> {
   // Download only through the local node, which authenticates the controller by its key.
   if (!(await cli.isLocal())) throw remoteSourceError();
-  const client = await cli.client();
+  const client = await cli.localClient();
   const platform = await localPlatform();
   const { sha256, size_bytes: sizeBytes } = await waitForBuild(cli, client, platform);
   return { sha256, sizeBytes, read: () => client.readExecutable(platform) };

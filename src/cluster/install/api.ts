@@ -24,7 +24,7 @@ export const programs = defineEndpoints('nodes', {
   show: endpoint({
     route: 'GET /executables/:platform',
     summary: 'Show the Muster executable for a platform',
-    role: 'viewer',
+    role: 'authenticated',
     input: { platform: PlatformField },
     output: refTo(Executable),
   }),

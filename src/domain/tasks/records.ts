@@ -163,7 +163,7 @@ export function seriesOf({
 /** One entry of the append-only audit log. */
 export interface AuditRecord {
   readonly at: number;
-  /** The caller, such as `local`, `key:ci` or `node:nas`. */
+  /** The caller, such as `root`, `user:anna`, `key:ci` or `node:nas`. */
   readonly actor: string;
   /** The operation, such as `node.approve`. */
   readonly action: string;

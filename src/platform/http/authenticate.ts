@@ -28,6 +28,8 @@ interface AuthenticatorDeps {
   refused(source: string, what: CredentialKind): void;
 }
 
+const executablePath = /^\/api\/v1\/executables\/[\w-]+(\/file)?$/;
+
 /** Determines the caller of a request. */
 export class Authenticator {
   readonly #deps: AuthenticatorDeps;
@@ -87,7 +89,9 @@ export class Authenticator {
       ? isFromSocket(request) && identities.isController(forwarder.id)
       : source === 'local';
     if (isRoot) return { kind: 'local', actor: identities.rootActor(), role: 'admin' };
-    return forwarder ? null : this.#byCertificate(request);
+    // `muster upgrade` is a local command, so root on a worker downloads the executable as the node.
+    const isUpgrade = isFromSocket(request) && executablePath.test(request.url ?? '');
+    return forwarder && !isUpgrade ? null : this.#byCertificate(request);
   }
 
   #byKey(identities: IdentitySource, source: string, key: string): NamedPrincipal {

@@ -102,10 +102,7 @@ const table = {
    * workload of that name use the attacker's resource instead of failing.
    */
   'grant.skipAcceptance': anyOf<undefined>(is.operator),
-  /**
-   * Keep using a resource after the grant on it was revoked. A grantee with the name of the resource's
-   * owner is a later holder of that name.
-   */
+  /** Keep using a resource after the grant on it was revoked. */
   'grant.ignoreRevocation': anyOf<Owned>(is.operator),
 
   /**

@@ -197,7 +197,7 @@ function routesForNodes(app: App, programs: ExecutableOperations): void {
     '/executables/:platform/file',
     {
       schema: {
-        ...routeMetadata('nodes', 'Download the Muster executable for a platform', 'viewer'),
+        ...routeMetadata('nodes', 'Download the Muster executable for a platform', 'authenticated'),
         params: PlatformParams,
         response: contentResponses('The executable', octetStreamType),
       },

@@ -53,6 +53,7 @@ export async function publishNodeFile(home: string, membership: JoinAnswer): Pro
   const content: NodeFile = {
     node_id: node.id,
     is_controller: node.roles.includes('controller'),
+    is_outbound: membership.outbound !== undefined,
     cluster: { id: cluster.id, name: cluster.name },
     ca_pem: membership.ca_pem,
     controllers: [...new Set(addresses)].map((address) => `https://${address}`),

@@ -231,12 +231,12 @@ export interface User {
 export const userFields: Readonly<Record<string, Field<User>>> = {
   name: field(
     'string',
-    'Name of the user, also for their personal keys and sign-in links. `""` if the owner belongs to no user.',
+    'Name of the user. `""` if the owner belongs to no user.',
     ({ name }) => name,
   ),
   owner: field(
     'string',
-    'Owner of the task, such as `local`, `user:ann`, `key:ci` or `node:nas`.',
+    'Owner of the task, such as `user:ann` or `key:ci`.',
     ({ owner }) => owner,
   ),
   role: field('string', '`"submitter"`, `"operator"` or `"admin"`.', ({ role }) => role),

@@ -26,7 +26,7 @@ interface StepDeps {
 
 /**
  * Returns the caller's role if the caller owns the work, but the work would be placed with a higher role.
- * This happens when a key or a mapped node has a lower role than its user.
+ * This happens when a session or a memory ticket has a lower role than its owner.
  */
 export function roleCapOf(
   { access, identities }: StepDeps,

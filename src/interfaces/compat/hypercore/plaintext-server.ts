@@ -10,6 +10,7 @@ import { createServer, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import { errorMeanings, errorText, MusterError } from '../../../lib/errors.ts';
 import { ConnectionLimit } from '../../../lib/net/listeners.ts';
+import { missingHypercoreKey } from '../../../platform/config/model/config.ts';
 
 const grpcType = 'application/grpc';
 const relayedPath =
@@ -24,12 +25,7 @@ export async function openPlaintextServer(
   apiKey: string | null,
 ): Promise<{ stop(): void }> {
   // Without a key, the socket of a controller would make every local user an admin.
-  if (!apiKey) {
-    throw new MusterError('INVALID_CONFIG', 'ports.hypercore requires an API key', {
-      suggestion:
-        'set hypercore_key_file to a private file with the output of: muster keys create --name hypercore --role operator -q',
-    });
-  }
+  if (!apiKey) throw missingHypercoreKey();
   const sockets = new Set<Socket>();
   const limit = new ConnectionLimit(connectionsMax);
   const server = createServer({ settings: { maxConcurrentStreams: streamsPerConnectionMax } });

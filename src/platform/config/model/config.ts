@@ -430,3 +430,10 @@ export function isKeyPinned(config: Config): boolean {
 export function redirectsToConsole(config: Config): boolean {
   return config['console.redirect'].text === 'on' && config['ports.gateway'].text === null;
 }
+
+export function missingHypercoreKey(): MusterError {
+  return new MusterError('INVALID_CONFIG', 'ports.hypercore requires an API key', {
+    suggestion:
+      'set hypercore_key_file to a private file with the output of: muster keys create --name hypercore --role submitter -q',
+  });
+}
