@@ -56,7 +56,7 @@ async function serve(size: ClusterSize): Promise<Ready> {
   const cluster = await testCluster();
   for (let nodeIndex = 0; nodeIndex < size.nodes; nodeIndex += 1)
     startNode(cluster, nodeIndex, size.gpusPerNode);
-  const holder = { name: 'bench', user: null, role: 'admin' } as const;
+  const holder = { user: 'owner', role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   return {
     port: cluster.apiServer.port,
@@ -89,7 +89,6 @@ function startNode(
     joinedAt: Date.now(),
     removedAt: null,
     draining: false,
-    localRole: 'operator',
   });
   nodeDirectory.register(id, session, registration(id, gpuCount));
   const sendHeartbeat = () => {

@@ -627,13 +627,7 @@ test('a backup can be restored only into an empty data directory', async () => {
   assert.equal((await muster(`restore ${backup} --force`, empty)).code, 1);
 });
 
-test('a sign-in link is created with the requested role', async () => {
-  const { stdout } = await muster('signin-link --role viewer --format json');
-  const { url }: { url: string } = JSON.parse(stdout);
-  assert.ok(url.startsWith(`https://${bind}:7443/signin?token=`), url);
-  const { code, stderr } = await muster('signin-link --role king');
-  assert.equal(code, 2);
-  assert.match(stderr, /viewer, submitter, operator, admin/);
-  const { stdout: audit } = await muster('audit --format json');
-  assert.match(audit, /viewer/);
+test('console prints a sign-in link', async () => {
+  const { stdout } = await muster('console -q');
+  assert.ok(stdout.startsWith(`https://${bind}:7443/signin?token=`), stdout);
 });

@@ -1,6 +1,8 @@
 /** Test helpers that run the real CLI. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { canRunInProcess, runCliInProcess } from '../../tests/support/command-line.ts';
 import { musterCommand } from '../../tests/support/muster-program.ts';
@@ -34,6 +36,10 @@ export function cliEnvironment({ home, env }: CliOptions): Record<string, string
   return {
     PATH,
     HOME,
+    // Keeps the login that `muster up` saves out of the real home directory.
+    ...(env?.['HOME'] === undefined && {
+      XDG_CONFIG_HOME: join(tmpdir(), `muster-logins-${process.pid}`),
+    }),
     MUSTER_HOME: home ?? '/tmp/cli-nobody-here',
     ...lightweight,
     ...env,

@@ -2,6 +2,7 @@
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { createHash, webcrypto } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:https';
 import { tmpdir } from 'node:os';
@@ -11,6 +12,7 @@ import * as x509 from '@peculiar/x509';
 import { formatApiKey } from '../cluster/accounts/model/api-key.ts';
 import { MusterError } from '../lib/errors.ts';
 import { connect, serverOrigin } from './connect.ts';
+import { Transport } from './transport.ts';
 
 x509.cryptoProvider.set(crypto);
 const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
@@ -62,10 +64,11 @@ async function startServer(
   served: string,
   host: string,
   history = '',
+  mark = 'O=controller',
 ) {
   const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
   const certificate = await x509.X509CertificateGenerator.create({
-    subject: `CN=${host}`,
+    subject: `${mark}, CN=${host}`,
     issuer: authority.certificate.subject,
     publicKey: keys.publicKey,
     signingKey: authority.keys.privateKey,
@@ -105,6 +108,24 @@ test('connect fetches the CA and verifies it against the API key', async (t) => 
   t.after(() => client.close());
   assert.deepEqual(await client.request('GET /cluster'), { id: 'c1' });
   assert.deepEqual(authorizations, [undefined, `Bearer ${clusterCa.apiKey}`]);
+});
+
+test('the API key is never sent to a node that is not a controller', async (t) => {
+  const { server, authorizations } = await startServer(
+    t,
+    clusterCa,
+    clusterCa.pem,
+    'nas.lab',
+    '',
+    'OU=daemon',
+  );
+  const client = await connect({ server, apiKey: clusterCa.apiKey });
+  const tls = { ca: clusterCa.pem, skipHostnameCheck: true };
+  const transport = new Transport({ origin: server, apiKey: clusterCa.apiKey, tls });
+  t.after(() => client.close());
+  await assert.rejects(client.request('GET /cluster'), /is not a controller/);
+  await assert.rejects(once(await transport.webSocket('/', {}), 'open'));
+  assert.deepEqual(authorizations, [undefined]);
 });
 
 test('the API key is never sent to a server with a different CA', async (t) => {

@@ -41,7 +41,7 @@ test('yields a snapshot, then an update when a node joins, reusing unchanged row
 
 test('the stream resumes after a lost connection', async () => {
   const https = () => [{ id: cluster.controller.id, https: cluster.controller.https }];
-  const joined = await cluster.join('box');
+  const joined = await cluster.joinStandby('box');
   const one = await testForwardingServer(cluster, joined, https);
   const through = await connect({ socketPath: one.socketPath });
   const stream = through.followNodes();

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { after, test } from 'node:test';
-import { type MusterHome, startMuster } from './muster-home.ts';
+import { type MusterHome, startMuster, viewerLink } from './muster-home.ts';
 import { openConsole, openPage } from './test-browser.ts';
 
 const evil =
@@ -46,7 +46,7 @@ test('an unauthenticated user sees only sign-in instructions', async () => {
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
   const anonymous = await context.newPage();
   await anonymous.goto(`${muster.origin}/tasks`);
-  await anonymous.getByText('muster signin-link').waitFor();
+  await anonymous.getByText('muster console').waitFor();
   assert.equal(await anonymous.getByRole('table').count(), 0);
   await context.close();
 });
@@ -202,14 +202,7 @@ test('the logs of a request are found by its id', async () => {
 });
 
 test('a viewer gets a permission error when submitting a task', async () => {
-  const createLink = `fetch('/api/v1/signin-links', {
-    method: 'POST',
-    headers: { 'content-type': 'application/json', 'x-session-proof': localStorage['muster.session-proof'] },
-    body: '{"role":"viewer"}',
-  }).then((response) => response.json())`;
-  const viewer = await newPage(
-    (await page.evaluate<{ data: { url: string } }>(createLink)).data.url,
-  );
+  const viewer = await newPage(await viewerLink(muster));
   await viewer.goto(`${muster.origin}/tasks/new`);
   await viewer.getByLabel('Command').fill('true');
   await viewer.getByRole('button', { name: 'Submit', exact: true }).click();

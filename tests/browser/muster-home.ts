@@ -4,16 +4,21 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { connect } from '../../src/client/connect.ts';
 import type { TerminalCommand } from '../../src/execution/pty/ports.ts';
+import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { canRunInProcess, runCliInProcess } from '../support/command-line.ts';
 import { musterCommand } from '../support/muster-program.ts';
 import { timeoutMs } from '../support/until.ts';
 
 const [program, ...entry] = musterCommand;
 const execute = promisify(execFile);
+/** Holds the login that `muster up` saves, which commands on this file's workers then use. */
+const configDirectory = await mkdtemp(join(tmpdir(), 'muster-logins-'));
 
 /** A real node with its own data directory, bound to a loopback address. */
 export interface MusterHome {
+  readonly home: string;
   readonly origin: string;
   /** Resolves once the node has started and joined its cluster. */
   started(): Promise<void>;
@@ -43,6 +48,7 @@ export async function startMuster(
   const env = {
     ...Object.fromEntries(inherited),
     MUSTER_HOME: home,
+    XDG_CONFIG_HOME: configDirectory,
     MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
     ...settings,
   };
@@ -63,6 +69,7 @@ export async function startMuster(
   // Avoid an unhandled rejection. Callers of `started()` still receive the error.
   else started.catch(() => undefined);
   return {
+    home,
     origin: `https://${bind}:7443`,
     started: async () => void (await started),
     muster,
@@ -71,10 +78,22 @@ export async function startMuster(
       env: { ...env, TERM: 'xterm' },
       directory: home,
     }),
-    signinLink: async () => String(JSON.parse(await muster('signin-link', '--format', 'json')).url),
+    signinLink: async () => String(JSON.parse(await muster('console', '--format', 'json')).url),
     stop: async () => {
       await muster('down', '--kill-tasks');
       await rm(home, { recursive: true, force: true });
     },
   };
+}
+
+/** Creates a user with the viewer role, and returns a link that signs a browser in as that user. */
+export async function viewerLink({ home }: MusterHome): Promise<string> {
+  const socketPath = nodeSocketPath(home);
+  const root = await connect({ socketPath });
+  await root.request('POST /users', { name: 'vera', role: 'viewer', password: 'a long password' });
+  const { key: apiKey } = await root.request('POST /logins', { user: 'vera' });
+  const viewer = await connect({ socketPath, apiKey });
+  const { url } = await viewer.request('POST /signin-links');
+  await Promise.all([root.close(), viewer.close()]);
+  return url;
 }

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { Page } from 'playwright-core';
+import { viewerLink } from './muster-home.ts';
 import { launchBrowser, openConsole, openPage } from './test-browser.ts';
 
 const execute = promisify(execFile);
@@ -175,13 +176,7 @@ test('a user signs in with a password and must enter it to change it', async () 
 });
 
 test('a viewer cannot manage users but sees their own session', async () => {
-  const createLink = `fetch('/api/v1/signin-links', {
-    method: 'POST',
-    headers: { 'content-type': 'application/json', 'x-session-proof': localStorage['muster.session-proof'] },
-    body: '{"role":"viewer"}',
-  }).then((response) => response.json())`;
-  const { data } = await page.evaluate<{ data: { url: string } }>(createLink);
-  const viewer = await openPage(browser, data.url, pageErrors);
+  const viewer = await openPage(browser, await viewerLink(muster), pageErrors);
   await viewer.goto(`${muster.origin}/settings/users`);
   await viewer.getByText('Permission denied').waitFor();
   await viewer.getByRole('link', { name: 'Sessions' }).click();

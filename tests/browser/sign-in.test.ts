@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { get } from 'node:https';
-import { tmpdir } from 'node:os';
+import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, test } from 'node:test';
@@ -117,7 +117,7 @@ test('a console session opens a service without another sign-in, but sends no ti
   const page = await openPage(browser, await node.signinLink(), pageErrors);
   await page.goto(`data:text/html,<a href="${url}">link</a>`);
   await page.locator('a').click();
-  await page.getByText('session:local opened /').waitFor();
+  await page.getByText(`${userInfo().username} opened /`).waitFor();
   for (const foreign of ['web.evil.example', 'web.local:9999', 'web.local@evil.example']) {
     await page.goto(`${node.origin}/signin/service?host=${foreign}&state=${'a'.repeat(43)}`);
     await page.getByText('no service with sign-in has this address').waitFor();

@@ -29,7 +29,7 @@ const ports = {
 let directory = '';
 
 function run(node: NodeName, args: readonly string[], stdin = '') {
-  const env = { MUSTER_MEMORY_LEND: '64m', MUSTER_CONSOLE_REDIRECT: 'off' };
+  const env = { HOME: directory, MUSTER_MEMORY_LEND: '64m', MUSTER_CONSOLE_REDIRECT: 'off' };
   return runCli(args, { home: join(directory, node), cwd: directory, env, stdin });
 }
 
@@ -57,9 +57,7 @@ before(async () => {
   // Under root, attempts have their own uids and must be able to reach their directories.
   await chmod(directory, 0o711);
   await start('first', 'up');
-  const { code } = JSON.parse(
-    await muster('first', ['nodes', 'invite', '--local-role=admin', '--format=json']),
-  );
+  const { code } = JSON.parse(await muster('first', ['nodes', 'invite', '--format=json']));
   await start('second', 'join', code);
   await until('both nodes are online', async () => {
     return JSON.parse(await muster('first', ['status', '--format=json'])).nodes.online === 2;

@@ -309,7 +309,6 @@ export class Controller {
       ...node,
       state: 'active',
       roles: ['worker'],
-      localRole: 'submitter',
       identityPublicKey: '',
       certificateSerial: '',
       certificateNotAfter: 0,

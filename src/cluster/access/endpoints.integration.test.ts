@@ -388,7 +388,7 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     return [bob.sees('GET pools/p', /output of the provider/)];
   },
   async 'session.manage'() {
-    const holder = { name: 'local', user: null, role: 'admin' } as const;
+    const holder = { user: 'owner', role: 'admin' } as const;
     await cluster.sessions.create(
       holder,
       600_000,

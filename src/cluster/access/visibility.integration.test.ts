@@ -8,7 +8,7 @@ import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import type { ApiRole } from '../../domain/roles.ts';
-import { type TestCall, TestClient } from '../../platform/http/testing/client.ts';
+import { type TestCall } from '../../platform/http/testing/client.ts';
 import { documentedRoutes } from '../../platform/http/testing/routes.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 
@@ -198,24 +198,6 @@ test('every MCP tool admits exactly the expected callers, and reveals nothing to
     }
   }
   assert.deepEqual(unexpected, []);
-});
-
-test("one person's trusted machines read each other's work until the cluster has users", async (t) => {
-  const { credentials } = await cluster.join('desk', 'submitter');
-  const desk = new TestClient(cluster.apiServer, credentials);
-  t.after(() => desk.close());
-  const local = await newKey('local', 'admin', { isLocal: true });
-  const id = await create(local, 'tasks', waiting);
-  const sees = async (taskId: string, source: string) => {
-    const headers = { 'x-muster-forwarded-for': source, 'x-muster-local': 'admin' };
-    return revealed.test(await read(`/api/v1/tasks/${taskId}`, { headers }, desk));
-  };
-  assert.deepEqual(
-    [await sees(id, 'local'), await sees(id, 'group'), await sees(task, 'local')],
-    [true, false, false],
-  );
-  await create(local, 'users', { name: 'bob', role: 'viewer', password: 'a long password' });
-  assert.equal(await sees(id, 'local'), false);
 });
 
 test('a guest is admitted to a service that requires only a sign-in', async () => {

@@ -104,7 +104,7 @@ class Liar {
 }
 
 const digest = `sha256:${'a'.repeat(64)}`;
-const borrowed = new Liar(await cluster.join('borrowed', undefined, true), 'vault');
+const borrowed = new Liar(await cluster.join('borrowed', true), 'vault');
 await call('POST', 'secrets', { name: 'CANARY', value: 'hunter2' });
 
 async function submit(spec: Partial<TaskSpec>): Promise<string> {
@@ -129,17 +129,9 @@ test('an untrusted node gains no role or name from what it reports', async () =>
     [node.name, node.trusted, node.roles, node.gateway_port],
     ['borrowed', false, ['worker', 'memory'], null],
   );
-  for (const grant of [
-    { roles: ['gateway'] },
-    { roles: ['controller'] },
-    { local_role: 'operator' },
-  ]) {
+  for (const grant of [{ roles: ['gateway'] }, { roles: ['controller'] }]) {
     assert.equal((await call('POST', 'join/codes', { lent: true, ...grant })).status, 400);
   }
-  assert.equal(
-    (await call('POST', 'nodes/borrowed/local-role', { local_role: 'admin' })).status,
-    400,
-  );
 });
 
 test('only an admin changes trust, and the controller is always trusted', async () => {
@@ -325,13 +317,8 @@ test('an untrusted node supplies no images, even by digest', async () => {
 });
 
 test('untrust stops work that requires trust, withholds its data and revokes local credentials', async () => {
-  const node = new Liar(await cluster.join('laptop', 'admin'));
-  const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
-  const created = await node.http.call('POST', '/api/v1/keys', {
-    headers,
-    json: { name: 'left', role: 'admin' },
-  });
-  const { key }: { key: string } = created.json.data;
+  const node = new Liar(await cluster.join('laptop'));
+  const key = await cluster.login('owner', 'admin', node.joined.nodeId);
   const input = await upload('private');
   const here = { requirements: { node: 'laptop' } };
   const sensitive = {
@@ -348,7 +335,7 @@ test('untrust stops work that requires trust, withholds its data and revokes loc
   const result: NodeTrustView = (await call('POST', 'nodes/laptop/trust', { trusted: false })).json
     .data;
   await cluster.queue.flush();
-  assert.deepEqual([result.tasks_stopped, result.local_role], [2, 'none']);
+  assert.equal(result.tasks_stopped, 2);
   assert.match(result.notes.join(), /ca regen --compromised/);
   const stateOf = (id: string) => cluster.queue.dispatcher.task(id)?.state;
   assert.notEqual(stateOf(plain), 'assigned');

@@ -211,11 +211,10 @@ test('a stored policy that cannot be compiled rejects all work until it is remov
   assert.equal((await submit()).status, 201);
 });
 
-test('a rule about a user also covers the user’s sign-in links, but not a key with that name', async () => {
+test('a rule about a user does not cover a key with that name', async () => {
   await apply(rule('admit', 'user.name != "ann"'));
   const check = (owner: string) => () => cluster.queue.checkPolicies(spec, owner);
   assert.throws(check('user:ann'));
-  assert.throws(check('session:user:ann/submitter'));
   assert.doesNotThrow(check('key:ann'));
 });
 

@@ -12,6 +12,7 @@ import {
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import type { ApiRole } from '../../domain/roles.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { HelperPtys } from '../../execution/pty/helper-pty.ts';
 import { HostTerminals } from '../../execution/pty/host-terminals.ts';
@@ -40,7 +41,7 @@ before(async () => {
   cluster = await testCluster();
   client = new TestClient(cluster.apiServer);
   admin = await cluster.key('admin');
-  joined = await cluster.join('pi');
+  joined = await cluster.joinStandby('pi');
   worker = new TestWorker(cluster, joined);
   forwarding = (await testForwardingServer(cluster, joined)).apiServer;
   const command = { env: { PATH: '/usr/bin:/bin' }, directory: '/' };
@@ -120,8 +121,10 @@ async function session(call: Call, typed: string) {
 
 const bearer = (key: string) => ({ authorization: `Bearer ${key}` });
 
-async function cookieOf(role: string): Promise<string> {
-  const created = await client.call('POST', '/api/v1/signin-links', { key: admin, json: { role } });
+async function cookieOf(role: ApiRole): Promise<string> {
+  const created = await client.call('POST', '/api/v1/signin-links', {
+    key: await cluster.login(role, role),
+  });
   const { pathname, search } = new URL((created.json.data as { url: string }).url);
   const result = await client.call('GET', pathname + search);
   return String(result.headers['set-cookie']).split(';')[0] ?? '';

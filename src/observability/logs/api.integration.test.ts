@@ -40,7 +40,10 @@ test('reading the log of a disconnected node returns 503', async () => {
 });
 
 test('a forwarded request for /node/logs refers to the node that received it', async () => {
-  const { apiServer: server } = await testForwardingServer(cluster, await cluster.join('asked'));
+  const { apiServer: server } = await testForwardingServer(
+    cluster,
+    await cluster.joinStandby('asked'),
+  );
   const remote = new TestClient(server);
   try {
     const response = await remote.call('GET', '/api/v1/node/logs', { key });
@@ -52,7 +55,7 @@ test('a forwarded request for /node/logs refers to the node that received it', a
 });
 
 test('a node serves its own log on the local socket, even without a controller', async () => {
-  const joined = await cluster.join('alone');
+  const joined = await cluster.joinStandby('alone');
   const { apiServer: server, socketPath } = await testForwardingServer(cluster, joined, () => []);
   const local = new TestClient(socketPath);
   try {

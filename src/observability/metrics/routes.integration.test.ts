@@ -33,17 +33,17 @@ test('the metrics require authentication', async () => {
 });
 
 test('a signed-in browser can read the metrics', async () => {
-  const created = await cluster.sessions.createLink(
-    { name: 'local', user: null, role: 'viewer' },
-    audit,
-  );
+  const created = await cluster.sessions.createLink({ user: 'owner', role: 'viewer' }, audit);
   const signin = await client.call('GET', `/signin?token=${created.secret}`);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
   assert.equal((await client.call('GET', '/metrics', { cookie })).status, 200);
 });
 
 test('a non-controller node forwards the request', async () => {
-  const { apiServer: server } = await testForwardingServer(cluster, await cluster.join('other'));
+  const { apiServer: server } = await testForwardingServer(
+    cluster,
+    await cluster.joinStandby('other'),
+  );
   const remote = new TestClient(server);
   assert.match((await remote.call('GET', '/metrics', { key })).text, /^muster_store_healthy 1$/m);
   await remote.close();

@@ -12,7 +12,7 @@ const [admin, operator] = [await cluster.key('admin'), await cluster.key('operat
 const headers = { 'x-muster-request-id': 'chosen', 'x-request-id': 'chosen' };
 
 test('a client cannot choose the id of its request', async (t) => {
-  const { apiServer } = await testForwardingServer(cluster, await cluster.join('other'));
+  const { apiServer } = await testForwardingServer(cluster, await cluster.joinStandby('other'));
   const remote = new TestClient(apiServer);
   t.after(async () => {
     await remote.close();

@@ -1,11 +1,9 @@
 /** Tests of authentication and authorisation, including a matrix of every route and every role. */
 import assert from 'node:assert/strict';
-import { stat } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
 import { audit, ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { testAuthority, testNode } from '../../cluster/membership/pki/testing/certificates.ts';
-import type { TaskView } from '../../core/tasks/api/tasks.ts';
-import { type TestCluster, testCluster, testGroup } from '../../daemon/testing/cluster.ts';
+import { type JoinedNode, type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
 import { type ApiRole, apiRoles } from '../../domain/roles.ts';
 import { commitWith } from '../store/controller/collection.ts';
 import { sessionCookieName } from './model/session-cookie.ts';
@@ -54,8 +52,6 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/nodes/first/gateway', 'admin', { enabled: true }],
   ['POST', '/api/v1/nodes/none/name', 'admin', { name: 'x' }],
   ['POST', '/api/v1/nodes/none/labels', 'admin', { labels: ['rack=2'] }],
-  ['POST', '/api/v1/nodes/none/local-user', 'admin', { local_user: null }],
-  ['POST', '/api/v1/nodes/none/local-role', 'admin', { local_role: 'viewer' }],
   ['DELETE', '/api/v1/nodes/none', 'admin'],
   ['GET', '/api/v1/nodes/requests', 'admin'],
   ['POST', '/api/v1/nodes/requests/none/approve', 'admin', {}],
@@ -63,8 +59,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/join/codes', 'admin', {}],
   ['GET', '/api/v1/join/codes', 'admin'],
   ['DELETE', '/api/v1/join/codes/none', 'admin'],
-  ['GET', '/api/v1/executables/linux-x64', 'viewer'],
-  ['GET', '/api/v1/executables/linux-x64/file', 'viewer'],
+  ['GET', '/api/v1/executables/linux-x64', 'authenticated'],
+  ['GET', '/api/v1/executables/linux-x64/file', 'authenticated'],
   ['POST', '/api/v1/tasks', 'submitter', spec],
   ['POST', '/api/v1/tasks/plan', 'submitter', spec],
   ['POST', '/api/v1/tasks/batch', 'submitter', { tasks: [spec] }],
@@ -264,7 +260,9 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/alerts/channels', 'viewer'],
   ['POST', '/api/v1/alerts/test', 'admin'],
   ['GET', '/text/alerts', 'viewer'],
-  ['POST', '/api/v1/signin-links', 'admin', {}],
+  ['POST', '/api/v1/signin-links', 'user', {}],
+  ['POST', '/api/v1/logins', 'admin', { user: 'none' }],
+  ['DELETE', '/api/v1/login', 'guest'],
   ['POST', '/api/v1/backup', 'local', { directory: '/b' }],
   ['POST', '/api/v1/node/shutdown', 'local', {}],
   ['POST', '/api/v1/node/restart', 'local', {}],
@@ -323,41 +321,47 @@ async function callerKinds(): Promise<readonly CallerKind[]> {
     const { key } = await keys.create({ name, role, expiresInMs: null, ...fields }, commitWith());
     return () => ({ key });
   };
-  const withSession = (name: string, user: string | null, role: ApiRole) => async () => {
+  const withSession = (user: string, role: ApiRole) => async () => {
     const origin = { source: '127.0.0.1', agent: null };
-    const holder = { name, user, role };
+    const holder = { user, role };
     const { secret } = await cluster.sessions.create(holder, 600_000, origin, commitWith());
     const cookie = `${sessionCookieName}=${secret}`;
     return { headers: { cookie, 'sec-fetch-site': 'same-origin' } };
   };
   const forwarding = (source: string) => () => ({
-    headers: { 'x-muster-forwarded-for': source, 'x-muster-local': 'admin' },
+    headers: { 'x-muster-forwarded-for': source },
   });
-  const nodeWith = async (name: string, localRole: 'operator' | 'submitter') =>
-    autoClose(new TestClient(cluster.apiServer, (await cluster.join(name, localRole)).credentials));
-  const worker = await nodeWith('forwarder', 'operator');
+  const as = ({ credentials }: JoinedNode) =>
+    autoClose(new TestClient(cluster.apiServer, credentials));
+  const [worker, standby] = [
+    as(await cluster.join('forwarder')),
+    as(await cluster.joinStandby('standby')),
+  ];
   const ofRoles = apiRoles.map(async (role) => ({
     name: `key of a ${role}`,
     counts: role,
     credentials: await withKey(`matrix-${role}`, role),
   }));
-  const personal = await withKey('of-sam', 'admin', { user: 'sam', isPersonal: true });
   const scoped = await withKey('chat', 'admin', { scopes: ['gateway'] });
   return [
     { name: 'anonymous client', counts: 'nobody' },
     ...(await Promise.all(ofRoles)),
-    { name: 'personal key', counts: 'submitter', credentials: personal },
+    {
+      name: 'login',
+      counts: 'submitter',
+      credentials: async () => ({ key: await cluster.login('sam') }),
+    },
     { name: 'key for the gateway', counts: 'out of scope', credentials: scoped },
     {
       name: 'password session',
       counts: 'submitter',
-      credentials: withSession('sam', 'sam', 'admin'),
+      credentials: withSession('sam', 'admin'),
     },
-    { name: 'link of a guest', counts: 'guest', credentials: withSession('local', null, 'guest') },
-    { name: 'link of an admin', counts: 'admin', credentials: withSession('local', null, 'admin') },
-    { name: 'user of a worker', counts: 'operator', via: worker, credentials: forwarding('local') },
-    { name: 'socket group', counts: 'submitter', via: worker, credentials: forwarding('group') },
-    { name: 'node', counts: 'node', via: await nodeWith('matrix', 'submitter') },
+    { name: 'link of a guest', counts: 'guest', credentials: withSession('owner', 'guest') },
+    { name: 'link of an admin', counts: 'admin', credentials: withSession('owner', 'admin') },
+    { name: 'root on a worker', counts: 'nobody', via: worker, credentials: forwarding('local') },
+    { name: 'root on a standby', counts: 'admin', via: standby, credentials: forwarding('local') },
+    { name: 'node', counts: 'node', via: as(await cluster.join('matrix')) },
     {
       name: 'local socket',
       counts: 'local',
@@ -366,7 +370,8 @@ async function callerKinds(): Promise<readonly CallerKind[]> {
   ];
 }
 
-function mayCall(needs: string, { counts }: CallerKind): boolean {
+function mayCall(needs: string, { name, counts }: CallerKind): boolean {
+  if (needs === 'user') return !/^(key|node)/.test(name);
   if (counts === 'out of scope') return false;
   if (needs === 'authenticated') return true;
   if (counts === 'node') return needs === 'node' || needs.endsWith('+node');
@@ -388,7 +393,9 @@ test('every route admits exactly the callers with the required role', async () =
         ...(body !== undefined && { json: body }),
       };
       const { status, text } = await (kind.via ?? client).call(method, path, options);
-      const refusal = kind.counts === 'nobody' ? 401 : mayCall(needs, kind) ? null : 403;
+      const isUpgrade = kind.name === 'root on a worker' && path.startsWith('/api/v1/executables/');
+      const refusal =
+        kind.counts === 'nobody' && !isUpgrade ? 401 : mayCall(needs, kind) ? null : 403;
       const isExpected =
         refusal === null ? status < 500 && ![401, 403].includes(status) : status === refusal;
       if (!isExpected) unexpected.push(`${kind.name} ${method} ${path}: ${status} ${text}`);
@@ -399,6 +406,7 @@ test('every route admits exactly the callers with the required role', async () =
 
 /** How the OpenAPI document describes each requirement. */
 const documented: Readonly<Record<string, RegExp>> = {
+  user: /^Requires any role/,
   guest: /^Requires any role, including `guest`\./,
   viewer: /^Requires the `viewer` role\./,
   submitter: /^Requires the `submitter` role[. ]/,
@@ -532,9 +540,9 @@ test('a key is rejected as soon as it expires', async (t) => {
   assert.equal((await remote.call('GET', '/api/v1/cluster', { key })).status, 401);
 });
 
-async function signIn(role = 'admin'): Promise<string> {
-  const key = await cluster.key('admin');
-  const created = await client.call('POST', '/api/v1/signin-links', { key, json: { role } });
+async function signIn(role: ApiRole = 'admin'): Promise<string> {
+  const key = await cluster.login(role, role);
+  const created = await client.call('POST', '/api/v1/signin-links', { key, json: {} });
   const { url } = created.json.data as { url: string };
   const response = await client.call('GET', new URL(url).pathname + new URL(url).search);
   assert.equal(response.status, 303);
@@ -548,7 +556,7 @@ async function signIn(role = 'admin'): Promise<string> {
 }
 
 test('a sign-in link can be used only once', async () => {
-  const key = await cluster.key('admin');
+  const key = await cluster.login('owner');
   const created = await client.call('POST', '/api/v1/signin-links', { key, json: {} });
   const { pathname, search } = new URL((created.json.data as { url: string }).url);
   assert.equal((await client.call('HEAD', pathname + search)).status, 405);
@@ -563,17 +571,14 @@ test('a sign-in link can be used only once', async () => {
 });
 
 test('only one of several concurrent uses of a sign-in link succeeds', async () => {
-  const { secret } = await cluster.sessions.createLink(
-    { name: 'local', user: null, role: 'admin' },
-    audit,
-  );
+  const { secret } = await cluster.sessions.createLink({ user: 'owner', role: 'admin' }, audit);
   const responses = await Promise.all(
     [1, 2, 3].map(() => client.call('GET', `/signin?token=${secret}`)),
   );
   assert.deepEqual(responses.map(({ status }) => status).toSorted(), [303, 401, 401]);
 });
 
-test('a sign-in link with a lower role creates a session with that role', async () => {
+test('a sign-in link creates a session with the role of its user', async () => {
   const cookie = await signIn('viewer');
   const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
   const response = await client.call('POST', '/api/v1/tasks', { cookie, headers, json: spec });
@@ -647,27 +652,10 @@ test('a certificate from another cluster is rejected with the reason', async () 
 });
 
 test('forwarding headers are ignored without a node certificate', async () => {
-  const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
+  const headers = { 'x-muster-forwarded-for': 'local' };
   assert.equal((await client.call('GET', '/api/v1/keys', { headers })).status, 401);
   const key = await cluster.key('viewer');
   assert.equal((await client.call('GET', '/api/v1/keys', { key, headers })).status, 403);
-});
-
-test('the role that a node claims for its local users is capped at its local role', async () => {
-  const call = async (localRole: 'none' | 'viewer' | 'operator' | 'admin', claimed: string) => {
-    const joined = await cluster.join(`voucher-${localRole}`, localRole);
-    const node = autoClose(new TestClient(cluster.apiServer, joined.credentials));
-    const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': claimed };
-    const submitted = await node.call('POST', '/api/v1/tasks', { headers, json: spec });
-    const keys = await node.call('GET', '/api/v1/keys', { headers });
-    return [submitted.status, keys.status];
-  };
-  assert.deepEqual(await call('admin', 'admin'), [201, 200]);
-  assert.deepEqual(await call('operator', 'admin'), [201, 403]);
-  assert.deepEqual(await call('viewer', 'admin'), [403, 403]);
-  assert.deepEqual(await call('none', 'admin'), [403, 403]);
-  assert.deepEqual(await call('admin', 'viewer'), [403, 403]);
-  assert.deepEqual(await call('admin', 'root'), [401, 401]);
 });
 
 test('a forwarded anonymous request does not get the permissions of the node', async () => {
@@ -720,29 +708,4 @@ test('the audit log records the actor, action, source and result, including deni
   );
   assert.match(lines[0]?.actor ?? '', /^key:viewer-/);
   assert.match(lines[1]?.details ?? '', /^CONFLICT/);
-});
-
-test('group socket users can submit and cancel their own tasks, but cannot administer the node', async () => {
-  const { path } = testGroup(cluster.home);
-  assert.equal((await stat(path)).mode & 0o777, 0o660);
-  const group = autoClose(new TestClient(path));
-  const identity = await group.call('GET', '/api/v1/session');
-  assert.deepEqual(
-    [identity.json.data['actor'], identity.json.data['role'], identity.json.data['kind']],
-    ['group', 'submitter', 'forwarded'],
-  );
-  const created = await group.call('POST', '/api/v1/tasks', { json: spec });
-  assert.equal(created.status, 201);
-  const own: TaskView = created.json.data;
-  assert.equal((await group.call('POST', `/api/v1/tasks/${own.id}/cancel`)).status, 200);
-  const root = autoClose(new TestClient(`${cluster.home}/muster.sock`));
-  const other: TaskView = (await root.call('POST', '/api/v1/tasks', { json: spec })).json.data;
-  assert.equal((await group.call('POST', `/api/v1/tasks/${other.id}/cancel`)).status, 403);
-  for (const route of ['keys', `tasks/${other.id}/logs`])
-    assert.match(JSON.stringify((await group.call('GET', `/api/v1/${route}`)).json), /with sudo/);
-  assert.equal(
-    (await group.call('POST', '/api/v1/backup', { json: { directory: '/x' } })).status,
-    403,
-  );
-  assert.equal((await group.call('GET', '/api/v1/node/lending')).status, 403);
 });

@@ -37,7 +37,7 @@ let skippedMs = 0;
 
 before(async () => {
   cluster = await testCluster();
-  const joined = await cluster.join('frozen');
+  const joined = await cluster.joinStandby('frozen');
   const { nodeId, credentials } = joined;
   worker = new TestWorker(cluster, joined);
   const server = createServer({ key: credentials.keyPem, cert: credentials.certificatePem }, () => {
@@ -65,7 +65,7 @@ before(async () => {
     return noLeaderError(['nas']);
   };
   const failover = { clock, isPossible: () => true, noLeader };
-  node = await testForwardingServer(cluster, await cluster.join('pi', 'operator'), leaders, {
+  node = await testForwardingServer(cluster, await cluster.joinStandby('pi'), leaders, {
     failover,
   });
   client = await connect({ socketPath: node.socketPath });

@@ -1,4 +1,4 @@
-/** Tests of a non-controller node that forwards API requests to a controller. */
+/** Tests of a standby controller and a worker, which pass API requests on to the leader. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -18,7 +18,7 @@ import { until } from '../../../tests/support/until.ts';
 import { connect as connectClient } from '../../client/connect.ts';
 import { readSse } from '../../client/sse.ts';
 import type { AuditView } from '../../cluster/accounts/api/audit.ts';
-import type { IdentityView, SessionView } from '../../cluster/accounts/api/sessions.ts';
+import type { SessionView } from '../../cluster/accounts/api/sessions.ts';
 import { audit } from '../../cluster/membership/enrolment/testing.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import {
@@ -26,7 +26,6 @@ import {
   type TestCluster,
   testCluster,
   testForwardingServer,
-  testGroup,
   testMember,
 } from '../../daemon/testing/cluster.ts';
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
@@ -49,7 +48,7 @@ let key: string;
 
 before(async () => {
   cluster = await testCluster();
-  joined = await cluster.join('pi', 'operator');
+  joined = await cluster.joinStandby('pi');
   const forwarding = await testForwardingServer(cluster, joined);
   ({ apiServer, hostCalls, socketPath } = forwarding);
   client = new TestClient(apiServer);
@@ -65,7 +64,7 @@ after(async () => {
 
 const spec = { command: ['x'] };
 
-test('an API key works on a non-controller node', async () => {
+test('an API key works on a standby controller', async () => {
   const answer = await client.call('GET', '/api/v1/status', { key });
   assert.equal(answer.status, 200);
   assert.equal((answer.json.data as { node: { name: string } }).node.name, 'first');
@@ -74,18 +73,24 @@ test('an API key works on a non-controller node', async () => {
   assert.equal((await client.call('GET', '/api/v1/nothing', { key })).status, 404);
 });
 
-test('group socket users are distinguished from the root user of the node', async () => {
-  const group = new TestClient(testGroup(cluster.home, joined.nodeId.slice(0, 4)).path);
-  const groupUser: IdentityView = (await group.call('GET', '/api/v1/session')).json.data;
-  const root: IdentityView = (await local.call('GET', '/api/v1/session')).json.data;
-  assert.deepEqual([groupUser.actor, groupUser.role], ['node:pi/group', 'submitter']);
-  assert.deepEqual([root.actor, root.role], ['node:pi', 'operator']);
-  assert.equal((await group.call('POST', '/api/v1/node/shutdown', { json: {} })).status, 403);
-  await group.close();
+test('a worker gives its root no role, and leads clients on the network to a controller', async (t) => {
+  const node = await testForwardingServer(cluster, await cluster.join('worker'));
+  const [root, remote] = [new TestClient(node.socketPath), new TestClient(node.apiServer)];
+  t.after(() => Promise.all([root.close(), remote.close(), node.apiServer.stop()]));
+  assert.match((await root.call('GET', '/api/v1/tasks')).text, /not signed in.*muster login/);
+  assert.equal((await root.call('GET', '/api/v1/node/lending')).status, 200);
+  const page = await remote.call('GET', '/signin?next=/tasks');
+  assert.equal(page.headers['location'], `https://${cluster.controller.https}/signin?next=/tasks`);
+  assert.equal((await remote.call('GET', '/api/v1/status', { key })).status, 403);
+  for (const path of ['/api/v1/session', '/api/v1/login', '/signin', '/api/v1/join/codes'])
+    assert.match((await remote.call('POST', path, { json: {} })).text, /accepts no credentials/);
+  const led = await connectClient({ server: `127.0.0.1:${node.apiServer.port}`, apiKey: key });
+  assert.equal((await led.request('GET /session')).role, 'operator');
+  await led.close();
 });
 
 test('the node serves the gossip member list on its local socket, even without a controller', async () => {
-  const alone = await testForwardingServer(cluster, await cluster.join('alone'), () => []);
+  const alone = await testForwardingServer(cluster, await cluster.joinStandby('alone'), () => []);
   const localUser = new TestClient(alone.socketPath);
   const remoteClient = new TestClient(alone.apiServer);
   const { status, json } = await localUser.call('GET', '/api/v1/members');
@@ -98,12 +103,11 @@ test('the node serves the gossip member list on its local socket, even without a
   await alone.apiServer.stop();
 });
 
-test('a local user has the local role that the cluster assigned to the node', async () => {
+test('root on a standby controller acts as the oldest admin', async () => {
   const created = await local.call('POST', '/api/v1/tasks', { json: spec });
   assert.equal(created.status, 201, created.text);
-  assert.equal((created.json.data as TaskView).owner, 'node:pi');
+  assert.equal((created.json.data as TaskView).owner, 'user:owner');
   worker.end(await worker.run());
-  assert.equal((await local.call('GET', '/api/v1/keys')).status, 403);
   // The node handles a backup request itself, so it never reaches the controller's disk.
   await local.call('POST', '/api/v1/backup', { json: { directory: '/x' } });
   assert.deepEqual(hostCalls.splice(0), ['backup /x']);
@@ -111,10 +115,8 @@ test('a local user has the local role that the cluster assigned to the node', as
 });
 
 test('forwarding headers sent by a client grant no permissions', async () => {
-  const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
+  const headers = { 'x-muster-forwarded-for': 'local' };
   assert.equal((await client.call('GET', '/api/v1/status', { headers })).status, 401);
-  const raised = await local.call('GET', '/api/v1/keys', { headers });
-  assert.equal(raised.status, 403);
   const hash = 'a'.repeat(64);
   assert.equal((await client.call('GET', `/api/v1/blobs/${hash}`, { headers })).status, 401);
 });
@@ -128,11 +130,8 @@ test('the audit log records the source address and the forwarding node', async (
   assert.deepEqual([line?.action, line?.source], ['key.create', '127.0.0.1 via pi']);
 });
 
-test('a browser can sign in on any node, and cross-origin requests are still rejected', async () => {
-  const { secret } = await cluster.sessions.createLink(
-    { name: 'local', user: null, role: 'admin' },
-    audit,
-  );
+test('a browser can sign in on any controller, and cross-origin requests are still rejected', async () => {
+  const { secret } = await cluster.sessions.createLink({ user: 'owner', role: 'admin' }, audit);
   const signin = await client.call('GET', `/signin?token=${secret}`);
   assert.equal(signin.status, 303);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
@@ -305,7 +304,11 @@ test('a slow controller is skipped, unless it is the last one', async () => {
   const { controller } = cluster;
   const clientOf = async (...addresses: readonly string[]) => {
     const targets = addresses.map((https) => ({ ...controller, https }));
-    const forwarding = await testForwardingServer(cluster, await cluster.join('x'), () => targets);
+    const forwarding = await testForwardingServer(
+      cluster,
+      await cluster.joinStandby('x'),
+      () => targets,
+    );
     return { ...forwarding, http: new TestClient(forwarding.apiServer) };
   };
   const choosing = await clientOf(at(silent), controller.https);
@@ -348,7 +351,8 @@ test('hop-by-hop headers are not forwarded', async () => {
 });
 
 test('a forwarded body cannot be smuggled as a request of the forwarding node', async () => {
-  const smuggled = 'POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-local: admin\r\n\r\n';
+  const smuggled =
+    'POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-forwarded-for: local\r\n\r\n';
   const seen: string[] = [];
   const { keyPem, certificatePem, caPem } = cluster.credentials;
   // Responds once it has seen the smuggled text, whether as a body or as a request.
@@ -393,7 +397,7 @@ test('a smuggled request is rejected and closes its connection', async () => {
   const node = { ...anyone, key: keyPem, cert: certificatePem };
   const body = JSON.stringify(spec);
   const submit = (tokenHeader: string) =>
-    `POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-forwarded-for: local\r\nx-muster-local: operator\r\n` +
+    `POST /api/v1/tasks HTTP/1.1\r\nhost: x\r\nx-muster-forwarded-for: local\r\n` +
     `content-type: application/json\r\n${tokenHeader}content-length: ${body.length}\r\n\r\n${body}`;
   const countAccepted = async (identity: object, ...calls: readonly string[]) => {
     const socket = connect({ ca, ...identity, port, host: '127.0.0.1' });
@@ -461,7 +465,9 @@ test('a node uses its proxy for a controller that it has tried to reach directly
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   let target: ForwardTarget = cluster.controller;
-  const node = await testForwardingServer(cluster, await cluster.join('office'), () => [target]);
+  const node = await testForwardingServer(cluster, await cluster.joinStandby('office'), () => [
+    target,
+  ]);
   const office = new TestClient(node.apiServer);
   t.after(async () => {
     await office.close();

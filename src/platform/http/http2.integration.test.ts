@@ -48,7 +48,10 @@ before(async () => {
     testCluster({ timing: shortTimeouts }),
   ]);
   key = await cluster.key('operator');
-  ({ apiServer: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
+  ({ apiServer: forwarding } = await testForwardingServer(
+    cluster,
+    await cluster.joinStandby('pi'),
+  ));
 });
 after(async () => {
   for (const session of sessions) session.destroy();

@@ -25,7 +25,7 @@ const gpu: Gpu = {
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('viewer');
-const joined = await cluster.join('pi');
+const joined = await cluster.joinStandby('pi');
 const worker = new TestWorker(cluster, joined);
 worker.reportMetrics({ system_metrics: { cpu_usage: 12.3 }, gpus: [gpu] });
 

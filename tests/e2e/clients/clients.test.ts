@@ -185,9 +185,7 @@ describe('client libraries', () => {
     const driver = { PATH: gpus.path, LD_LIBRARY_PATH: first.machine.directory };
     await first.up({ env: { ...lend.env, ...driver } });
     nas = await bed.node('nas');
-    const { code } = await (await first.client()).request('POST /join/codes', {
-      local_role: 'operator',
-    });
+    const { code } = await (await first.client()).request('POST /join/codes');
     await nas.up({ ...lend, join: code });
     await untilOnline(first, 2);
     server = `https://${bed.lan.addressOf(first.machine)}:7443`;
@@ -199,7 +197,7 @@ describe('client libraries', () => {
     });
 
   test('Python: memory and processes work locally and remotely with an API key', async () => {
-    const local = await runTour(nas, { MUSTER_HOME: nas.home });
+    const local = await runTour(nas, { ...nas.env });
     assert.equal(local.stdout, tour, local.stderr);
     const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'py', '-q');
     const remote = await runTour(nas, { MUSTER_SERVER: server, MUSTER_API_KEY: key.trim() });
@@ -208,7 +206,7 @@ describe('client libraries', () => {
 
   test('Python and CLI: GPU memory is allocated on whichever node has a GPU', async (t) => {
     if (cudaFails === null) return t.skip('needs gcc');
-    const env = { PYTHONPATH: python, MUSTER_HOME: nas.home };
+    const env = { PYTHONPATH: python, ...nas.env };
     const onGpu = `import muster
 with muster.connect() as c:
     p = c.rmalloc(5 << 20, gpu=True, keep=True)
@@ -267,7 +265,7 @@ with muster.connect() as c:
   };
 
   test('Python: remote functions behave like local calls', async () => {
-    const env = { PYTHONPATH: python, MUSTER_HOME: nas.home };
+    const env = { PYTHONPATH: python, ...nas.env };
     const cwd = join(nas.machine.directory, 'functions');
     await mkdir(cwd);
     const args = ['-B', join(import.meta.dirname, 'functions.py')];
@@ -280,7 +278,7 @@ with muster.connect() as c:
     const path = join(nas.machine.directory, 'unsendable.ts');
     const library = JSON.stringify(join(clients, '../src/client/client.ts'));
     await writeFile(path, `import { connect } from ${library};\n${unsendable}`);
-    const env = { MUSTER_HOME: nas.home };
+    const env = { ...nas.env };
     const { stdout, stderr } = await nas.machine.execute(process.execPath, [path], { env });
     assert.match(stdout, /^TypeError: .*BigInt/);
     assert.match(stdout, /^MusterError: this function cannot be serialised$/m);
@@ -294,14 +292,14 @@ with muster.connect() as c:
     const path = join(nas.machine.directory, 'idle.ts');
     const library = JSON.stringify(join(clients, '../src/client/client.ts'));
     await writeFile(path, `import { connect } from ${library};\n${idleWorker}`);
-    const env = { MUSTER_HOME: nas.home };
+    const env = { ...nas.env };
     const { stdout, stderr } = await nas.machine.execute(process.execPath, [path], { env });
     assert.equal(stdout, 'completed\n', stderr);
   });
 
   test('Go: the example runs with only the standard library', async (t) => {
     if ((await nas.machine.execute('go', ['version'])).exitCode !== 0) return t.skip('needs go');
-    const env = { ...goEnvironment, MUSTER_HOME: nas.home };
+    const env = { ...goEnvironment, ...nas.env };
     const script = 'cd "$0" && go run ./examples/tour';
     const directory = join(clients, 'go');
     const { stdout, stderr } = await nas.machine.execute('sh', ['-c', script, directory], { env });
@@ -338,7 +336,7 @@ with muster.connect() as c:
           cwd: directory,
           stdin: '',
           keepStdinOpen: true,
-          env: { MUSTER_HOME: node.home, ...env },
+          env: { ...node.env, ...env },
         }),
       );
     const clusterClients = [

@@ -21,7 +21,7 @@ describe('the MCP server', () => {
       new StdioClientTransport({
         command,
         args: [...entry, 'mcp'],
-        env: { MUSTER_HOME: node.home },
+        env: { ...node.env },
       }),
     );
     const { content } = await client.callTool({

@@ -35,7 +35,7 @@ describe('Slurm’s commands', () => {
       PATH: `${home}/bin:/usr/bin:/bin`,
       HOME: home,
       USER: 'ann',
-      MUSTER_HOME: desk.home,
+      ...desk.env,
       ...variables,
     };
     return (await desk.machine.execute('sh', ['-c', `exec 2>&1; ${script}`], { cwd: project, env }))

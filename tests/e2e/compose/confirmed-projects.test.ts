@@ -21,7 +21,6 @@ describe('confirmed projects', () => {
   useTestBed(async (created) => {
     bed = created;
     [owner, admin] = await bed.cluster(['server', 'laptop']);
-    await owner.expect('nodes', 'local-role', 'laptop', 'admin');
     await owner.expect('nodes', 'drain', 'laptop');
   });
 

@@ -36,7 +36,6 @@ describe('guides for other systems', () => {
   useTestBed(async (created) => {
     bed = created;
     [controller, worker] = await bed.cluster(['controller', 'worker']);
-    await controller.expect('nodes', 'local-role', 'worker', 'admin');
     const program = `#!/bin/sh\nexec ${shellWords(musterCommand)} "$@"\n`;
     await mkdir(join(bed.directory, 'bin'));
     await writeFile(join(bed.directory, 'bin', 'muster'), program, { mode: 0o755 });
@@ -54,7 +53,7 @@ describe('guides for other systems', () => {
 
   /** Runs a script on a node, asserts that it succeeds, and returns its stdout. */
   async function succeed(node: MusterNode, script: string, env = {}): Promise<string> {
-    const own = { MUSTER_HOME: node.home, NODE: node.name, ...env };
+    const own = { ...node.env, NODE: node.name, ...env };
     const { exitCode, stdout, stderr } = await shell(node.machine, script, own);
     assert.equal(exitCode, 0, `${stderr}\n${stdout}`);
     return stdout;
@@ -89,7 +88,7 @@ describe('guides for other systems', () => {
     for (const [text, expected] of [
       ['[ports]\nhypercore = "many"\n', /ports\.hypercore/],
       ['[log]\nforward = "otlp"\n', /no OTLP endpoint/],
-      ['socket_group = "users"\n', /only root can change socket_group/],
+      ['[ports]\nhypercore = 8000\n', /hypercore_key_file/],
     ] as const) {
       await writeFile(join(worker.home, 'muster.toml'), text);
       const { exitCode, stderr } = await worker.start(['restart']).ended;

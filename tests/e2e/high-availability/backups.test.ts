@@ -34,7 +34,7 @@ const controllersOf = ({ home }: MusterNode) =>
 
 async function invite(controller: MusterNode): Promise<string> {
   const client = await controller.client();
-  return (await client.request('POST /join/codes', { local_role: 'operator' })).code;
+  return (await client.request('POST /join/codes')).code;
 }
 
 describe('a single controller that is lost', () => {

@@ -58,8 +58,7 @@ describe('machines outside the LAN', { skip }, () => {
   let vpn: MusterNode;
 
   const invite = async (untrusted = false) => {
-    const options = untrusted ? { lent: true } : ({ local_role: 'operator' } as const);
-    return (await (await hub.client()).request('POST /join/codes', options)).code;
+    return (await (await hub.client()).request('POST /join/codes', { untrusted })).code;
   };
   const viewOf = async ({ name }: MusterNode) =>
     (await hub.nodes()).find((node) => node.name === name);

@@ -116,15 +116,6 @@ describe('programs written for Ether', () => {
     await untilAllAreFreed();
   });
 
-  test("a client without an API key needs its node's local role to use other nodes", async () => {
-    const allocate = (size: number) =>
-      small.machine.expect('python3', '-c', allocation, String(size));
-    await first.expect('nodes', 'local-role', 'small', 'viewer');
-    assert.deepEqual([await allocate(1024), await allocate(2 << 20)], ['True\n', 'False\n']);
-    await first.expect('nodes', 'local-role', 'small', 'submitter');
-    assert.equal(await allocate(2 << 20), 'True\n');
-  });
-
   test('a sandbox with network access cannot reach the loopback listener', async () => {
     // 10.0.2.2 is the address at which slirp4netns could expose the host's loopback interface.
     const probe = `import socket
@@ -229,5 +220,14 @@ except ether.Error as error: print(error.code, ether.rread(conn, region, 1 << 30
     assert.match(metrics, /^muster_memory_request_duration_seconds_count\{node="small".* [1-9]/m);
     for (const [name] of page.matchAll(/muster_memory_\w+/g))
       assert.ok(metrics.includes(`# TYPE ${name} `), name);
+  });
+
+  test('a client without an API key cannot use other nodes from a lent machine', async () => {
+    const allocate = (size: number) =>
+      small.machine.expect('python3', '-c', allocation, String(size));
+    assert.equal(await allocate(2 << 20), 'True\n');
+    for (const trusted of [false, true])
+      await (await first.client()).request('POST /nodes/:id/trust', { id: 'small', trusted });
+    assert.deepEqual([await allocate(1024), await allocate(2 << 20)], ['True\n', 'False\n']);
   });
 });

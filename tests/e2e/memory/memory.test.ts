@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { commands, memoryErrors } from '../../../src/apps/memory/model/frames.ts';
+import { ownerLogin } from '../../support/logins.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
@@ -257,15 +258,8 @@ describe('remote memory', () => {
     assert.ok(!listed.stdout.includes(handle) && listed.stdout.includes('key:anna'));
   });
 
-  test('removing a personal key closes the connection that its ticket opened', async () => {
-    const key = await first.expect(
-      'keys',
-      'create',
-      '--role=admin',
-      '--name=own',
-      '--personal',
-      '-q',
-    );
+  test('removing a login closes the connection that its ticket opened', async () => {
+    const { id, key } = await ownerLogin(await first.client());
     const code = `import json, socket, ssl, sys, urllib.request as http
 tls = ssl._create_unverified_context()
 headers = {"authorization": "Bearer " + sys.argv[1], "content-type": "application/json"}
@@ -280,9 +274,9 @@ except (ConnectionError, ssl.SSLError): pass
 print("closed")`;
     const program = first.machine.start('python3', ['-c', code, key.trim()]);
     await until('the client has authenticated', () => program.stdout + program.stderr !== '');
-    await first.expect('keys', 'remove', 'own');
+    await first.expect('keys', 'remove', id);
     const { stdout, stderr } = await program.ended;
-    assert.equal(stdout, 'local\nclosed\n', stderr);
+    assert.equal(stdout, 'user:root\nclosed\n', stderr);
   });
 
   test('allocations above the lent amount are rejected, and used memory is withheld from tasks', async () => {

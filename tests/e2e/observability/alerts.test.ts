@@ -47,9 +47,7 @@ describe('alerts and daemon logs', () => {
     controller = await bed.node('controller');
     await controller.up({ args: ['--config', config] });
     worker = await bed.node('worker');
-    const { code } = await (await controller.client()).request('POST /join/codes', {
-      local_role: 'operator',
-    });
+    const { code } = await (await controller.client()).request('POST /join/codes');
     await worker.up({ join: code });
     await untilOnline(controller, 2);
     const running = controller.machine.start(process.execPath, ['-e', receiver, posted], {

@@ -184,11 +184,11 @@ describe('muster doctor', () => {
     await lone.stop();
   });
 
-  test('finds no multicast problem right after a join, whose hints fit the local role', async () => {
+  test('finds no multicast problem right after a join, whose hints fit a user without a login', async () => {
     const fresh = await bed.node('fresh');
-    const { code } = await (await nas.client()).request('POST /join/codes', { local_role: 'none' });
+    const { code } = await (await nas.client()).request('POST /join/codes');
     const welcome = await fresh.expect('join', code, '--detach');
-    assert.match(welcome, /its local role is none/);
+    assert.match(welcome, /muster login/);
     assert.doesNotMatch(welcome, /muster (run|status)/);
     const report = await runDoctor(fresh);
     assert.equal(finding(report, 'multicast').level, 'ok', JSON.stringify(report, null, 1));

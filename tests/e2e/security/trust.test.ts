@@ -41,8 +41,8 @@ describe('an untrusted node', () => {
     assert.match(rejected.stderr, /the node is untrusted: use --allow-untrusted/);
     assert.equal(await home.expect('run', ...optIn, '--', 'echo', 'hello'), 'hello\n');
     const denied = await borrowed.muster(['nodes', 'list']);
-    assert.equal(denied.exitCode, 7);
-    assert.match(denied.stderr, /muster nodes local-role borrowed submitter/);
+    assert.equal(denied.exitCode, 5);
+    assert.match(denied.stderr, /not signed in/);
   });
 
   test('is not a problem for muster doctor on either machine', async () => {

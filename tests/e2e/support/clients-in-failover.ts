@@ -46,7 +46,7 @@ export async function startClients(bed: TestBed, leader: MusterNode, worker: Mus
   const events = worker.start(['events', '--follow', '--kind', 'cluster'], { isLongRunning: true });
   const library = worker.machine.start('python3', ['-c', python], {
     ...open(''),
-    env: { MUSTER_HOME: worker.home, PYTHONPATH: join(clients, 'python') },
+    env: { ...worker.env, PYTHONPATH: join(clients, 'python') },
   });
   await until('the commands are running', () =>
     [local, remote, library].every(({ stdout }) => stdout !== ''),

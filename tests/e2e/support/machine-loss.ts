@@ -120,7 +120,6 @@ export function describeMachineLossOnPostgres({
 async function startCluster(bed: TestBed, options: StartOptions): Promise<Cluster> {
   const names = ['one', 'two', 'three', 'worker'] as const;
   const [one, two, three, worker] = await bed.cluster(names, { ...options, hasDisk: true });
-  await untilSuccess(one, 'nodes', 'local-role', 'worker', 'admin');
   await untilSuccess(one, 'controllers', 'add', 'two', 'three');
   const traces = await bed.sharedDirectory('traces');
   const policy = join(bed.directory, 'policy.toml');

@@ -44,7 +44,6 @@ export class Outages {
         if (isSoak && node.name === 'pi') await slowDown(node);
       },
     );
-    await nas.expect('nodes', 'local-role', 'worker', 'admin');
     if (controllerCount === 3) await nas.expect('controllers', 'add', 'desktop', 'pi');
     return new Outages(bed, worker, controllerCount, env);
   }

@@ -145,10 +145,11 @@ describe('multi-node jobs', () => {
     assert.match(await errorOf(one, '--mpi'), /add --nodes/);
     const single = (await one.client()).submitTask({ command: ['true'], nodes: 2 });
     await assert.rejects(single, /nodes is not valid/);
-    await one.expect('nodes', 'local-role', 'two', 'submitter');
+    const key = await one.expect('keys', 'create', '--name=ci', '--role=submitter', '-q');
+    const env = { MUSTER_API_KEY: key.trim() };
     assert.match(
-      await errorOf(two, '--nodes', '2'),
-      /host network requires the operator role.*muster nodes local-role NODE operator.*worker\.host_network = "everyone"/,
+      (await two.muster(['run', '--nodes', '2', '--', 'true'], { env })).stderr,
+      /host network requires the operator role.*muster users role USER operator.*worker\.host_network = "everyone"/,
     );
   });
 });

@@ -41,7 +41,7 @@ describe('what the controller measures', () => {
       '--by',
       'node',
       '--account',
-      'local',
+      'user:root',
     );
     assert.deepEqual(
       rows.map(({ name }) => name),

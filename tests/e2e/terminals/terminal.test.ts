@@ -12,10 +12,7 @@ import { until } from '../../support/until.ts';
 
 let controller: MusterHome;
 let worker: MusterHome;
-/**
- * Gives local users of the worker the operator role, so that they can attach to other users' tasks.
- */
-const invite = ['nodes', 'invite', '--local-role', 'operator', '--format', 'json'];
+const invite = ['nodes', 'invite', '--format', 'json'];
 
 before(async () => {
   controller = await startMuster('127.0.14.11');

@@ -12,20 +12,12 @@ const since = 100;
 const roles: Readonly<Record<string, ApiRole>> = {
   'user:anna': 'submitter',
   'key:of-anna': 'submitter',
-  'node:rig': 'submitter',
-  'session:user:anna': 'submitter',
   'user:ben': 'submitter',
   'user:olga': 'operator',
   'user:ada': 'admin',
 };
-const annaId = principalId('user:anna', since);
-/** The node `rig` is mapped to Anna. She has created the key `of-anna`, which is its own principal. */
-const personOf = (owner: string) => (owner === 'node:rig' ? 'user:anna' : owner);
 const owners: Owners = {
-  mappedUserIdOf: ({ owner }) => (owner === 'node:rig' ? annaId : undefined),
   memoryNameOf: (owner) => owner,
-  areMachinesOfOnePerson: (owner, other) => owner === 'node:desk' && other === 'local',
-  isSamePerson: (owner, other) => personOf(owner) === personOf(other),
   roleOfAnyOwner: (owner) => roles[owner] ?? null,
 };
 
@@ -45,8 +37,6 @@ const of = ({ actor }: Pick<Subject, 'actor'>, createdAt = since): Owned => ({
   createdAt,
 });
 const ofFormerAnna = of(anna, since - 1);
-const ofMappedNode = of({ actor: 'node:rig' });
-const mappedNode = principal('node:rig');
 const ofRemovedUser = of({ actor: 'user:removed' });
 
 type Case<Facts> = readonly [Subject, 'may' | 'may not', Facts];
@@ -55,11 +45,9 @@ const ownerOnly: readonly Case<Owned>[] = [
   [anna, 'may', of(anna)],
   [annasKey, 'may', of(annasKey)],
   [annasKey, 'may not', of(anna)],
-  [anna, 'may', ofMappedNode],
   [anna, 'may not', of(annasKey)],
   [anna, 'may not', ofFormerAnna],
   [ben, 'may not', of(anna)],
-  [ben, 'may not', ofMappedNode],
   [{ id: 'key:ci/1', actor: 'key:ci', role: 'submitter' }, 'may not', of(ben)],
   [ben, 'may not', ofRemovedUser],
 ];
@@ -88,11 +76,6 @@ const grantable: readonly Case<Grantable>[] = [
   [ben, 'may', { ...of(anna), isGranted: true }],
 ];
 
-const sharedWithMachines: readonly Case<Grantable>[] = [
-  ...grantable,
-  [principal('node:desk'), 'may', { ...of({ actor: 'local' }), isGranted: false }],
-];
-
 const newUse = { isGranted: false, isAlreadyUsed: false, work: undefined };
 const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
   ...resource,
@@ -103,7 +86,7 @@ const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
 const noProject = { work: undefined, founder: undefined };
 
 const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
-  'work.read': sharedWithMachines,
+  'work.read': grantable,
   'task.manage': ownerOrOperator,
   'task.readSpec': ownerOrAdmin,
   'task.findAny': operatorsOnly,
@@ -134,7 +117,6 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'data.entrust': [
     [anna, 'may', of(anna)],
     [annasKey, 'may not', of(anna)],
-    [mappedNode, 'may', of(anna)],
     [anna, 'may', of(operator)],
     [anna, 'may', ofRemovedUser],
     [anna, 'may not', of(ben)],
@@ -144,7 +126,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'checkpoint.resume': ownerOrOperator,
   'secret.use': grantable,
   'volume.mount': grantable,
-  'share.mount': sharedWithMachines,
+  'share.mount': grantable,
   'volume.storeServiceData': [
     [anna, 'may', use(of(anna))],
     [anna, 'may', use(of(operator))],
@@ -157,15 +139,14 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'service.link': [
     ...withFacts(ownerOrOperator, newUse),
     [ben, 'may', use(of(anna), { isGranted: true })],
-    [ben, 'may', use(of(anna), { work: ofMappedNode })],
+    [ben, 'may', use(of(anna), { work: of(anna) })],
     [ben, 'may', use(of(anna), { work: of(operator) })],
     [ben, 'may not', use(of(operator), { work: of(anna) })],
-    [mappedNode, 'may not', use(of(anna), { work: ofMappedNode })],
+    [anna, 'may not', use(ofFormerAnna, { work: of(anna) })],
     [{ ...operator, role: 'submitter' }, 'may not', use(of(anna), { work: of(operator) })],
   ],
   'service.claimName': [
     [anna, 'may', of(anna)],
-    [mappedNode, 'may', of(anna)],
     [anna, 'may not', ofFormerAnna],
     [anna, 'may not', of(ben)],
     [anna, 'may not', of(operator)],
@@ -200,7 +181,6 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   ],
   'grant.ignoreRevocation': [
     [operator, 'may', of(anna)],
-    [mappedNode, 'may', of(anna)],
     [anna, 'may not', ofFormerAnna],
     [ben, 'may not', of(anna)],
   ],
@@ -214,7 +194,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'workload.receive': [
     [admin, 'may', use(of(anna))],
     [admin, 'may', use(of(anna), { work: of(operator) })],
-    [admin, 'may', use(of(anna), { work: ofMappedNode })],
+    [admin, 'may', use(of(anna), { work: of(anna) })],
     [admin, 'may not', use(of(anna), { work: of(ben) })],
     [admin, 'may', use(of(anna), { work: of(ben), isGranted: true })],
     [admin, 'may', use(of(anna), { work: of(ben), isAlreadyUsed: true })],

@@ -28,10 +28,12 @@ function machine() {
   const signins = new HostSignins({
     accounts,
     roles: { admin: ['@sudo'], operator: ['carol'], viewer: [] },
-    node: () => 'nas',
     clock,
-    isClusterUser: (name) => taken.has(name),
-    dependents: () => dependents,
+    admit: async (name) => {
+      if (taken.has(name)) throw new MusterError('CONFLICT', 'taken');
+    },
+    recordRole: async () => {},
+    users: () => [...dependents],
   });
   return { groups, closed, attempts, accounts, clock, taken, dependents, signins };
 }
@@ -43,20 +45,18 @@ async function settled(): Promise<void> {
 
 test('a listed account can sign in and then has its role', async () => {
   const { signins, attempts } = machine();
-  assert.equal(signins.roleOf('alice@nas'), undefined);
+  assert.equal(signins.roleOf('alice'), undefined);
   assert.deepEqual(await signins.verify('alice', 'right', '192.0.2.7'), {
     kind: 'good',
-    user: 'alice@nas',
+    user: 'alice',
   });
-  assert.equal(signins.roleOf('alice@nas'), 'admin');
-  assert.equal(signins.roleOf('alice@other'), undefined);
-  assert.equal(signins.roleOf('alice'), undefined);
+  assert.equal(signins.roleOf('alice'), 'admin');
   assert.deepEqual(attempts, ['alice from 192.0.2.7']);
 });
 
 test('the password of an unlisted account is never checked', async () => {
   const { signins, attempts, clock } = machine();
-  for (const name of ['bob', 'carol', 'nobody-known', '--help', 'alice@nas', 'ALICE']) {
+  for (const name of ['bob', 'carol', 'nobody-known', '--help', 'ALICE']) {
     const refused = signins.verify(name, 'right', '192.0.2.7');
     clock.advance(3000);
     assert.deepEqual(await refused, { kind: 'refused', user: null, reason: null });
@@ -82,15 +82,15 @@ test('the role follows changes of group membership within a minute', async () =>
   const { signins, clock, dependents, groups } = machine();
   await signins.start();
   await signins.verify('alice', 'right', '192.0.2.7');
-  dependents.add('alice@nas');
+  dependents.add('alice');
   groups.set('alice', ['alice']);
   clock.advance(60_000);
   await settled();
-  assert.equal(signins.roleOf('alice@nas'), undefined);
+  assert.equal(signins.roleOf('alice'), undefined);
   groups.set('alice', ['alice', 'sudo']);
   clock.advance(60_000);
   await settled();
-  assert.equal(signins.roleOf('alice@nas'), 'admin');
+  assert.equal(signins.roleOf('alice'), 'admin');
   signins.stop();
 });
 
@@ -98,36 +98,36 @@ test('a locked account loses its role within a minute and regains it when unlock
   const { signins, clock, dependents, closed } = machine();
   await signins.start();
   await signins.verify('alice', 'right', '192.0.2.7');
-  dependents.add('alice@nas');
+  dependents.add('alice');
   closed.add('alice');
   clock.advance(60_000);
   await settled();
-  assert.equal(signins.roleOf('alice@nas'), undefined);
+  assert.equal(signins.roleOf('alice'), undefined);
   closed.clear();
   clock.advance(60_000);
   await settled();
-  assert.equal(signins.roleOf('alice@nas'), 'admin');
+  assert.equal(signins.roleOf('alice'), 'admin');
   signins.stop();
 });
 
 test('roles are restored after a restart for accounts that can still sign in', async () => {
   const { signins, dependents } = machine();
-  for (const user of ['alice@nas', 'bob@nas', 'gone@nas', 'alice@other', 'alice']) {
+  for (const user of ['alice', 'bob', 'gone']) {
     dependents.add(user);
   }
   await signins.start();
-  assert.equal(signins.roleOf('alice@nas'), 'admin');
-  for (const user of ['bob@nas', 'gone@nas', 'alice@other']) {
+  assert.equal(signins.roleOf('alice'), 'admin');
+  for (const user of ['bob', 'gone']) {
     assert.equal(signins.roleOf(user), undefined);
   }
   signins.stop();
 });
 
-test('a cluster user shadows the host account of the same name', async () => {
+test('an account gets no role if another user has its name', async () => {
   const { signins, taken } = machine();
-  await signins.verify('alice', 'right', '192.0.2.7');
   taken.add('alice');
-  assert.equal(signins.roleOf('alice@nas'), undefined);
+  await assert.rejects(signins.verify('alice', 'right', '192.0.2.7'), { code: 'CONFLICT' });
+  assert.equal(signins.roleOf('alice'), undefined);
 });
 
 test('a PAM outage is reported as UNAVAILABLE, not as an incorrect password', async () => {

@@ -1,8 +1,7 @@
 /** Tests the mapping of host accounts and groups to roles. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isUserName } from '../../../domain/roles.ts';
-import { hostAccountOf, hostRole, hostUser, mayHaveRole } from '../controller/host-signins.ts';
+import { hostRole, mayHaveRole } from '../controller/host-signins.ts';
 
 const roles = { admin: ['@sudo', 'carol'], operator: ['alice', '@users'], viewer: ['@users'] };
 
@@ -23,13 +22,4 @@ test('unlisted names need no lookup when the settings name no groups', () => {
   assert.equal(mayHaveRole(named, 'carol'), true);
   assert.equal(mayHaveRole(named, 'mallory'), false);
   assert.equal(mayHaveRole(roles, 'mallory'), true);
-});
-
-test('a host account name cannot collide with a cluster user name', () => {
-  const user = hostUser('alice', 'nas');
-  assert.equal(user, 'alice@nas');
-  assert.equal(isUserName(user), false);
-  assert.equal(hostAccountOf(user, 'nas'), 'alice');
-  assert.equal(hostAccountOf(user, 'other'), undefined);
-  assert.equal(hostAccountOf('alice', 'nas'), undefined);
 });

@@ -262,22 +262,17 @@ test('users list and end only their own sessions, and admins list all sessions',
   assert.equal((await client.call('GET', '/api/v1/session', { cookie: two })).status, 401);
 });
 
-test('a key or sign-in link does not expose the sessions of the user who created it', async () => {
+test('a key does not expose the sessions of the user who created it', async () => {
   await createUser('heidi', 'admin');
   const cookie = await cookieFor('heidi');
   const asHeidi = (path: string, json: unknown) =>
     client.call('POST', path, { cookie, headers: sameOrigin, json });
   const created = await asHeidi('/api/v1/keys', { name: 'for-a-guest', role: 'viewer' });
   const { key } = created.json.data as { key: string };
-  const link = await asHeidi('/api/v1/signin-links', { role: 'viewer' });
-  const { pathname, search } = new URL((link.json.data as { url: string }).url);
-  const guest = cookieOf(await client.call('GET', pathname + search));
   const listed = async (call: object) =>
     (await client.call('GET', '/api/v1/sessions', call)).json.data as readonly SessionView[];
   assert.deepEqual(await listed({ key }), []);
-  const [visible, ...others] = await listed({ cookie: guest });
-  assert.equal(visible?.is_current, true);
-  assert.deepEqual(others, []);
+  assert.equal((await client.call('POST', '/api/v1/signin-links', { key })).status, 403);
 });
 
 test('changes and failed sign-ins are audited, rate-limited and without passwords', async () => {

@@ -8,7 +8,6 @@ import { startCluster } from '../../../daemon/testing/setup.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { TestClient, type TestResponse } from '../../../platform/http/testing/client.ts';
-import { commitWith } from '../../../platform/store/controller/collection.ts';
 import type { AuditView } from '../api/audit.ts';
 import type { IdentityView } from '../api/sessions.ts';
 import { PamAccounts } from '../pam/pam-accounts.ts';
@@ -39,22 +38,12 @@ const cookieOf = ({ headers }: TestResponse) => String(headers['set-cookie']).sp
 const audited = async () =>
   (await local.call('GET', '/api/v1/audit')).json.data as readonly AuditView[];
 
-test('a host account that owns a service has its role without a session', async () => {
-  const json = {
-    name: 'web',
-    replicas: 0,
-    spec: { command: ['true'], queue_if_unsatisfiable: true },
-  };
-  await local.call('POST', '/api/v1/services', { json });
-  const { accounts, services } = cluster.modules;
-  const web = services.services.find('web');
-  assert.ok(web);
-  const owner = `user:${username}@first`;
-  await services.services.save({ ...web, owner }, commitWith());
-  // A start refreshes the roles.
-  await accounts.stop?.();
-  await accounts.start?.();
-  assert.equal(accounts.identities.roleOfAnyOwner(owner), 'operator');
+test('the first sign-in through PAM creates an ordinary user, who gets a login', async () => {
+  const json = { user: username, password: 'the host password' };
+  const { key } = (await client.call('POST', '/api/v1/login', { json })).json.data;
+  const identity: IdentityView = (await client.call('GET', '/api/v1/session', { key })).json.data;
+  assert.deepEqual([identity.actor, identity.role], [`user:${username}`, 'operator']);
+  assert.equal(cluster.modules.accounts.users.get(username).role, 'operator');
 });
 
 test('a host account signs in through PAM and gets the configured role', async () => {
@@ -63,7 +52,7 @@ test('a host account signs in through PAM and gets the configured role', async (
   const cookie = cookieOf(response);
   const identity = (await client.call('GET', '/api/v1/session', { cookie })).json
     .data as IdentityView;
-  const user = `${username}@first`;
+  const user = username;
   assert.deepEqual(
     [identity.actor, identity.user, identity.role],
     [`user:${user}`, user, 'operator'],
@@ -79,7 +68,7 @@ test('the password of a host account cannot be changed through the API', async (
   const headers = { origin: `https://127.0.0.1:${cluster.apiServer.port}` };
   const cookie = cookieOf(await signIn('the host password'));
   const json = { password: 'another good password', current_password: 'the host password' };
-  const path = `/api/v1/users/${username}@first/password`;
+  const path = `/api/v1/users/${username}/password`;
   const rejected = await client.call('POST', path, { json, cookie, headers });
   assert.equal(rejected.status, 409, rejected.text);
   assert.match(rejected.text, /passwd/);
@@ -91,15 +80,13 @@ test('failed sign-ins are audited without passwords or unknown names', async () 
   assert.deepEqual([wrong.status, unknown.status], [401, 401]);
   assert.equal(wrong.json['message'], unknown.json['message']);
   const lines = JSON.stringify(await audited());
-  assert.match(
-    lines,
-    new RegExp(`"subject":"${username}@first","source":"127.0.0.1","result":"denied"`),
-  );
+  assert.match(lines, new RegExp(`"subject":"${username}","source":"127.0.0.1","result":"denied"`));
   assert.doesNotMatch(lines, /mallory|wrong password|host password/);
 });
 
-test('a cluster user shadows the host account of the same name and ends its sessions', async () => {
+test('a host account cannot take over another user of the same name', async () => {
   const cookie = cookieOf(await signIn('the host password'));
+  await local.call('DELETE', `/api/v1/users/${username}`);
   const json = { name: username, role: 'viewer', password: 'a password of the cluster' };
   assert.equal((await local.call('POST', '/api/v1/users', { json })).status, 201);
   assert.equal((await client.call('GET', '/api/v1/session', { cookie })).status, 401);

@@ -16,6 +16,7 @@ import type { JoinCodeView } from '../../membership/enrolment/api.ts';
 import { joinByCode } from '../../membership/enrolment/node.ts';
 import { testApplicant } from '../../membership/enrolment/testing.ts';
 import type { CreatedKeyView } from '../api/keys.ts';
+import type { LoginView } from '../api/logins.ts';
 import type { SigninLinkView } from '../api/sessions.ts';
 
 let isFull = false;
@@ -42,8 +43,10 @@ async function make<View>(auth: Auth, path: string, json: object): Promise<View>
 const makeKey = (auth: Auth) =>
   make<CreatedKeyView>(auth, '/api/v1/keys', { name: `key${++names}`, role: 'admin' });
 
+const makeLogin = (auth: Auth) => make<LoginView>(auth, '/api/v1/logins', { user: 'owner' });
+
 async function makeLink(auth: Auth): Promise<string> {
-  const { url } = await make<SigninLinkView>(auth, '/api/v1/signin-links', { role: 'admin' });
+  const { url } = await make<SigninLinkView>(auth, '/api/v1/signin-links', {});
   return url.slice(url.indexOf('/signin'));
 }
 
@@ -131,27 +134,21 @@ test('a key cannot remove the key that created it, but can remove itself', async
   assert.ok(!(await isAccepted({ key: second.key })));
 });
 
-test('removing a node revokes the credentials that its local users created', async () => {
-  const joined = await cluster.join('nas', 'admin');
-  const nodeClient = new TestClient(cluster.apiServer, joined.credentials);
-  const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
-  const post = async (path: string, json: object) => {
-    const response = await nodeClient.call('POST', path, { headers, json });
-    assert.equal(response.status, 201, response.text);
-    return response.json.data;
-  };
-  const created: CreatedKeyView = await post('/api/v1/keys', { name: 'there', role: 'admin' });
-  const code: JoinCodeView = await post('/api/v1/join/codes', {});
+test('removing a node revokes its logins and the credentials that they created', async () => {
+  const login = { key: await cluster.login('owner', 'admin', (await cluster.join('nas')).nodeId) };
+  assert.match((await local.call('GET', '/api/v1/nodes')).text, /"admin_logins":\["owner"\]/);
+  const created = await makeKey(login);
+  const code = await make<JoinCodeView>(login, '/api/v1/join/codes', {});
   assert.ok(await isAccepted({ key: created.key }));
   assert.equal((await local.call('DELETE', '/api/v1/nodes/nas')).status, 200);
   assert.ok(!(await isAccepted({ key: created.key })));
   await assert.rejects(joinWith(code), { code: 'UNAUTHENTICATED' });
-  await nodeClient.close();
+  assert.ok(!(await isAccepted(login)));
 });
 
 /** Creates keys, sessions, links and join codes, both directly and through the new credentials. */
 async function makeAll(auth: Auth) {
-  const second = await makeKey(auth);
+  const second = await makeLogin(auth);
   const third = await makeKey({ key: second.key });
   const session = await follow(await makeLink({ key: second.key }));
   const fourth = await makeKey(session);
@@ -168,7 +165,7 @@ async function makeAll(auth: Auth) {
 }
 
 test('removing a key or user revokes the credentials that it created, transitively', async () => {
-  const first = await makeKey({});
+  const first = await makeLogin({});
   // Create everything first: once credentials have been rejected, this address is throttled.
   const created = [
     { ...(await makeAll(mallory)), path: '/api/v1/users/mallory' },

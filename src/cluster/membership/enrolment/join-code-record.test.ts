@@ -17,7 +17,6 @@ const record: JoinCodeRecord = {
   wrongTries: 0,
   usedBy: null,
   roles: ['worker'],
-  localRole: 'operator',
 };
 
 test('a join code is valid until its exact expiry time', () => {

@@ -36,11 +36,7 @@ async function newCode(json: object = {}): Promise<JoinCodeView> {
 }
 
 test('a machine joins with a single-use join code and is listed as a node', async () => {
-  const {
-    code,
-    command,
-    expires_at: expiresAt,
-  } = await newCode({ roles: ['worker'], local_role: 'viewer' });
+  const { code, command, expires_at: expiresAt } = await newCode({ roles: ['worker'] });
   assert.equal(command, `muster join ${code}`);
   assert.ok(Date.parse(expiresAt) > Date.now());
   const decoded = decodeJoinCode(code);
@@ -56,12 +52,12 @@ test('a machine joins with a single-use join code and is listed as a node', asyn
 });
 
 test('an active join code is listed without its secret, and is rejected once it is revoked', async () => {
-  const created = await newCode({ roles: ['memory'], local_role: 'none' });
+  const created = await newCode({ roles: ['memory'] });
   const list = async () =>
     (await admin.call('GET', '/api/v1/join/codes')).json.data as readonly InvitationView[];
   const [open] = await list();
   assert.ok(open);
-  assert.deepEqual([open.id, open.roles, open.local_role], [created.id, ['memory'], 'none']);
+  assert.deepEqual([open.id, open.roles], [created.id, ['memory']]);
   assert.ok(!JSON.stringify(open).includes(created.code));
   const path = `/api/v1/join/codes/${created.id}`;
   assert.equal((await admin.call('DELETE', path)).status, 200);

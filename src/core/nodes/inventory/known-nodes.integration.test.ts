@@ -22,7 +22,7 @@ let key: string;
 before(async () => {
   cluster = await testCluster();
   const nowhere = { id: cluster.controller.id, https: '127.0.0.1:1' };
-  forwarding = await testForwardingServer(cluster, await cluster.join('pi'), () => [
+  forwarding = await testForwardingServer(cluster, await cluster.joinStandby('pi'), () => [
     isReachable ? cluster.controller : nowhere,
   ]);
   client = new TestClient(forwarding.apiServer);

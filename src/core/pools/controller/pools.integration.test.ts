@@ -158,7 +158,6 @@ test('the join code of a pool admits one ephemeral worker, once', async (t) => {
   const applicant = { ...testApplicant('chosen'), reach };
   const { node, gossip_key: gossipKey, certificate_pem: pem } = await join(applicant);
   assert.deepEqual([node.name, node.roles, gossipKey], [id, ['worker'], '']);
-  assert.equal(enrolment.node(node.id)?.localRole, 'none');
   assert.ok(isClientOnly(new X509Certificate(pem)));
   await enrolment.setTrust(node.id, false, commitWith());
   await assert.rejects(enrolment.setTrust(node.id, true, commitWith()), /cannot become trusted/);

@@ -1,15 +1,12 @@
-/** Tests that submitters, including the local users of a node, can manage only their own tasks. */
+/** Tests that submitters can manage only their own tasks. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import type { SecretView } from '../../../apps/secrets/api.ts';
 import type { SigninLinkView } from '../../../cluster/accounts/api/sessions.ts';
-import type { JoinCodeView } from '../../../cluster/membership/enrolment/api.ts';
-import { testForwardingServer } from '../../../daemon/testing/cluster.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { TestWorker } from '../../../daemon/testing/worker.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';
-import type { NodeView } from '../../nodes/api/nodes.ts';
 import type { TaskView } from '../api/tasks.ts';
 
 const { cluster, client } = await startCluster();
@@ -78,27 +75,6 @@ test('isolation weaker than the sandbox requires the operator role', async () =>
   await submit(ownKey, { isolation: 'sandbox' });
 });
 
-test('only a personal key can manage the tasks of the user who created it', async () => {
-  const local = new TestClient(`${cluster.home}/muster.sock`);
-  const credentials = { name: 'alice', password: 'correct horse battery' };
-  await local.call('POST', '/api/v1/users', { json: { ...credentials, role: 'admin' } });
-  const { headers } = await client.call('POST', '/api/v1/session', { json: credentials });
-  const alice = {
-    cookie: String(headers['set-cookie']).split(';')[0] ?? '',
-    headers: { origin: `https://127.0.0.1:${cluster.apiServer.port}` },
-  };
-  const json = { command: ['true'], queue_if_unsatisfiable: true };
-  const created = await client.call('POST', '/api/v1/tasks', { ...alice, json });
-  const { id }: TaskView = created.json.data;
-  const cancelWith = async (name: string, personal: boolean) => {
-    const named = { name, role: 'submitter', personal };
-    const { key } = (await client.call('POST', '/api/v1/keys', { ...alice, json: named })).json
-      .data;
-    return (await client.call('POST', `/api/v1/tasks/${id}/cancel`, { key, json: {} })).status;
-  };
-  assert.deepEqual([await cancelWith('script', false), await cancelWith('own', true)], [403, 200]);
-});
-
 test('a new key with the name of a removed key does not own its tasks', async () => {
   const local = new TestClient(`${cluster.home}/muster.sock`);
   const json = { name: 'again', role: 'submitter' };
@@ -136,75 +112,6 @@ test('a new key with the name of a removed key does not own its tasks', async ()
   await local.close();
 });
 
-test('local users of a new node are submitters, unless the invitation grants a higher role', async () => {
-  const created = await client.call('POST', '/api/v1/join/codes', { key: admin, json: {} });
-  const code: JoinCodeView = created.json.data;
-  assert.equal(code.local_role, 'submitter');
-  const theirTask = await submit(otherKey);
-  for (const [role, status] of [
-    [undefined, 403],
-    ['operator', 200],
-  ] as const) {
-    const joined = await cluster.join(`laptop-${status}`, role);
-    const { apiServer, socketPath } = await testForwardingServer(cluster, joined);
-    const nodeClient = new TestClient(socketPath);
-    const nodes: readonly NodeView[] = (await nodeClient.call('GET', '/api/v1/nodes')).json.data;
-    assert.ok(nodes.length > 0);
-    const response = await nodeClient.call('POST', `/api/v1/tasks/${theirTask}/cancel`, {
-      json: {},
-    });
-    assert.equal(response.status, status, response.text);
-    const json = { command: ['true'], queue_if_unsatisfiable: true };
-    const own: TaskView = (await nodeClient.call('POST', '/api/v1/tasks', { json })).json.data;
-    assert.equal(
-      (await nodeClient.call('POST', `/api/v1/tasks/${own.id}/cancel`, { json: {} })).status,
-      200,
-    );
-    const path = `/api/v1/nodes/laptop-${status}/local-role`;
-    const lower = { local_role: 'viewer' };
-    assert.equal((await client.call('POST', path, { key: admin, json: lower })).status, 200);
-    assert.equal((await nodeClient.call('POST', '/api/v1/tasks', { json })).status, 403);
-    await nodeClient.close();
-    await apiServer.stop();
-  }
-});
-
-test('a node that takes the name of a removed node does not own its tasks or secrets', async () => {
-  const old = await cluster.join('elder');
-  const removedNode = await cluster.join('desk');
-  const at = async (joined: typeof old, work: (nodeClient: TestClient) => Promise<void>) => {
-    const { apiServer, socketPath } = await testForwardingServer(cluster, joined);
-    const nodeClient = new TestClient(socketPath);
-    await work(nodeClient);
-    await nodeClient.close();
-    await apiServer.stop();
-  };
-  const spec = { command: ['true'], env: { TOKEN: 's3cret' }, queue_if_unsatisfiable: true };
-  let path = '';
-  await at(removedNode, async (nodeClient) => {
-    const task: TaskView = (await nodeClient.call('POST', '/api/v1/tasks', { json: spec })).json
-      .data;
-    path = `/api/v1/tasks/${task.id}`;
-    const nodeSecret = { name: 'OF_DESK', value: 'theirs' };
-    assert.equal(
-      (await nodeClient.call('POST', '/api/v1/secrets', { json: nodeSecret })).status,
-      200,
-    );
-  });
-  assert.equal((await client.call('DELETE', '/api/v1/nodes/desk', { key: admin })).status, 200);
-  await cluster.enrolment.applyConfiguredName(old.nodeId, 'desk');
-  await at(old, async (nodeClient) => {
-    assert.doesNotMatch((await nodeClient.call('GET', path)).text, /s3cret/);
-    assert.equal((await nodeClient.call('POST', `${path}/cancel`, { json: {} })).status, 403);
-    const json = { ...spec, secrets: { OF_DESK: 'A' } };
-    assert.equal((await nodeClient.call('POST', '/api/v1/tasks', { json })).status, 403);
-    const { id }: TaskView = (await nodeClient.call('POST', '/api/v1/tasks', { json: spec })).json
-      .data;
-    const cancelled = await nodeClient.call('POST', `/api/v1/tasks/${id}/cancel`, { json: {} });
-    assert.equal(cancelled.status, 200);
-  });
-});
-
 test('a submission fails if its secret is removed while the task is being stored', async (t) => {
   const set = { name: 'RACED', value: 'mine' };
   await client.call('POST', '/api/v1/secrets', { key: ownKey, json: set });
@@ -239,7 +146,9 @@ test("a sign-in link's tasks are placed with the link's role, not its creator's"
     ['admin', /"state"/],
     ['submitter', /worker\.min_role/],
   ] as const) {
-    const link = await client.call('POST', '/api/v1/signin-links', { key: admin, json: { role } });
+    const link = await client.call('POST', '/api/v1/signin-links', {
+      key: await cluster.login(role, role),
+    });
     const { url }: SigninLinkView = link.json.data;
     const session = await client.call('GET', url.slice(url.indexOf('/signin')));
     const cookie = String(session.headers['set-cookie']).split(';')[0] ?? '';

@@ -226,8 +226,8 @@ test('a scoped API key lists only the tools in its scopes', async () => {
   );
 });
 
-test('a non-controller node forwards MCP requests and applies its local role', async () => {
-  const forwarding = await testForwardingServer(cluster, await cluster.join('pi', 'viewer'));
+test('a standby controller forwards MCP requests with the role of their credential', async () => {
+  const forwarding = await testForwardingServer(cluster, await cluster.joinStandby('pi'));
   const remote = new TestClient(forwarding.apiServer);
   const local = new TestClient(forwarding.socketPath);
   const list = {
@@ -237,7 +237,7 @@ test('a non-controller node forwards MCP requests and applies its local role', a
   const byKey = await remote.call('POST', '/mcp', { ...list, key: await cluster.key('operator') });
   assert.match(byKey.text, /run_command/);
   assert.equal((await remote.call('POST', '/mcp', list)).status, 401);
-  const bySocket = await local.call('POST', '/mcp', list);
+  const bySocket = await local.call('POST', '/mcp', { ...list, key: await cluster.key('viewer') });
   assert.match(bySocket.text, /list_nodes/);
   assert.doesNotMatch(bySocket.text, /run_command/);
   await remote.close();

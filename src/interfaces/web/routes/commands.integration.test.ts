@@ -25,7 +25,7 @@ let viewer: string;
 before(async () => {
   cluster = await testCluster();
   client = new TestClient(cluster.apiServer);
-  const joined = await cluster.join('pi');
+  const joined = await cluster.joinStandby('pi');
   worker = new TestWorker(cluster, joined);
   forwarding = (await testForwardingServer(cluster, joined)).apiServer;
   admin = await cluster.key('admin');

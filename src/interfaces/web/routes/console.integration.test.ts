@@ -32,7 +32,7 @@ before(async () => {
   });
   directory = join(cluster.home, 'console');
   built = directory;
-  const joined = await cluster.join('second');
+  const joined = await cluster.joinStandby('second');
   const { apiServer } = await testForwardingServer(cluster, joined);
   stopForwarding = () => apiServer.stop();
   clients.push({ name: 'a controller', client: new TestClient(cluster.apiServer) });

@@ -38,5 +38,5 @@ test('an invalid sign-in link opens a page that explains how to sign in', async 
   assert.equal(status, 401);
   assert.match(String(headers['content-type']), /^text\/html/);
   assert.match(text, /invalid or has expired/);
-  assert.match(text, /muster signin-link/);
+  assert.match(text, /muster console/);
 });

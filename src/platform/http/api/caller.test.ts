@@ -65,13 +65,7 @@ test('requireLocal accepts only the local socket', () => {
   assert.throws(
     () =>
       requireLocal({
-        principal: {
-          kind: 'forwarded',
-          id: 'node:x/0',
-          actor: 'node:x',
-          role: 'admin',
-          nodeId: 'x',
-        },
+        principal: { kind: 'local', id: 'user:a/0', actor: 'user:a', role: 'admin' },
         source: 'local via x',
       }),
     { code: 'PERMISSION_DENIED' },

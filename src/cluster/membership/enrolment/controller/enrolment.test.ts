@@ -76,7 +76,6 @@ test('the first node has every role, and its local user is an admin', async () =
   assert.ok(node);
   assert.equal(node.name, 'first');
   assert.deepEqual(node.roles, ['controller', 'worker', 'gateway', 'memory']);
-  assert.equal(node.localRole, 'admin');
   assert.equal(enrolment.authenticateNode(peerCertificateOf(membership)).id, node.id);
   assert.equal(Buffer.from(membership.gossip_key, 'base64').length, 32);
 });
@@ -272,8 +271,8 @@ test('a well-formed certificate of an unregistered node is rejected', async () =
 test('node updates are persisted, and updates to unknown nodes are rejected', async () => {
   const { enrolment, membership, restart } = await testController();
   const { id } = membership.node;
-  const changed = await enrolment.updateNode(id, () => ({ localRole: 'viewer' }), audit);
-  assert.equal(changed.localRole, 'viewer');
+  const changed = await enrolment.updateNode(id, () => ({ draining: true }), audit);
+  assert.equal(changed.draining, true);
   assert.deepEqual((await restart()).node(id), changed);
   await assert.rejects(
     enrolment.updateNode('x', () => ({}), audit),

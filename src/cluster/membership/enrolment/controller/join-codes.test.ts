@@ -50,7 +50,6 @@ test('a machine with a join code becomes a member', async () => {
   assert.ok(certificate.verify(new X509Certificate(membership.ca_pem).publicKey));
   const member = controller.enrolment.authenticateNode(certificate.toLegacyObject());
   assert.equal(member.name, 'laptop');
-  assert.equal(member.localRole, 'submitter');
   assert.deepEqual(member.addresses, ['10.0.0.9'], 'only the source address is accepted');
   const restarted = await controller.restart();
   assert.deepEqual(restarted.node(member.id), member, 'the record survives a restart');
@@ -58,14 +57,13 @@ test('a machine with a join code becomes a member', async () => {
 
 test('a join code grants the roles that it was created with', async () => {
   const controller = await testController();
-  const options = { addresses, roles: ['gateway'] as const, localRole: 'none' as const };
+  const options = { addresses, roles: ['gateway'] as const };
   const { code } = await controller.enrolment.createJoinCode(options, audit);
   const decoded = decodeJoinCode(code);
   assert.ok(decoded.ok);
   const applicant = testApplicant('edge');
   const membership = await joinByCode(applicant, decoded.value, testServer(controller));
   assert.deepEqual(membership.node.roles, ['gateway']);
-  assert.equal(controller.enrolment.node(membership.node.id)?.localRole, 'none');
 });
 
 test('a join code expires after exactly ten minutes', async () => {

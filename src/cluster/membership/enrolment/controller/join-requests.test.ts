@@ -108,7 +108,7 @@ test('the approver can grant different roles', async () => {
   controller.enrolment.reveal(reveal);
   const grant = { roles: ['gateway'] as const };
   const node = await controller.enrolment.approve(reveal.request_id, audit, grant);
-  assert.deepEqual([node.roles, node.localRole], [['gateway'], 'submitter']);
+  assert.deepEqual(node.roles, ['gateway']);
 });
 
 test('a man in the middle with its own CA and keys makes the digits differ', async () => {

@@ -18,7 +18,10 @@ let client: TestClient;
 
 before(async () => {
   cluster = await testCluster();
-  ({ apiServer: forwarding } = await testForwardingServer(cluster, await cluster.join('pi')));
+  ({ apiServer: forwarding } = await testForwardingServer(
+    cluster,
+    await cluster.joinStandby('pi'),
+  ));
   key = await cluster.key('operator');
   client = new TestClient(cluster.apiServer);
 });
@@ -107,7 +110,7 @@ test('a Hypercore client is limited to the role and scopes of its key', async ()
 });
 
 test('a cross-site request cannot stop a workload', async () => {
-  const holder = { name: 'local', user: null, role: 'admin' } as const;
+  const holder = { user: 'owner', role: 'admin' } as const;
   const { secret } = await cluster.sessions.createLink(holder, audit);
   const signin = await client.call('GET', `/signin?token=${secret}`);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
