@@ -36,13 +36,12 @@ export interface ProjectForm {
   readonly nodeDirectory: string;
   readonly profiles: string;
   readonly node: string;
-  readonly allowPrivileged: boolean;
   readonly allowUntrusted: boolean;
   readonly allowStorageChange: boolean;
   readonly pull: boolean;
   readonly forceRecreate: boolean;
-  /** The entries of a plan's `outside_access` that the user has allowed. */
-  readonly confirmedAccess: readonly string[];
+  /** The names in a plan's `access` that the user has allowed. */
+  readonly allowed: readonly string[];
 }
 
 /** The names under which the text areas appear in the plan. */
@@ -99,12 +98,10 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     files: Object.fromEntries(texts),
     paths: { ...stored?.paths, ...Object.fromEntries(added) },
     gateway: unwrapForm(changedSettings(gateway)).value,
-    allow_privileged: form.allowPrivileged,
     allow_untrusted: form.allowUntrusted,
-    allow_storage_change: form.allowStorageChange,
     pull: form.pull,
     force_recreate: form.forceRecreate,
-    confirmed_access: [...form.confirmedAccess],
+    allow: [...form.allowed, ...(form.allowStorageChange ? ['storage-change'] : [])],
     ...(directory !== '' && { directory }),
     ...(form.nodeDirectory.trim() !== '' && { node_directory: form.nodeDirectory.trim() }),
     ...(node !== '' && { node }),

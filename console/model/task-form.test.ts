@@ -118,7 +118,6 @@ test('container settings round-trip through the form', () => {
     command: [],
     image: 'a',
     container,
-    allow_privileged: true,
     env: { 'a.b': 'c' },
   };
   const form = formOf(spec);

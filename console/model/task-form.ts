@@ -34,7 +34,6 @@ export interface TaskForm extends ContainerForm {
   readonly hasNetwork: boolean;
   readonly hasHostNetwork: boolean;
   readonly allowUntrusted: boolean;
-  readonly allowPrivileged: boolean;
   /** Show a browser notification when the task ends. */
   readonly shouldNotify: boolean;
   /** Environment variables, one `NAME=value` per line. */
@@ -76,7 +75,6 @@ export const emptyForm: TaskForm = {
   hasNetwork: false,
   hasHostNetwork: false,
   allowUntrusted: false,
-  allowPrivileged: false,
   ...containerFormOf()[0],
   shouldNotify: false,
   variables: '',
@@ -218,7 +216,6 @@ function optionsOf(form: TaskForm): Partial<TaskSpec> {
     ...(form.hasNetwork && { network: true }),
     ...(form.hasHostNetwork && { host_network: true }),
     ...(container && { container }),
-    ...(form.allowPrivileged && { allow_privileged: true }),
     ...(form.allowUntrusted && { allow_untrusted: true }),
     ...(notifyChannels.length > 0 && { notify: notifyChannels }),
   };
@@ -253,7 +250,6 @@ export function formOf(spec: TaskSpec): TaskForm {
     network: hasNetwork = false,
     host_network: hasHostNetwork = false,
     allow_untrusted: allowUntrusted = false,
-    allow_privileged: allowPrivileged = false,
     container,
     notify = [],
     stdin: _stdin,
@@ -296,7 +292,6 @@ export function formOf(spec: TaskSpec): TaskForm {
     hasNetwork,
     hasHostNetwork,
     allowUntrusted,
-    allowPrivileged,
     ...containerForm,
     shouldNotify: channels.length < notify.length,
     variables: variables

@@ -12,8 +12,9 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { join } from 'node:path';
-import { lendingFileName, parseRules } from '../core/nodes/lending/rules-file.ts';
+import { parseRules } from '../core/nodes/lending/rules-file.ts';
 import { MusterError, succeeds } from '../lib/errors.ts';
+import { lendingFileName } from '../lib/system/machine-mode.ts';
 import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { loadConfig, textOf } from '../platform/config/model/config.ts';
 import { withSetting } from '../platform/config/model/edit.ts';
@@ -107,25 +108,15 @@ export async function copySecretFiles(copy: string, home: string, uid: number): 
 async function lendingObstacle(home: string, uid: number): Promise<Obstacle | undefined> {
   const file = join(home, lendingFileName);
   const rules = parseRules(await readFile(file, 'utf8').catch(() => '{}'), file);
-  if (rules.privileged || Object.keys(rules.confirmed_projects ?? {}).length > 0)
-    return [
-      'privileged containers would give cluster admins root',
-      'run: muster lend set --privileged off; to allow them, turn that on again after the setup',
-    ];
-  const {
-    directories = [],
-    writable_directories: writable = [],
-    project_paths: projects = {},
-  } = rules;
-  for (const [path, access] of [
-    ...directories.map((it) => [it, writable.includes(it) ? 'write' : 'read'] as const),
-    ...Object.values(projects).flatMap(({ paths }) => Object.entries(paths)),
-  ])
+  const { directories = [], writable_directories: writable = [] } = rules;
+  for (const path of directories) {
+    const access = writable.includes(path) ? 'write' : 'read';
     if (!(await mayAccess(uid, path, access)))
       return [
         `workloads could ${access} ${path}, which belongs to another user`,
-        `remove that path from its ${lendingFileName}; after the setup, share it or deploy its project with sudo`,
+        `remove that path from its ${lendingFileName}; after the setup, share it again`,
       ];
+  }
   return undefined;
 }
 

@@ -44,9 +44,8 @@ import type { scanOperations } from './scan/protocol.ts';
 export { pinKey, readPinnedKey } from '../cluster/install/pinned-key.ts';
 export { hashOf as hashOfFile, verifyExecutable } from '../cluster/install/signed-file.ts';
 export { localBuildPublicKey } from '../cluster/install/signing-keys.ts';
-export { needsBindfs } from '../core/nodes/lending/needs-bindfs.ts';
-export { withApproval } from '../privileged/approve-rules.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
+export { withLenderChange } from '../privileged/lender-changes.ts';
 
 const scannerBytesMax = 512 << 20;
 

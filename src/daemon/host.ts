@@ -9,7 +9,6 @@ import type { Readable } from 'node:stream';
 import type { OfferVirtualIp } from '../apps/gateway/ports.ts';
 import type { HostAccounts } from '../cluster/accounts/ports.ts';
 import { remoteUpgradeObstacle, runUpgradeStep } from '../cluster/install/remote-upgrade.ts';
-import type { ApprovedLendingRules } from '../core/nodes/inventory/ports.ts';
 import { runSuspendCommand } from '../core/sleep/suspend.ts';
 import { RegistryClient } from '../execution/images/cache/registry-client.ts';
 import { registryProcesses } from '../execution/images/registry-process.ts';
@@ -18,7 +17,7 @@ import { limitWriteCache } from '../lib/linux/write-cache.ts';
 import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
-import { isLentMachine } from '../lib/system/machine-mode.ts';
+import { isLentMachine, markLent } from '../lib/system/machine-mode.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
@@ -51,7 +50,7 @@ export interface Host {
   /** Kills attempts that listen on these ports of the node, and returns their names. */
   reclaimPorts(ports: readonly number[]): Promise<readonly string[]>;
   readSecretSetting(this: void, name: SecretFileSetting): Promise<string | null>;
-  readonly approvedLendingRules: ApprovedLendingRules;
+  markLent(this: void): Promise<void>;
   /** See `SleepAdapters`. */
   suspend(this: void): Promise<void>;
   readonly offerVirtualIp: OfferVirtualIp;
@@ -101,7 +100,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     lost: connection.lost,
     reclaimPorts: (ports) => connection.call('node.reclaimPorts', { ports }),
     readSecretSetting: (name) => connection.call('node.readSecretSetting', { name }),
-    approvedLendingRules: () => connection.call('node.approvedLendingRules', {}),
+    markLent: () => connection.call('node.markLent', {}),
     suspend: async () => await (await connection.channel()).call('node.suspend', {}),
     offerVirtualIp: () => connection.call('node.offerVirtualIp', {}),
     limitWriteCache: (isSlow) =>
@@ -167,7 +166,7 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
       return await reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock);
     },
     readSecretSetting: (name) => readSecretSetting(config, name),
-    approvedLendingRules: async () => null,
+    markLent: () => markLent(home),
     suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
     offerVirtualIp: () =>
       Promise.reject(new MusterError('UNSATISFIABLE', 'the node must be started as root')),

@@ -59,6 +59,7 @@ export function portableAdapters(
     },
     sharedDirectories: {
       shareable: unavailable('sharing a directory'),
+      inspect: unavailable('a host path'),
       find: unavailable('a mount'),
     },
     volumeJobs: { run: unavailable('a volume'), setGuards: async () => {} },

@@ -18,8 +18,10 @@ import {
 import { blobProtocol } from '../core/task-files/model/link-messages.ts';
 import { consoleDirectory } from '../interfaces/web/console-files.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
+import { MusterError } from '../lib/errors.ts';
 import { addressText, splitHostPort } from '../lib/ip-address.ts';
 import { startInOrder } from '../lib/lifecycle.ts';
+import { isLentMachine } from '../lib/system/machine-mode.ts';
 import { version } from '../lib/version.ts';
 import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions } from '../platform/http/server.ts';
@@ -75,7 +77,11 @@ export class RunningNode {
         ),
       onCredentialsChanged: () => this.#credentialsChanged(),
       onControllersChanged: () => local.onSetChanged(),
-      checkController: (requirements) => local.check(requirements),
+      checkController: async (requirements) => {
+        if (isLentMachine(home))
+          throw new MusterError('CONFLICT', 'a lent machine cannot be a controller');
+        return await local.check(requirements);
+      },
       backup: (directory) => local.backup(directory),
       upgrader: createUpgrader(deps.host, home, () => {
         this.#isRestarting = this.#stopping === null;

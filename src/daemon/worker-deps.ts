@@ -33,6 +33,7 @@ import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { portableSystem } from '../lib/operating-system.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
+import { isLentMachine } from '../lib/system/machine-mode.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import {
@@ -97,7 +98,11 @@ export async function createWorkerDeps(
     blobSender: peers,
     sleep: { suspend: host.suspend, wakeInterfaces, wake },
     lendingFile: new JsonLendingFile(home),
-    approvedLendingRules: host.approvedLendingRules,
+    machineMode: {
+      hasRoot: host.isPrivileged,
+      isLent: () => isLentMachine(home),
+      markLent: host.markLent,
+    },
     gateways: detachedProcesses(home, 'gw', host.servers),
     memories: detachedProcesses(home, 'mem', host.servers),
     gpuMemories: detachedProcesses(home, 'gpu', host.servers),

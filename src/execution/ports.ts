@@ -92,8 +92,6 @@ export interface ImageSource {
   readonly isOffline?: boolean;
   /** Set if `archive` is a build context, which only a container engine can build. */
   readonly build?: BuildOptions;
-  /** See `Launch.confirmedProject`. */
-  readonly confirmedProject?: string;
   /** Aborted when the attempt is to be stopped. A download has no other time limit. */
   readonly abort?: AbortSignal;
 }
@@ -197,10 +195,10 @@ export interface MountOptions {
   readonly share?: string;
   /** The owner's choice for the host path, which applies only if it needs bindfs. */
   readonly writers?: Writers;
-  /** The project for which the machine's owner has confirmed the host path. */
+  /** The project for which an admin has approved the host path. */
   readonly project?: string;
-  /** With `project`: the digest of its confirmed version, and the paths confirmed with `--no-locks`. */
-  readonly confirmed?: { readonly digest: string; readonly unlocked: readonly string[] };
+  /** With `project`: see `HostPathTerms.unlocked`. */
+  readonly unlocked?: readonly string[];
   /** Set if another node serves the files. The host path is then ignored. */
   readonly remote?: RemoteSource;
 }
@@ -270,8 +268,8 @@ export interface Launch {
   readonly container?: ContainerOptions;
   /** Run the container as root on the host, even if no setting in `container` requires that. */
   readonly privileged?: boolean;
-  /** The project for which the machine's owner has confirmed privileges or paths. */
-  readonly confirmedProject?: string;
+  /** Set for a service of a Compose project that has privileges or paths of the host. */
+  readonly hasHostAccess?: boolean;
   readonly env: Readonly<Record<string, string>>;
   /**
    * Secret values, keyed by environment variable name or by a file path under /run/secrets (which

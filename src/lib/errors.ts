@@ -51,6 +51,7 @@ export interface ErrorReason {
 }
 
 export const reasonCodes = [
+  'admin_required',
   'disk_full',
   'image_volumes',
   'invalid_field',

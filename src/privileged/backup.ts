@@ -13,16 +13,12 @@ import {
   isDaemonState,
 } from '../core/high-availability/backups/backup.ts';
 import type { BackupView } from '../core/nodes/api/local-node.ts';
-import { corrections } from '../core/nodes/lending/model/approval.ts';
-import { JsonLendingFile } from '../core/nodes/lending/rules-file.ts';
-import { unrestrictedLending } from '../domain/nodes/lending-rules.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
-import { approvedRulesFile } from './approved-rules.ts';
 
 /**
  * Has the daemon create the backup in the data directory, and copies it to `directory`. Rejects with
@@ -53,7 +49,6 @@ export async function backUpAsRoot(
       await copyFromDaemon(source, target, path);
     const config = await readConfigFile(home, null);
     if (config) await target.writeFile('muster.toml', config.text, 0o600);
-    await removeUnapprovedRules(partial, home);
     const files = await finishBackup(partial, createSystemClock().wallNow());
     await rename(partial, directory);
     await syncPath(dirname(directory));
@@ -82,14 +77,4 @@ async function copyFromDaemon(source: Directory, target: Directory, path: string
   await using copy = await target.createFile(path, 0o600);
   const chunks: AsyncIterable<Buffer> = original.createReadStream({ autoClose: false });
   for await (const chunk of chunks) await copy.writeFile(chunk);
-}
-
-/** Tightens the daemon's lending rules to those that root has approved, because a restore approves them. */
-async function removeUnapprovedRules(backup: string, home: string): Promise<void> {
-  const file = new JsonLendingFile(backup);
-  const rules = await file.read();
-  const approved = { ...unrestrictedLending, ...(await approvedRulesFile(home).read()) };
-  const now = createSystemClock().wallNow();
-  const corrected = corrections({ ...unrestrictedLending, ...rules }, approved, now);
-  if (Object.keys(corrected).length > 0) await file.write({ ...rules, ...corrected });
 }

@@ -16,7 +16,7 @@ import type {
   UnfinishedAttempt,
 } from '../core/task-files/ports/attempt-directories.ts';
 import type { DiskEntry } from '../core/task-files/ports/disk-usage.ts';
-import type { LendingRules } from '../domain/nodes/lending-rules.ts';
+import type { PathFacts } from '../domain/nodes/shares.ts';
 import { BuildOptions } from '../domain/runtimes/build-options.ts';
 import { ContainerOptions } from '../domain/runtimes/container-options.ts';
 import type { ImageCheck } from '../domain/runtimes/image-check.ts';
@@ -90,7 +90,7 @@ const launch = fields({
     entrypoint: Texts,
     container: ContainerOptions,
     privileged: Flag,
-    confirmedProject: Name,
+    hasHostAccess: Flag,
     image,
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),
@@ -106,7 +106,7 @@ const launch = fields({
       AbsolutePath,
       fields({
         ...optional({ readOnly: Flag, subpath: Text, noCopy: Flag, seed: Name }),
-        ...optional({ seedAttributes: SeedAttributes }),
+        ...optional({ seedAttributes: SeedAttributes, unlocked: Type.Array(AbsolutePath) }),
         ...optional({ writable: Flag, create: Flag, share: AbsolutePath, project: Name }),
         ...optional({
           remote: fields({ socket: matching(shareSocketPattern), isFile: Flag, title: Text }),
@@ -170,7 +170,8 @@ export const privilegedOperations = {
   >(),
   /** Reads the configuration file as it is now. This process keeps its settings until it is replaced. */
   'node.readConfigFile': operation(Nothing).returns<ConfigSources['file']>(),
-  'node.approvedLendingRules': operation(Nothing).returns<LendingRules>(),
+  /** No operation reverses this. */
+  'node.markLent': operation(Nothing).returns<void>(),
   /** Runs `worker.suspend_command`, if root has allowed the machine to sleep. */
   'node.suspend': operation(Nothing).returns<void>(),
   /** `OfferVirtualIp`. The address comes from root's configuration. */
@@ -254,7 +255,6 @@ export const privilegedOperations = {
           ...optional({ scope: fields({ repository: Text, holder: Text }) }),
         }),
         build: BuildOptions,
-        confirmedProject: Name,
       }),
     }),
   ).returns<string>(),
@@ -344,9 +344,10 @@ export const privilegedOperations = {
 
   // `SharedDirectories`
   'shares.shareable': operation(
-    fields({ path: Text, isWritable: Flag, ...optional({ isForProject: Flag }) }),
+    fields({ path: Text, isWritable: Flag, ...optional({ isServed: Flag }) }),
   ).returns<string>(),
-  /** Uses the directories that root has approved. `source` must be a host path. */
+  'shares.inspect': operation(fields({ path: AbsolutePath })).returns<PathFacts>(),
+  /** Reads the shares itself. `source` must be a host path. */
   'shares.find': operation(
     fields({
       source: AbsolutePath,

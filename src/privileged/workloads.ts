@@ -17,6 +17,7 @@ import { isAtLeast } from '../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
 import { ExecDriver } from '../execution/exec-driver/exec-driver.ts';
 import { gpuStep } from '../execution/gpu/launch-step.ts';
+import { throwImageNotFound } from '../execution/images/model/image-errors.ts';
 import { withLaunchSteps } from '../execution/launch-steps.ts';
 import { remoteMountsStep } from '../execution/mounts/remote-mounts.ts';
 import { ShareServers } from '../execution/mounts/share-server.ts';
@@ -39,6 +40,7 @@ import { ContainerDriver } from '../execution/runtimes/engine/container-driver.t
 import { routedDriver, routedImages } from '../execution/runtimes/engine/routed-driver.ts';
 import { SandboxedVolumeJobs } from '../execution/volumes/volume-jobs.ts';
 import { VolumeDirectories } from '../execution/volumes/volumes.ts';
+import { MusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { isLentMachine } from '../lib/system/machine-mode.ts';
@@ -112,7 +114,7 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
   const { volumes } = common;
   return {
     driver,
-    runtimeImages: container ? routedImages(exec, container) : exec,
+    runtimeImages: container ? unlessLent(routedImages(exec, container), isLent) : exec,
     housekeeping: {
       removeVolume: (name) => volumes.remove(name),
       removeCache: (cache) => volumes.removeCache(cache),
@@ -155,6 +157,20 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
         await container?.images?.prune(kept);
       },
     },
-    sharedDirectories: new HostDirectories([home, attemptsDirectory]),
+    sharedDirectories: new HostDirectories([home, attemptsDirectory], { isLent }),
+  };
+}
+
+/** Keeps the cluster away from the container engine of a lent machine, and from its owner's images. */
+function unlessLent(images: RuntimeImages, isLent: () => boolean): RuntimeImages {
+  return {
+    async pullImage(image, onProgress) {
+      if ((image.build || image.isolationLevel === 'container') && isLent())
+        throw new MusterError('PERMISSION_DENIED', 'a lent machine does not use Docker or Podman');
+      return await images.pullImage(image, onProgress);
+    },
+    findImage: async (name) => (isLent() ? null : ((await images.findImage?.(name)) ?? null)),
+    packImage: async (name) =>
+      (!isLent() && (await images.packImage?.(name))) || throwImageNotFound(name),
   };
 }

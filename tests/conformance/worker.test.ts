@@ -92,6 +92,7 @@ class Rig {
       },
     };
     const hooks = attemptHooks({
+      machineMode: { isLent: () => false },
       sharesPrivateImages: false,
       ...shared,
       ports: new LoopbackPorts(createSystemRandom(), new AttemptNetworks(root)),

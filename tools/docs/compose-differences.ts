@@ -16,7 +16,7 @@ interface Difference {
 export const composeDifferences: readonly Difference[] = [
   {
     description:
-      'A deployment that replaces or drops a mount with data needs `--allow-storage-change`.',
+      'A deployment that replaces or drops a mount with data needs `--allow storage-change`.',
     reason: 'Docker would start the application on empty data without a warning.',
     observed: { 'another volume at a mount point': 'refused' },
   },

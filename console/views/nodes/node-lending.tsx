@@ -18,7 +18,7 @@ interface DialogProps {
   readonly onClose: () => void;
 }
 
-/** A node's lending state and rules, with controls if its owner allows admins to change them. */
+/** A node's lending state and rules, with controls if it is managed. */
 export function NodeLending({
   node,
   lending,
@@ -31,9 +31,6 @@ export function NodeLending({
       <h3>Lending</h3>
       <LendingLine lending={lending} />
       {summary.length === 0 ? null : <p class="muted">Rules: {sanitise(summary.join(' · '))}</p>}
-      {rules.privileged ? (
-        <p class="muted">The node’s owner allows privileged containers.</p>
-      ) : null}
       {(rules.directories ?? []).map((directory) => {
         const names = Object.entries(rules.named_directories ?? {});
         const [name = directory] = names.find(([, path]) => path === directory) ?? [];
@@ -50,10 +47,21 @@ export function NodeLending({
               ) : null}
             </span>
             <GrantsButton kind="share" name={name} />
+            {node.mode === 'managed' && (
+              <ConfirmButton
+                label="Stop sharing"
+                title={`Stop sharing ${sanitise(directory)}?`}
+                action="Stop sharing"
+                onClosed={onChanged}
+                onConfirm={() => change(node, { unshare: directory })}
+              >
+                <p>Running tasks on this node keep their access.</p>
+              </ConfirmButton>
+            )}
           </div>
         );
       })}
-      {rules.admins ? (
+      {node.mode === 'managed' ? (
         <div class="buttons">
           {rules.is_on ? (
             <DialogButton label="Stop lending…" onClosed={onChanged}>
@@ -70,14 +78,16 @@ export function NodeLending({
               <p>The node will accept tasks whenever its lending rules allow.</p>
             </ConfirmButton>
           )}
+          <DialogButton label="Share directory…" onClosed={onChanged}>
+            {(onClose) => <ShareDialog {...{ node, onClose }} />}
+          </DialogButton>
           <DialogButton label="Edit rules…" onClosed={onChanged}>
             {(onClose) => <LendingRulesDialog {...{ node, lending, onClose }} />}
           </DialogButton>
         </div>
       ) : (
         <p class="muted">
-          The node’s owner controls lending with <code>muster lend</code>. To allow admins to change
-          it here, run <code>muster lend set --admins on</code> on the node.
+          The machine is lent. Its owner controls lending with <code>muster lend</code>.
         </p>
       )}
     </section>
@@ -95,6 +105,34 @@ function LendingLine({ lending }: { readonly lending: LendingView }) {
         <span class="muted"> {isOpen ? `(ends ${timeLeft})` : `(resumes ${timeLeft})`}</span>
       )}
     </p>
+  );
+}
+
+function ShareDialog({ node, onClose }: DialogProps) {
+  const path = useSignal('');
+  const name = useSignal('');
+  const write = useSignal(false);
+  const share = () => ({
+    path: path.value.trim(),
+    write: write.value,
+    ...(name.value.trim() !== '' && { name: name.value.trim(), serve: true }),
+  });
+  return (
+    <Confirm
+      title={`Share a directory of ${sanitise(node.name)}`}
+      action="Share"
+      cancel="Cancel"
+      onClose={onClose}
+      onConfirm={() => change(node, { share: share() })}
+    >
+      <TextField label="Directory" placeholder="/srv/data" value={path} />
+      <TextField label="Serve to other nodes as" required={false} value={name} />
+      <Checkbox
+        label="Let tasks write"
+        isOn={write.value}
+        onChange={(isOn) => (write.value = isOn)}
+      />
+    </Confirm>
   );
 }
 

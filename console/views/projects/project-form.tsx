@@ -1,6 +1,7 @@
 /** The form that plans and deploys a pasted Compose file, or edits a project. */
 import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
+import { describeItem } from '../../../src/domain/changes/allow.ts';
 import { type ApiError, toApiError } from '../../api/api.ts';
 import { closePanel } from '../../api/keyboard.ts';
 import { navigate, query } from '../../api/location.ts';
@@ -25,12 +26,12 @@ import {
 } from '../../components/form.tsx';
 import { Panel } from '../../components/panel.tsx';
 import { Summary } from '../../components/summary.tsx';
-import { sanitise } from '../../model/format.ts';
+import { escapeInvisible, sanitise } from '../../model/format.ts';
 import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts';
 import { AllowUntrusted } from '../nodes/node-trust.tsx';
 import { ConfirmLosses } from '../services/changes.tsx';
 import { GatewayFields } from '../services/gateway-fields.tsx';
-import { accessLabel, Plan, privilegedLabel } from './project-plan.tsx';
+import { Plan } from './project-plan.tsx';
 
 const emptyProject: ProjectForm = {
   name: '',
@@ -45,12 +46,11 @@ const emptyProject: ProjectForm = {
   nodeDirectory: '',
   profiles: '',
   node: '',
-  allowPrivileged: false,
   allowUntrusted: false,
   allowStorageChange: false,
   pull: false,
   forceRecreate: false,
-  confirmedAccess: [],
+  allowed: [],
 };
 
 /** The form's values survive navigation until the project is deployed. They may contain passwords. */
@@ -111,7 +111,6 @@ function DeployForm() {
   const [form, gateway, last] = [draft.value, gatewayDraft.value, checked.value];
   const isCurrent = last?.form === form && last.gateway === gateway;
   const isDeployable = isCurrent && last.plan.verdict === 'deployable';
-  const outside = last?.plan.outside_access ?? [];
   const submit = async () => {
     if (!isDeployable) {
       dropsLosses.value = false;
@@ -168,18 +167,21 @@ function DeployForm() {
         deployment. By default, a service requires no sign-in.
       </small>
       <AdvancedOptions form={form} />
-      <Checkbox
-        label={`${privilegedLabel} (admins)`}
-        isOn={form.allowPrivileged}
-        onChange={(allowPrivileged) => set({ allowPrivileged })}
-      />
-      {outside.length === 0 ? null : (
+      {last?.plan.access.map((item) => (
         <Checkbox
-          label={accessLabel}
-          isOn={outside.every((one) => form.confirmedAccess.includes(one))}
-          onChange={(isOn) => set({ confirmedAccess: isOn ? outside : [] })}
+          key={item.name}
+          label={`Allow ${escapeInvisible(describeItem(item))}`}
+          isOn={form.allowed.includes(item.name)}
+          onChange={(isOn) =>
+            set({
+              allowed: [
+                ...form.allowed.filter((it) => it !== item.name),
+                ...(isOn ? [item.name] : []),
+              ],
+            })
+          }
         />
-      )}
+      ))}
       {last === null ? null : <Plan plan={last.plan} isCurrent={isCurrent} />}
       <ConfirmLosses
         losses={losses}
@@ -288,7 +290,7 @@ const advancedFields = [
   [
     'nodeDirectory',
     'Directory on the node (--node-directory)',
-    'Mounts relative paths from this directory without a share. The node’s owner must confirm them.',
+    'Mounts relative paths from this directory without a share. Only for admins.',
   ],
 ] as const;
 
@@ -318,7 +320,7 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
         onChange={(forceRecreate) => set({ forceRecreate })}
       />
       <Checkbox
-        label="Replace or remove mounts that hold data (--allow-storage-change)"
+        label="Replace or remove mounts that hold data (--allow storage-change)"
         isOn={form.allowStorageChange}
         onChange={(allowStorageChange) => set({ allowStorageChange })}
       />

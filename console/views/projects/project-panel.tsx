@@ -71,6 +71,9 @@ function Details({ project }: ProjectProps) {
           ...(project.secrets.length === 0
             ? []
             : [['Secrets', project.secrets.join(', ')] as const]),
+          ...(project.access.length === 0
+            ? []
+            : [['Access', sanitise(project.access.join(', '))] as const]),
           ['Owner', sanitise(project.owner)],
         ]}
       />

@@ -1,8 +1,6 @@
 /** The plan of a Compose deployment: its services, problems, missing permissions and notes. */
 import { useEffect, useRef } from 'preact/hooks';
-import { confirmCommand } from '../../../src/apps/compose/model/access.ts';
 import { describeGatewaySettings } from '../../../src/apps/gateway/model/access-text.ts';
-import { allowPrivilegedCommand } from '../../../src/apps/services/projects/model/project.ts';
 import type { ProjectPlanView } from '../../../src/client/client.ts';
 import { pastedFiles } from '../../api/projects.ts';
 import { editors } from '../../components/code-editor.tsx';
@@ -11,15 +9,6 @@ import { CopyText } from '../../components/share.tsx';
 import { type Level, Verdict } from '../../components/state.tsx';
 import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
 import { Diff } from '../services/changes.tsx';
-
-export const privilegedLabel = 'Allow privileged settings';
-export const accessLabel = 'Allow the listed access outside the project';
-
-/** The checkboxes that stand for the flags of a permission's command. */
-const checkboxLabels = new Map([
-  [allowPrivilegedCommand, privilegedLabel],
-  [confirmCommand, accessLabel],
-]);
 
 function verdictOf({ verdict, problems, node }: ProjectPlanView): readonly [Level, string] {
   if (verdict === 'invalid') return ['danger', `${plural(problems.length, 'problem')} to fix`];
@@ -48,8 +37,6 @@ export function Plan({
       </h3>
       <Diagnostics label="Problems" edge="danger-edge" list={plan.problems} />
       <Permissions list={plan.permissions} />
-      {plan.outside_access.length === 0 ? null : <h3>Access outside the project</h3>}
-      {escapeInvisible(plan.outside_access.join('; '))}
       {/* The services of an invalid file may be incomplete. */}
       {isValid ? <Changes services={plan.services} /> : null}
       {plan.notes.length === 0 ? null : <h3>Differences from Docker Compose</h3>}
@@ -113,11 +100,11 @@ function Permissions({ list }: { readonly list: ProjectPlanView['permissions'] }
   if (list.length === 0) return null;
   return (
     <ul class="plain" aria-label="Missing permissions">
-      {list.map(({ reason, node, command }) => (
+      {list.map(({ reason, node, command, is_flag: isFlag }) => (
         <li key={`${node} ${command}`} class="notice warning-edge">
           {escapeInvisible(reason)}.{' '}
-          {checkboxLabels.has(command) ? (
-            `Select “${checkboxLabels.get(command)}” above.`
+          {isFlag ? (
+            'Allow each item above.'
           ) : (
             <>
               {node === null ? 'Run:' : `On ${sanitise(node)}, run:`}

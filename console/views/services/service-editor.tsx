@@ -38,7 +38,7 @@ export function ServiceEditor({
       id: service.name,
       ...unwrapForm(updateOf(spec, draft.value)).value,
       pull: pull.value,
-      allow_storage_change: changesStorage.value,
+      allow: changesStorage.value ? ['storage-change'] : [],
     });
   const showHistory = () => {
     onChanged();
@@ -77,7 +77,7 @@ export function ServiceEditor({
       ))}
       {(spec.volumes ?? spec.mounts) && (
         <Checkbox
-          label="Replace mounts that hold data (--allow-storage-change)"
+          label="Replace mounts that hold data (--allow storage-change)"
           isOn={changesStorage.value}
           onChange={(isOn) => (changesStorage.value = isOn)}
         />

@@ -237,9 +237,8 @@ export function SubmitPanel() {
 
 /** The most common container settings. They are shown if the form has an image, or one of them is set. */
 function ContainerSettings({ form }: { readonly form: TaskForm }) {
-  const { isReadOnly, hasInit, allowPrivileged } = form;
-  const isSet =
-    isReadOnly || hasInit || allowPrivileged || containerFields.some(([key]) => form[key] !== '');
+  const { isReadOnly, hasInit } = form;
+  const isSet = isReadOnly || hasInit || containerFields.some(([key]) => form[key] !== '');
   if (form.image.trim() === '' && !isSet) return null;
   return (
     <details class="more" open={isSet}>
@@ -254,11 +253,6 @@ function ContainerSettings({ form }: { readonly form: TaskForm }) {
         label="Run an init process"
         isOn={hasInit}
         onChange={(isOn) => set({ hasInit: isOn })}
-      />
-      <Checkbox
-        label="Allow privileged settings (admins)"
-        isOn={allowPrivileged}
-        onChange={(isOn) => set({ allowPrivileged: isOn })}
       />
     </details>
   );

@@ -1,7 +1,7 @@
 /** API schemas and endpoints for Compose projects. */
 
+import { AccessItem, Allow } from '../../domain/changes/allow.ts';
 import { ChangePlan, FieldChanges, planFields } from '../../domain/changes/plan.ts';
-import { PathAccess } from '../../domain/nodes/lending-rules.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { FileRef, SeedAttributes, TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
 import { pick } from '../../lib/pick.ts';
@@ -17,7 +17,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { GatewaySettings } from '../gateway/model/settings.ts';
-import { adopt, allowStorageChange, History, Service } from '../services/api.ts';
+import { History, Service } from '../services/api.ts';
 import { serviceLimits } from '../services/limits.ts';
 import { serviceStates } from '../services/model/service.ts';
 import { sourceOptions } from '../services/projects/model/project.ts';
@@ -52,6 +52,9 @@ export const Project = namedObject('Project', {
       'the volumes that hold the data of bind mounts; they outlive the project, so `volumes` omits them',
   }),
   secrets: Texts,
+  access: Type.Array(Type.String(), {
+    description: 'the paths and other access that the project may use',
+  }),
   created_at: Time,
   deployed_at: Time,
 });
@@ -111,20 +114,19 @@ export const ProjectPlan = namedObject('ProjectPlan', {
         Type.String({ description: 'where to run the command; null for any machine' }),
       ),
       command: Type.String({ description: 'the command that grants the permission' }),
-      grant: Type.Optional(
-        Type.Object(
-          { privileged: Type.Boolean(), paths: PathAccess },
-          { description: 'what the node’s owner confirms with the command, for this project only' },
-        ),
+      is_flag: Type.Optional(
+        Type.Boolean({
+          description: '`command` holds only the flags for `allow` or `confirmed_losses`',
+        }),
       ),
     }),
   ),
-  digest: Type.String({
-    description: 'identifies the content of the request, for `muster lend confirm`',
-  }),
-  outside_access: Type.Array(Type.String(), {
+  access: Type.Array(AccessItem, {
     description:
-      'what the project newly uses outside its directory, such as the host network or another owner’s secret; each entry must be in `confirmed_access`',
+      'what the project uses outside its directory without an earlier approval; each name must be in `allow`',
+  }),
+  writes_to_origin: Type.Boolean({
+    description: 'whether a service writes to a path of the client’s node',
   }),
   new_volumes: Type.Array(Type.Object({ name: Type.String(), node: Type.String() }), {
     description: 'the named and anonymous volumes that start empty, unless they are imported first',
@@ -215,12 +217,11 @@ const source = {
       description:
         'settings for the services that serve HTTP, which take precedence over `x-muster`; `domains` and `models` need exactly one such service',
     }),
-    allow_privileged: Type.Boolean({
-      description: 'allow builds and the keys that give power over the host',
-    }),
-    confirmed_access: Type.Array(Type.String({ maxLength: 8192 }), {
+    allow: Allow,
+    client_access: Type.Array(AccessItem, {
       maxItems: entriesMax,
-      description: 'the entries of the plan’s `outside_access` that the caller allows',
+      description:
+        'the shell variables and outside files that the client has read; each user approves them once',
     }),
     force_recreate: Type.Boolean({
       description: 're-create unchanged containers too, which discards their files',
@@ -238,28 +239,19 @@ const source = {
     origin: Type.Object(
       {
         node_id: Type.String({ maxLength: 64 }),
-        data_directory: absolutePath('the node’s data directory'),
-        real_paths: Type.Record(Type.String(), absolutePath('the source without symbolic links'), {
-          maxProperties: entriesMax,
-        }),
+        directory: absolutePath('the directory that the user selected, which no file can change'),
       },
       {
         ...closed,
         description:
-          'the node on which the client runs; bind mounts use its own paths once its owner has confirmed them',
+          'the node on which the client runs; bind mounts use its own paths if it is managed and the caller is an admin',
       },
     ),
     node_directory: absolutePath('the directory on the node to which relative bind mounts refer'),
     copy: Type.Boolean({ description: 'copy the sources of relative bind mounts in any case' }),
-    ignore_edits: Type.Boolean({
-      description:
-        'deploy although a directory has changed since it was copied to a writable volume',
-    }),
     pull: Type.Boolean({
       description: 'look up the tags of images again; by default, services keep their digests',
     }),
-    adopt,
-    allow_storage_change: allowStorageChange,
     service_settings: Type.Record(
       Type.String(),
       Type.Object(optional({ ...GatewaySettings.properties, stopped: Type.Boolean() }), closed),

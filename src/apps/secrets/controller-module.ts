@@ -56,7 +56,6 @@ export function secretsModule(
 export function secretOperations(deps: {
   readonly secrets: Secrets;
   readonly services: TaskCreators['services'];
-  readonly tasks: DispatcherView;
   readonly access: Authoriser;
 }): Operations<typeof secretEndpoints, Call> {
   const { secrets, access } = deps;

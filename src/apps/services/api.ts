@@ -1,6 +1,7 @@
 /** API schemas and endpoints for services and the access log. */
 
 import { IsSummary, PolicyWarnings, Spec, State } from '../../core/tasks/api/tasks.ts';
+import { Allow } from '../../domain/changes/allow.ts';
 import { ChangePlan, FieldChanges, planFields } from '../../domain/changes/plan.ts';
 import { TaskSpec } from '../../domain/tasks/spec.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
@@ -114,16 +115,8 @@ const eachNode = Type.Boolean({
   description: 'run one replica on every matching node instead of a fixed number',
 });
 
-export const adopt = Type.Boolean({
-  description: 'take over services and volumes that belong to another Compose project, or to none',
-});
-
-export const allowStorageChange = Type.Boolean({
-  description: 'replace or remove mounts that hold data; the data is neither copied nor deleted',
-});
-
 const storageConsent = optional({
-  allow_storage_change: allowStorageChange,
+  allow: Allow,
   per_replica_volumes: Type.Boolean({
     description:
       'allow several replicas, each with separate volumes; the service keeps this setting',
@@ -152,14 +145,14 @@ const pull = Type.Boolean({
 });
 const deployFields = {
   ...ServiceDefinition.properties,
-  ...optional({ adopt, pull }),
+  ...optional({ pull }),
   ...storageConsent,
   ...planFields,
 };
 const rollbackFields = {
   id: Id,
   version: Type.Optional(Version),
-  allow_storage_change: storageConsent.allow_storage_change,
+  allow: storageConsent.allow,
   ...planFields,
 };
 

@@ -1,7 +1,7 @@
 /** Node module that runs the controller's jobs on this node's volumes. */
 
 import { pipeline, Readable, Transform } from 'node:stream';
-import type { SharedDirectories } from '../../core/nodes/inventory/ports.ts';
+import { type MachineMode, type SharedDirectories } from '../../core/nodes/inventory/ports.ts';
 import type { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
 import { mayUsePrivateImages } from '../../core/worker/node/hooks/image.ts';
 import { userRefusal } from '../../domain/nodes/served-shares.ts';
@@ -22,12 +22,13 @@ const imageWaitMs = 2000;
 export interface VolumeAdapters {
   readonly images: NodeImages;
   readonly volumeJobs: VolumeJobs;
+  readonly machineMode: MachineMode;
   readonly sharedDirectories: SharedDirectories;
 }
 
 export function volumeJobsModule(
   { log, clock, config }: NodeContext,
-  { images, volumeJobs, sharedDirectories }: VolumeAdapters,
+  { images, volumeJobs, sharedDirectories, machineMode }: VolumeAdapters,
   {
     client,
     shares,
@@ -49,7 +50,7 @@ export function volumeJobsModule(
           const isMissing = reason?.code === 'path_missing' && 'paths' in job;
           throw isMissing ? new MusterError('NOT_FOUND', message, { details }) : thrown;
         });
-      // The node's owner has confirmed the paths of a project, and a version reveals no files.
+      // An admin has approved the paths of a project, and a version reveals no files.
       if (mount.project !== undefined || job.action === 'source-versions') return found;
       for (const account of accounts.length > 0 ? accounts : ['']) {
         const refusal = userRefusal(shares(), found.path, account);
@@ -88,12 +89,12 @@ export function volumeJobsModule(
   const stopped = new AbortController();
 
   async function prepareImage(request: DataOf<'image_prepare'>) {
-    const { name, isolation, account, role, login, archive, build, project } = request;
+    const { name, isolation, account, role, login, archive, build } = request;
     const key = JSON.stringify(request);
     const isShared = config['worker.private_images'].text === 'everyone';
     const source = {
       ...{ name, account, login, isolationLevel: isolation, abort: stopped.signal },
-      isPublicOnly: !(isShared || mayUsePrivateImages(role)),
+      isPublicOnly: !(isShared || mayUsePrivateImages(role, machineMode)),
       ...(archive && {
         archive: {
           sha256: archive.sha256,
@@ -101,7 +102,6 @@ export function volumeJobsModule(
         },
       }),
       ...(build && { build }),
-      ...(project !== undefined && { confirmedProject: project }),
     };
     const pull = pulls.get(key) ?? images.pull(source, () => {}).finally(() => pulls.delete(key));
     pulls.set(key, pull);

@@ -9,7 +9,7 @@ import type { ApplyFlags } from './apply.ts';
 
 /** The flags that apply to only one type of file. */
 const ownFlags = {
-  configuration: ['prune', 'plan', 'adopt', 'allowPrivileged', 'allowStorageChange'],
+  configuration: ['prune', 'plan', 'allow'],
   tasks: ['idempotencyKey', 'receipt', 'reuse', 'verify'],
   policy: ['name'],
 } as const;

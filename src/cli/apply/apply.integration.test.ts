@@ -253,7 +253,7 @@ test('an export that has to skip every object fails', async () => {
   assert.match(await muster(`export --into ${at('empty')}`, 7), /theirs is not exported/);
 });
 
-test('a project takes over an existing volume only with --adopt', async () => {
+test('a project takes over an existing volume only with --allow adopt', async () => {
   const { muster } = await newCluster();
   await muster('run -d --volume blog_data:/data -- serve');
   write('moved/blog.yaml', 'kind: project\nname: blog\n');
@@ -262,6 +262,6 @@ test('a project takes over an existing volume only with --adopt', async () => {
     'services: {db: {command: serve, scale: 0, volumes: ["data:/data"]}}\nvolumes: {data: }',
   );
   const line = `apply -f ${at('moved/blog.yaml')}`;
-  assert.match(await muster(line, 1), /`muster apply` with --adopt/);
-  assert.match(await muster(`${line} --adopt`), /1 changed/);
+  assert.match(await muster(line, 1), /`muster apply` with --allow adopt/);
+  assert.match(await muster(`${line} --allow adopt`), /1 changed/);
 });

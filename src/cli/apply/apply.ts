@@ -2,13 +2,14 @@
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { allowFlags, describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { stalePlan } from '../../domain/changes/plan.ts';
 import { canonicalJson } from '../../lib/canonical-json.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { changeText, confirmPlan, type PlanFlags, planIdNote } from '../plan.ts';
-import { confirm } from '../prompt.ts';
+import { canPrompt, confirm } from '../prompt.ts';
 import { type KindName, kindNames, schemaFile } from './documents.ts';
 import { type Located, readDocuments } from './files.ts';
 import { otherOwners, type PlanContext, type Planned } from './kind.ts';
@@ -65,7 +66,7 @@ export async function applyDocuments(
   if (cli.format !== 'json' && !cli.quiet) await cli.out.write(steps.map(stepText).join(''));
   const unplanned = failures.length;
   await cli.err.write(failures.map(failureText).join(''));
-  if (!flags.dryRun && !flags.yes && !(await isConfirmed(cli, pending))) return 1;
+  if (!flags.dryRun && !(await isConfirmed(cli, pending, flags))) return 1;
   let applied = 0;
   for (const step of flags.dryRun ? [] : pending) {
     if (step.action === 'remove' && failures.length > 0) break;
@@ -118,14 +119,31 @@ function failureText({ kind, name, error }: Failure): string {
 }
 
 function stepText({ action, kind, name, changes, losses, access = [], notes = [] }: Step): string {
-  const more = [...access.map((it) => `! uses ${it}`), ...notes.map((it) => `note: ${it}`)];
+  const more = [
+    ...access.map((it) => `! uses ${describeItem(it)}`),
+    ...notes.map((it) => `note: ${it}`),
+  ];
   return `${[changeText(`${action} ${kind} ${name}`, changes, losses), ...more.map(printable)].join('\n  ')}\n`;
 }
 
-async function isConfirmed(cli: Cli, steps: readonly Step[]): Promise<boolean> {
+async function isConfirmed(
+  cli: Cli,
+  steps: readonly Step[],
+  { allow, yes }: ApplyFlags,
+): Promise<boolean> {
+  const missing = unapproved(
+    steps.flatMap(({ access = [] }) => access),
+    allow,
+  );
+  if (missing.length > 0 && (yes || !canPrompt(cli)))
+    throw new MusterError('PERMISSION_DENIED', 'this change needs approval', {
+      details: `it uses ${missing.map(describeItem).join('; ')}`,
+      suggestion: `nothing was changed; repeat the command with: ${allowFlags(missing)}`,
+    });
+  if (yes) return true;
   const parts = steps.flatMap(({ name, losses = [], access = [] }) => [
     ...losses.map((loss) => `drops ${loss}`),
-    ...access.map((one) => `gives ${name} ${one}`),
+    ...unapproved(access, allow).map((one) => `gives ${name} ${one.name}`),
   ]);
   if (parts.length > 0) return await confirmPlan(cli, parts.join('; '));
   return steps.length === 0 || (await confirm(cli, 'Apply this plan?', true));

@@ -20,13 +20,8 @@ export function define(program: MusterCommand, run: Run): void {
     .optionsGroup('Configuration:')
     .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')
     .option('--prune', 'remove the objects that the directory lacks, but no volumes or secrets')
-    .option(
-      '-y, --yes',
-      'confirm what the plan drops and the access that it lists, without a prompt',
-    )
-    .option('--adopt', 'take over existing services and volumes, such as imported ones')
-    .option('--allow-privileged', 'allow builds and the settings that give power over a node')
-    .option('--allow-storage-change', 'replace or remove mounts that hold data, without copying it')
+    .option('-y, --yes', 'confirm what the plan drops, without a prompt; approves no access')
+    .repeated('--allow <item>', 'approve access that the plan names, or adopt or storage-change')
     .optionsGroup('Policy file:')
     .option('--name <name>', 'name of the policy (default: the file name without its extension)')
     .optionsGroup('Task file:')

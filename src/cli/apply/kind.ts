@@ -1,5 +1,6 @@
 /** What `export` and `apply` need for each kind of object. */
 
+import type { AccessItem } from '../../domain/changes/allow.ts';
 import type { FieldChange } from '../../domain/changes/field-diff.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
@@ -30,9 +31,7 @@ export interface PlanContext {
   /** The file that contains the document. */
   readonly path: string;
   readonly flags: {
-    readonly adopt?: boolean;
-    readonly allowPrivileged?: boolean;
-    readonly allowStorageChange?: boolean;
+    readonly allow?: readonly string[];
   };
 }
 
@@ -41,8 +40,8 @@ export interface Planned {
   readonly action: 'create' | 'update' | 'keep' | 'remove';
   readonly changes: readonly FieldChange[];
   readonly losses?: readonly string[];
-  /** The access that needs confirmation, as in the plan of a project. */
-  readonly access?: readonly string[];
+  /** The access that needs approval, as in the plan of a project. */
+  readonly access?: readonly AccessItem[];
   readonly notes?: readonly string[];
   /** Applies exactly this plan, as confirmed, or rejects. */
   apply(this: void): Promise<unknown>;

@@ -2,14 +2,12 @@
 import { readdirSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import type { ProjectPlanView, ProjectSourceView } from '../../apps/compose/api.ts';
-import { confirmCommand } from '../../apps/compose/model/access.ts';
 import { describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
 import { invalidProject, missingPermissions } from '../../apps/compose/model/refusal.ts';
-import { allowPrivilegedCommand } from '../../apps/services/projects/model/project.ts';
 import { deleteUnusedCopies, stopProjectAndWait } from '../../client/projects.ts';
+import { unapproved } from '../../domain/changes/allow.ts';
 import { isRegularFile } from '../../domain/tasks/file-tree.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { withdrawPaths } from '../compose/consent.ts';
 import { valueFields } from '../plan.ts';
 import { credentialsIn } from './credentials.ts';
 import type { Documents } from './documents.ts';
@@ -113,9 +111,7 @@ async function requestOf(
     files,
     environment: Object.fromEntries(local.values),
     withheld,
-    allow_privileged: flags.allowPrivileged ?? false,
-    ...(flags.adopt && { adopt: true }),
-    allow_storage_change: flags.allowStorageChange ?? false,
+    allow: flags.allow ?? [],
   };
 }
 
@@ -182,7 +178,6 @@ export const project: Kind<Documents['project']> = {
         remove: async () => {
           await stopProjectAndWait(client, id);
           await client.request('DELETE /projects/:id', { id, keep_secrets: true });
-          await withdrawPaths(cli, id);
         },
       });
     }
@@ -194,9 +189,15 @@ export const project: Kind<Documents['project']> = {
     const stored = await cli.request('GET /projects/:id/source', { id }).catch(skipping(id));
     const request = await requestOf(document, stored, context);
     const plan = await cli.request('POST /projects/plan', { ...request, ...valueFields(cli) });
-    const { plan_id, losses, outside_access: access } = plan;
+    const { plan_id, losses, access } = plan;
     const apply = async () => {
-      const consent = { plan_id, confirmed_losses: losses, confirmed_access: access };
+      const allow = [...request.allow, ...access.map(({ name }) => name)];
+      // The controller may not look up images until the access is approved.
+      const final =
+        unapproved(access, request.allow).length === 0
+          ? plan
+          : await cli.request('POST /projects/plan', { ...request, plan_id, allow });
+      const consent = { plan_id: final.plan_id, confirmed_losses: losses, allow };
       await deleteUnusedCopies(
         await cli.client(),
         await cli.request('POST /projects', { ...request, ...consent }),
@@ -206,13 +207,7 @@ export const project: Kind<Documents['project']> = {
       return { plan_id, action: 'keep', changes: [], notes: driftNotes(plan), apply };
     await rejectNewUploads(request, context);
     if (plan.problems.length > 0) throw invalidProject(plan.problems);
-    const permissions = plan.permissions
-      .filter(({ command }) => command !== confirmCommand)
-      .map((it) =>
-        it.command === allowPrivilegedCommand
-          ? { ...it, command: 'muster apply --allow-privileged' }
-          : it,
-      );
+    const permissions = plan.permissions.filter((it) => !it.is_flag);
     if (permissions.length > 0) throw missingPermissions(permissions);
     const action = plan.services.every((it) => it.action === 'create') ? 'create' : 'update';
     return {

@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type AccessContext, outsideAccessOf } from '../../apps/compose/model/access.ts';
 import { defaultGatewaySettings } from '../../apps/gateway/model/settings.ts';
+import { unapproved } from '../../domain/changes/allow.ts';
 import type { ChangePlan } from '../../domain/changes/plan.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
@@ -49,18 +50,14 @@ async function completed(
   return withheld ? { ...spec, env } : spec;
 }
 
-/** Like a Compose file, a document gets privileges and new access to the node only with consent. */
+/** Like a Compose file, a document gets privileges and new access to the node only with approval. */
 async function newAccess(
   plan: ChangePlan,
   spec: Workload['spec'],
   stored: Workload['spec'] | undefined,
-  { cli, flags }: PlanContext,
+  { cli }: PlanContext,
 ) {
   if (plan.action === 'keep') return [];
-  if (spec.allow_privileged && !flags.allowPrivileged)
-    throw new MusterError('PERMISSION_DENIED', 'it has privileged access to its node', {
-      suggestion: 'pass --allow-privileged',
-    });
   const other = await otherOwners(cli);
   const changes = (field: keyof typeof spec) =>
     spec[field] && !isDeepStrictEqual(spec[field], stored?.[field]);
@@ -70,12 +67,14 @@ async function newAccess(
     service: changes('links') ? await (await cli.client()).all('GET /services') : [],
   };
   const context: AccessContext = {
-    // No mount is inside this directory.
-    directory: '/dev/null',
-    otherOwnerOf: (kind, name) => other(existing[kind].find((it) => it.name === name)?.owner),
+    isOutside: (kind, name) =>
+      other(existing[kind].find((it) => it.name === name)?.owner) !== undefined,
   };
   const current = stored ? outsideAccessOf(asSpec(stored), context) : [];
-  return outsideAccessOf(asSpec(spec), context).filter((one) => !current.includes(one));
+  return unapproved(
+    outsideAccessOf(asSpec(spec), context),
+    current.map(({ name }) => name),
+  );
 }
 
 const consentTo = ({ plan_id, losses }: ChangePlan) => ({ plan_id, confirmed_losses: losses });
@@ -116,8 +115,7 @@ export const service: Kind<Documents['service']> = {
       ...definition,
       spec: await completed(document, stored?.spec, context),
       pull: false,
-      ...(flags.adopt && { adopt: true }),
-      allow_storage_change: flags.allowStorageChange ?? false,
+      allow: flags.allow ?? [],
     };
     const plan = await cli.request('POST /services/plan', { ...request, ...valueFields(cli) });
     return {

@@ -38,6 +38,7 @@ const projectView = sparseViewOf<ProjectView>('name', {
   volumes: { value: (it) => listed(it.volumes.map(({ name }) => name)) },
   bind_volumes: { title: 'bind mounts', value: (it) => listed(it.bind_volumes) },
   secrets: { value: (it) => listed(it.secrets) },
+  access: { value: (it) => listed(it.access) },
   owner: {},
   created_at: { title: 'created', as: ago },
 });
@@ -191,7 +192,6 @@ export async function removeProject(
   const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
   await cli.showRemoved('project', projectView, await deleteProject(client, id, withData));
-  await (await import('./consent.ts')).withdrawPaths(cli, id);
   if (!withData && data !== null)
     await cli.note('muster: the volumes remain; to delete one, run: muster volumes remove NAME');
   for (const name of binds)

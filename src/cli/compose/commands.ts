@@ -13,18 +13,15 @@ export interface ComposeOptions extends GatewayFlags {
   readonly envFile?: readonly string[];
   readonly dryRun?: boolean;
   readonly plan?: string;
-  readonly adopt?: boolean;
+  readonly allow?: readonly string[];
   readonly yes?: boolean;
   readonly pull?: boolean;
   readonly forceRecreate?: boolean;
   readonly copy?: boolean;
   readonly nodeDirectory?: string;
-  readonly ignoreEdits?: boolean;
   readonly skipImport?: boolean;
-  readonly allowStorageChange?: boolean;
   readonly node?: string;
   readonly detach?: boolean;
-  readonly allowPrivileged?: boolean;
   readonly allowUntrusted?: boolean;
 }
 
@@ -47,9 +44,7 @@ export function defineComposeFlags(command: MusterCommand): void {
     .option('--force-recreate', 'discard the files that containers wrote outside their mounts')
     .option('--node-directory <path>', 'mount relative paths from this directory of the node')
     .option('--copy', 'mount copies of relative paths, even on this machine')
-    .option('--ignore-edits', 'deploy although a directory differs from its writable copy')
-    .option('--skip-import', 'create empty volumes instead of importing Docker’s')
-    .option('--adopt', 'take over services and volumes that do not belong to this Compose project');
+    .option('--skip-import', 'create empty volumes instead of importing Docker’s');
 }
 
 export const flagName = (option: string): string =>
@@ -65,7 +60,6 @@ export function rejectComposeFlags(options: ComposeOptions): void {
       'forceRecreate',
       'copy',
       'nodeDirectory',
-      'ignoreEdits',
       'skipImport',
     ] as const
   ).find((name) => options[name] !== undefined);

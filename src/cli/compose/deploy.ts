@@ -3,8 +3,6 @@ import { lstat, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import type { ProjectPlanView } from '../../apps/compose/api.ts';
-import { type Grant, pathAccessOf } from '../../apps/compose/model/confirmation.ts';
-import { nodePathOf } from '../../apps/compose/model/host-paths.ts';
 import { describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
 import {
   describePermission,
@@ -15,10 +13,11 @@ import { completeSpec, noSurroundings } from '../../apps/compose/model/specs.ts'
 import type { Scope } from '../../apps/compose/model/translate/draft.ts';
 import { translateProject } from '../../apps/compose/model/translate/translate.ts';
 import { describeGatewaySettings } from '../../apps/gateway/model/access-text.ts';
-import { allowPrivilegedCommand } from '../../apps/services/projects/model/project.ts';
 import { describeFile, hashFile } from '../../client/files.ts';
+import { findLocalNode } from '../../client/local-node.ts';
 import { deleteUnusedCopies } from '../../client/projects.ts';
 import type { Input } from '../../client/upload-files.ts';
+import { describeItem, unapproved } from '../../domain/changes/allow.ts';
 import { stalePlan } from '../../domain/changes/plan.ts';
 import { isRegularFile, noContent } from '../../domain/tasks/file-tree.ts';
 import { containerIdMax } from '../../execution/images/model/accounts.ts';
@@ -33,10 +32,10 @@ import { collectInputs, uploadInputs } from '../tasks/inputs.ts';
 import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { type ComposeOptions, flagName } from './commands.ts';
-import { Consent, canContinue, ownNode } from './consent.ts';
 import { DockerData } from './docker-data.ts';
-import { localAccessOf, placeholder, withheld } from './local-access.ts';
-import { findComposeFiles, LocalSource, overrideOf, realPathOf } from './local-source.ts';
+import { localAccessOf, selectedDirectory } from './local-access.ts';
+import { findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
+import { Review, type ReviewedPlan } from './review.ts';
 
 const exitCodes = { deployable: 0, needs_permissions: 7, invalid: 2 } as const;
 
@@ -49,15 +48,13 @@ const acceptedOptions = new Set([
     'envFile',
     'dryRun',
     'plan',
-    'adopt',
+    'allow',
     'yes',
-    'allowStorageChange',
     'node',
     'detach',
-    'allowPrivileged',
     'allowUntrusted',
   ],
-  ...['pull', 'forceRecreate', 'copy', 'nodeDirectory', 'ignoreEdits', 'skipImport'],
+  ...['pull', 'forceRecreate', 'copy', 'nodeDirectory', 'skipImport'],
   ...['auth', 'authRole', 'authUser', 'authExempt', 'domain', 'model', 'idle', 'sticky'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
@@ -75,16 +72,17 @@ export async function deployCompose(
     keys,
     options,
   );
-  const { nodeDirectory } = options;
-  const mayNeedOwner =
-    options.allowPrivileged || [...scope.drafts.values()].some(({ binds }) => binds.length > 0);
-  const machine = mayNeedOwner ? await ownMachine(cli, scope, nodeDirectory) : undefined;
+  const nodeId =
+    process.platform === 'linux' && cli.remoteCaller === null
+      ? findLocalNode(cli.env, process.getuid?.())?.node_id
+      : undefined;
+  const selected = selectedDirectory(flags);
   const imageVolumes = options.skipImport ? undefined : await docker.imageVolumes();
   const base = {
     ...valueFields(cli),
     ...optionFields(options),
     ...(imageVolumes && { image_volumes: imageVolumes }),
-    ...(machine && { origin: machine.origin }),
+    ...(nodeId && { origin: { node_id: nodeId, directory: selected } }),
     directory,
     compose_files: files,
     services: keys,
@@ -94,23 +92,23 @@ export async function deployCompose(
     ...(envFiles && { env_files: envFiles }),
   };
   const client = await cli.client();
-  const planOf = (request: typeof base) => client.request('POST /projects/plan', request);
-  const named = { fileFlags: flags, envFileFlags: envFiles ?? [] };
   const accessOf = (uploads: readonly string[]) =>
     localAccessOf({
-      ...named,
+      fileFlags: flags,
+      envFileFlags: envFiles ?? [],
       read: [...source.files.keys(), ...buildPathsOf(scope)],
       copied: uploads.filter((path) => source.paths.has(path)),
       variables: source.variables.keys(),
     });
-  const consent = new Consent(cli, options, scope.project.name, machine);
-  const importsOf = (plan: ProjectPlanView) =>
-    docker.find(options.skipImport ? [] : plan.new_volumes);
-  const review = async (plan: ProjectPlanView) => {
-    const imports = options.skipImport ? [] : await docker.describe(plan);
-    const local = [...accessOf(plan.uploads), ...imports];
-    return await consent.review(plan, local, (shown) => planText(cli, shown));
-  };
+  const review = new Review(cli, options, (plan) => planText(cli, plan));
+  let clientAccess = accessOf([]);
+  const withAccess = <Request>(request: Request) => ({
+    ...request,
+    allow: review.allowed,
+    client_access: clientAccess,
+  });
+  const planOf = (request: typeof base) =>
+    client.request('POST /projects/plan', withAccess(request));
   const stopAt = async (plan: ProjectPlanView | null) => {
     if (plan === null) return 1;
     if (options.dryRun) return await printDryRun(cli, plan);
@@ -118,43 +116,48 @@ export async function deployCompose(
       ? invalidProject(plan.problems)
       : missingPermissions(plan.permissions);
   };
-  if (!options.yes && accessOf([]).length > 0) {
-    const preview = await review(
-      previewOf(await planOf({ ...base, ...withheld(source, named) }), scope.project.name, machine),
-    );
-    if (!preview || !canContinue(preview)) return await stopAt(preview && withoutDigest(preview));
+  let planned = await planOf(base);
+  // Only a plan shows which paths are copied and which volumes are new.
+  const { name, isNameDerived } = scope.project;
+  const isNamedByUser = isNameDerived || name === (options.project ?? basename(selected));
+  const allAccess = [
+    ...accessOf(planned.uploads),
+    ...(options.skipImport ? [] : await docker.foreignVolumes(planned, isNamedByUser)),
+  ];
+  if (allAccess.length > clientAccess.length) {
+    clientAccess = allAccess;
+    planned = await planOf({ ...base, plan_id: planned.plan_id });
   }
-  const planned = await planOf(base);
-  const mayWrite = !options.dryRun && Object.values(machine?.paths ?? {}).includes('write');
-  if (mayWrite && (planned.node ?? machine?.name) === machine?.name)
-    await docker.assertProjectIsDown();
+  if (!options.dryRun && planned.writes_to_origin) await docker.assertProjectIsDown();
   const lacksHashes = planned.uploads.length > 0 || planned.services.some((it) => it.is_built);
-  const first = await review(lacksHashes ? withoutChanges(planned) : planned);
-  if (!first || !canContinue(first)) return await stopAt(first && withoutDigest(first));
+  // The controller may not look up images until the access is approved.
+  const isFinal = !lacksHashes && unapproved(planned.access, review.allowed).length === 0;
+  const imports = options.skipImport ? [] : await docker.describe(planned);
+  const first = await review.of(lacksHashes ? withoutChanges(planned) : planned, imports);
+  if (first?.verdict !== 'deployable') return await stopAt(first);
   const scratch = await mkdtemp(join(tmpdir(), 'muster-build-'));
   try {
     const { inputs, ...content } = await describeContent(cli, first, source, scope, scratch);
     const hashed = {
       ...base,
       ...content,
-      confirmed_access: planned.outside_access,
       plan_id: planned.plan_id,
     };
     // Plan again with the content hashes, which the controller needs to determine which services
     // change.
     const complete = await planOf(hashed);
-    const expected = options.plan ?? (lacksHashes ? complete : planned).plan_id;
+    const expected = options.plan ?? (isFinal ? planned : complete).plan_id;
     if (complete.verdict !== 'invalid' && complete.plan_id !== expected)
       throw stalePlan(complete.name);
-    const last = await review(complete);
+    const last = await review.of(complete, imports);
     if (options.dryRun || last?.verdict !== 'deployable') return await stopAt(last);
-    await consent.confirmHere(complete);
     const request = { ...hashed, plan_id: complete.plan_id, confirmed_losses: complete.losses };
     await uploadInputs(cli, client, inputs);
-    for (const volume of await importsOf(planned)) await docker.import(volume);
-    const { plan, project } = await client.request('POST /projects', request);
+    for (const volume of await docker.find(options.skipImport ? [] : planned.new_volumes))
+      await docker.import(volume);
+    const { plan, project } = await client.request('POST /projects', withAccess(request));
     await rm(scratch, { recursive: true });
-    await cli.note(planText(cli, { ...plan, outside_access: first.outside_access }));
+    await cli.note(planText(cli, { ...plan, imports }));
     await docker.adviseRemoval();
     await deleteUnusedCopies(client, { plan, project });
     if (!options.detach)
@@ -218,49 +221,19 @@ async function readProject(
 
 /** The fields of the request that depend only on the command line. */
 function optionFields(options: ComposeOptions) {
-  const {
-    project: name,
-    profile: profiles,
-    node,
-    nodeDirectory,
-    pull,
-    copy,
-    ignoreEdits,
-  } = options;
+  const { project: name, profile: profiles, node, nodeDirectory, pull, copy } = options;
   return {
     ...(options.plan !== undefined && { plan_id: options.plan }),
     ...(options.forceRecreate && { force_recreate: true }),
     ...(nodeDirectory !== undefined && { node_directory: nodeDirectory }),
     ...(pull && { pull }),
     ...(copy && { copy }),
-    ...(ignoreEdits && { ignore_edits: ignoreEdits }),
     gateway: gatewayFields(options),
-    allow_privileged: options.allowPrivileged ?? false,
     allow_untrusted: options.allowUntrusted ?? false,
-    adopt: options.adopt ?? false,
-    allow_storage_change: options.allowStorageChange ?? false,
     ...(name !== undefined && { name }),
     ...(node !== undefined && { node }),
     ...(profiles && { profiles }),
   };
-}
-
-/** Describes the bind mounts as paths of this machine, if the user owns its node. */
-async function ownMachine(cli: Cli, { drafts, source }: Scope, nodeDirectory: string | undefined) {
-  const node = process.platform === 'linux' ? await ownNode(cli) : undefined;
-  if (node === undefined) return undefined;
-  const mounts = [...drafts.values()]
-    .flatMap(({ binds }) => binds.filter(({ access }) => access !== 'copied'))
-    .map((bind) => {
-      const path = nodePathOf(bind, source.directory, nodeDirectory);
-      return { path, source: realPathOf(path), writable: !bind.isReadOnly };
-    });
-  const origin = {
-    node_id: node.id,
-    data_directory: realPathOf(resolve(cli.home)),
-    real_paths: Object.fromEntries(mounts.map((mount) => [mount.path, mount.source])),
-  };
-  return { id: node.id, name: node.name, origin, paths: pathAccessOf(mounts) };
 }
 
 function buildPathsOf({ drafts }: Scope): readonly string[] {
@@ -269,47 +242,9 @@ function buildPathsOf({ drafts }: Scope): readonly string[] {
   );
 }
 
-/** Keeps what a plan shows reliably although the request had placeholders. */
-function previewOf(
-  plan: ProjectPlanView,
-  name: string,
-  machine?: Pick<Grant, 'paths'> & { readonly name: string },
-): ProjectPlanView {
-  const isReal = (entry: string) => !entry.includes(placeholder);
-  return {
-    ...plan,
-    name,
-    verdict: 'needs_permissions',
-    node: null,
-    services: [],
-    losses: [],
-    problems: [],
-    notes: [],
-    permissions: plan.permissions.flatMap((one) => {
-      if (one.grant === undefined) return [];
-      // A path such as $HOME/media is known only here.
-      const isKnown = one.node === machine?.name && !Object.keys(one.grant.paths).every(isReal);
-      return isKnown ? { ...one, grant: { ...one.grant, paths: machine.paths } } : one;
-    }),
-    outside_access: plan.outside_access.filter(isReal),
-  };
-}
-
 /** Without their hashes, all files would appear to change. */
 function withoutChanges(plan: ProjectPlanView): ProjectPlanView {
   return { ...plan, losses: [], services: plan.services.map((it) => ({ ...it, changes: [] })) };
-}
-
-/** The digest of a request that lacks the hashes of its files is not the one to confirm. */
-function withoutDigest(plan: ProjectPlanView): ProjectPlanView {
-  const commandFor = ({ privileged }: Grant) =>
-    `sudo ${privileged ? allowPrivilegedCommand : 'muster deploy'}`;
-  return {
-    ...plan,
-    permissions: plan.permissions.map((one) =>
-      one.grant ? { ...one, command: commandFor(one.grant) } : one,
-    ),
-  };
 }
 
 /** Hashes the files and build contexts that the plan needs. */
@@ -405,7 +340,7 @@ const planColumns = columnsOf<ProjectPlanView['services'][number]>({
   },
 });
 
-function planText(cli: Cli, plan: ProjectPlanView): string {
+function planText(cli: Cli, plan: ReviewedPlan): string {
   const section = (title: string, lines: readonly string[]) =>
     lines.length === 0
       ? ''
@@ -432,7 +367,8 @@ function planText(cli: Cli, plan: ProjectPlanView): string {
     section('URLs', urls),
     section('Volumes', volumes),
     section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),
-    section('Access to confirm', plan.outside_access),
+    section('Initial data', plan.imports ?? []),
+    section('Access outside the project', plan.access.map(describeItem)),
     section('Missing permissions', plan.permissions.map(describePermission)),
     section('Problems', plan.problems.map(describeDiagnostic)),
   ].join('');

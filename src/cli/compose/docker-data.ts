@@ -6,6 +6,7 @@ import { sharedNetworksOf } from '../../apps/compose/model/shared-networks.ts';
 import type { Draft, Scope } from '../../apps/compose/model/translate/draft.ts';
 import { hasImage } from '../../apps/compose/model/translate/storage.ts';
 import { anonymousVolumeName, resourceName } from '../../apps/services/projects/model/names.ts';
+import type { AccessItem } from '../../domain/changes/allow.ts';
 import { volatilePath } from '../../execution/images/model/declared-volumes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Cli } from '../cli.ts';
@@ -110,6 +111,25 @@ export class DockerData {
       const original = engine ? { engine, volume } : this.#anonymous.get(name);
       return original ? { name, node, ...original } : [];
     });
+  }
+
+  /**
+   * Lists the imports that may hold another application's data, because the file chose their names.
+   * @param isNamedByUser Whether the project's name is that of its directory, or comes from `--project`.
+   */
+  async foreignVolumes(
+    { new_volumes: volumes }: ProjectPlanView,
+    isNamedByUser: boolean,
+  ): Promise<AccessItem[]> {
+    const isOwn = ({ name, volume }: Import) =>
+      isNamedByUser &&
+      (volume.startsWith(`${this.#scope.project.name}_`) || this.#anonymous.has(name));
+    return (await this.find(volumes))
+      .filter((it) => !isOwn(it))
+      .map(({ engine, name }) => ({
+        name: `volume:${name}`,
+        description: `a copy of a ${engine.title} volume`,
+      }));
   }
 
   /** Lists the imports for the user to confirm, and the volumes that start empty although data may exist. */

@@ -1,8 +1,10 @@
 /** Finds what a Compose project reads on this machine from outside its directory. */
 import { readdirSync, realpathSync, statSync } from 'node:fs';
+import { homedir } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { pathWithin } from '../../apps/compose/model/loader/paths.ts';
-import type { LocalSource } from './local-source.ts';
+import type { AccessItem } from '../../domain/changes/allow.ts';
+import { isBroadDirectory } from '../../domain/nodes/shares.ts';
 
 /** These select the project, or name its directory, and so are not confidential. */
 const ordinaryVariables = new Set(['COMPOSE_PROJECT_NAME', 'COMPOSE_PROFILES', 'PWD']);
@@ -18,13 +20,29 @@ export interface LocalUse {
   readonly variables: Iterable<string>;
 }
 
-/** Returns descriptions in the form of `outsideAccessOf`. */
-export function localAccessOf({ fileFlags, envFileFlags, ...use }: LocalUse): readonly string[] {
+/** The directory that the user selected. `COMPOSE_FILE` in its `.env` can name files elsewhere. */
+export function selectedDirectory(fileFlags: readonly string[]): string {
   const first = resolve(fileFlags[0] ?? '.');
-  const root = realpathSync(statSync(first).isDirectory() ? first : dirname(first));
+  return realpathSync(statSync(first).isDirectory() ? first : dirname(first));
+}
+
+export function localAccessOf({
+  fileFlags,
+  envFileFlags,
+  ...use
+}: LocalUse): readonly AccessItem[] {
+  const root = selectedDirectory(fileFlags);
   const named = new Set(
     [...fileFlags, ...envFileFlags].map((flag) => resolve(flag)).flatMap(fileTarget),
   );
+  const isBroad = isBroadDirectory(root) || root === targetOf(Buffer.from(homedir()));
+  const isOwn = (path: string) => {
+    const inside = pathWithin(root, path);
+    return (
+      inside !== undefined &&
+      (!isBroad || /^(\.env|(docker-)?compose(\.override)?\.ya?ml)$/.test(inside))
+    );
+  };
   const outside = new Set<string>();
   const entered = new Set<string>();
 
@@ -33,7 +51,7 @@ export function localAccessOf({ fileFlags, envFileFlags, ...use }: LocalUse): re
     const stats = statOf(path);
     if (stats === undefined) return;
     const target = targetOf(path);
-    if (target === undefined || pathWithin(root, target) === undefined) {
+    if (target === undefined || !isOwn(target)) {
       if (target === undefined || !named.has(target)) outside.add(target ?? String(path));
       return;
     }
@@ -47,35 +65,14 @@ export function localAccessOf({ fileFlags, envFileFlags, ...use }: LocalUse): re
   for (const path of use.read) visit(Buffer.from(path), false);
   for (const path of use.copied) visit(Buffer.from(path), true);
   return [
-    ...[...outside].map((path) => `${path} on this machine`),
+    ...[...outside].map((path) => ({
+      name: `file:${path}`,
+      description: 'a copy from this machine',
+    })),
     ...[...use.variables]
       .filter((name) => !ordinaryVariables.has(name))
-      .map((name) => `the shell variable ${name}`),
+      .map((name) => ({ name: `env:${name}`, description: 'a variable of your shell' })),
   ];
-}
-
-/** Replaces the value of a withheld variable. It is valid as a name, a tag, a number and a port. */
-export const placeholder = '65001';
-
-/** A path must remain one, or a bind mount would read as a named volume and need a second prompt. */
-const placeholderFor = (value: string) =>
-  /^\.{0,2}\//.test(value) ? `/${placeholder}` : placeholder;
-
-/** Returns the files and variables for a plan, without the content of those that need confirmation. */
-export function withheld(
-  source: Pick<LocalSource, 'files' | 'variables'>,
-  flags: Pick<LocalUse, 'fileFlags' | 'envFileFlags'>,
-) {
-  const isOutside = (path: string) =>
-    localAccessOf({ ...flags, read: [path], copied: [], variables: [] }).length > 0;
-  // The comment is valid as YAML, as an env file and as a secret.
-  const files = [...source.files].map(
-    ([path, text]) => [path, isOutside(path) ? '# withheld' : text] as const,
-  );
-  const variables = [...source.variables].map(
-    ([name, value]) => [name, ordinaryVariables.has(name) ? value : placeholderFor(value)] as const,
-  );
-  return { files: Object.fromEntries(files), environment: Object.fromEntries(variables) };
 }
 
 function fileTarget(path: string): readonly string[] {

@@ -91,15 +91,6 @@ function isSmall(directory: string): boolean {
   }
 }
 
-/** Resolves the symbolic links in the part of a path that exists. */
-export function realPathOf(path: string): string {
-  try {
-    return realpathSync.native(path);
-  } catch {
-    return join(realPathOf(dirname(path)), basename(path));
-  }
-}
-
 const defaultNames = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
 
 /** Returns the override file that Docker Compose applies to a file that it found by itself. */

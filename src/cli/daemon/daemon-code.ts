@@ -7,11 +7,11 @@ import type {
 } from '../../cluster/install/model/signature.ts';
 import type { DiscoveryView, RunningNodeView } from '../../cluster/membership/discovery/api.ts';
 import type { BackupView } from '../../core/nodes/api/local-node.ts';
-import type { OwnerChange } from '../../core/nodes/lending/model/approval.ts';
 import type { ProviderDefinition } from '../../core/pools/model/definition.ts';
 import type { OpenHandover } from '../../core/task-files/model/handover.ts';
 import type { DaemonReport } from '../../daemon/model/start-report.ts';
 import type { MigratedStore, StoreMigration } from '../../daemon/model/store-migration.ts';
+import type { LendingChange } from '../../domain/nodes/lending-change.ts';
 import type { DoctorReport } from '../../observability/doctor/model/diagnose.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 
@@ -46,14 +46,12 @@ interface CommandsModule {
     directory: string,
     create: (directory: string) => Promise<BackupView>,
   ): Promise<BackupView>;
-  /** If the caller is root, approves a change of the lending rules before `apply` sends it to the daemon. */
-  withApproval<Result>(
+  /** On a lent machine, stores a change of the lending rules before `apply` sends it to the daemon. */
+  withLenderChange<Result>(
     home: string,
-    change: OwnerChange,
+    change: LendingChange,
     apply: () => Promise<Result>,
   ): Promise<Result>;
-  /** Whether workloads would write to a host path through bindfs. False unless the caller is root. */
-  needsBindfs(path: string): Promise<boolean>;
   removeState(home: string): Promise<void>;
   /** Deletes a data directory whose node has stopped. */
   removeData(home: string): Promise<void>;

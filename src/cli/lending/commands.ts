@@ -14,10 +14,7 @@ import {
 } from '../command.ts';
 
 const onOff = ['on', 'off'];
-const nodeFlag = [
-  '--on, --node <node>',
-  'apply to another node, if its owner allows changes by admins',
-] as const;
+const nodeFlag = ['--on, --node <node>', 'apply to another managed node'] as const;
 
 /** Defines `lend`. */
 export function define(program: MusterCommand, run: Run): void {
@@ -55,26 +52,6 @@ export function define(program: MusterCommand, run: Run): void {
     .action(run(async () => (await actions()).lendOn));
 
   defineRules(lend, run);
-
-  leaf(
-    lend,
-    'confirm',
-    'give one version of a Compose project paths or privileges on this machine',
-    [['muster lend confirm shop 0123456789abcdef0123456789abcdef', 'as shown by muster deploy']],
-  )
-    .argument('<project>', 'project name')
-    .argument('<digest>', 'digest of the version, from the plan of the deployment')
-    .repeated('--read <path>', 'let the project mount this file or directory read-only')
-    .repeated('--write <path>', 'let the project mount this file or directory for writing')
-    .option('--no-locks', 'with --write, let several services use one path on NFS or FUSE')
-    .option('--privileged', 'let the project run privileged (default if no path is given)')
-    .action(run(async () => (await actions()).confirmProject));
-
-  leaf(lend, 'withdraw', 'withdraw the paths and privileges of a confirmed project', [
-    ['muster lend withdraw shop', 'running replicas continue, but no new one starts'],
-  ])
-    .argument('<project>', 'project name')
-    .action(run(async () => (await actions()).withdrawProject));
 }
 
 function defineRules(lend: MusterCommand, run: Run): void {
@@ -122,12 +99,10 @@ function defineRules(lend: MusterCommand, run: Run): void {
       'what running tasks do when lending stops: finish, pause, or return to the queue',
       closeActions,
     )
-    .choice(
-      '--privileged <on|off>',
-      'allow cluster admins to run privileged containers, which gives them root here',
-      onOff,
+    .option(
+      '--lent',
+      'end the admins’ control of this machine; only a new invitation reverses this',
     )
-    .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)
     .option(...nodeFlag)
     .action(run(async () => (await import('./actions.ts')).setLending));
 }

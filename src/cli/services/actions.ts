@@ -39,12 +39,12 @@ import { printReplicaLogs } from './replica-logs.ts';
 type Arguments = readonly string[];
 
 interface StorageFlags {
-  readonly allowStorageChange?: boolean;
+  readonly allow?: readonly string[];
   readonly perReplicaVolumes?: boolean;
 }
 
-const storageFields = ({ allowStorageChange, perReplicaVolumes }: StorageFlags) => ({
-  ...(allowStorageChange && { allow_storage_change: true }),
+const storageFields = ({ allow, perReplicaVolumes }: StorageFlags) => ({
+  ...(allow && { allow }),
   ...(perReplicaVolumes && { per_replica_volumes: true }),
 });
 
@@ -88,12 +88,11 @@ export async function deploy(
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
-  const { replicas, adopt, pull } = options;
+  const { replicas, pull } = options;
   const input = {
     name,
     spec,
     ...replicaCountFields(replicas),
-    ...(adopt && { adopt }),
     ...(pull && { pull }),
     ...gatewayFields(options),
     ...storageFields(options),

@@ -23,9 +23,9 @@ const perReplicaVolumes = [
   '--per-replica-volumes',
   'allow several replicas, each with separate volumes',
 ] as const;
-const allowStorageChange = [
-  '--allow-storage-change',
-  'replace or remove mounts that hold data, without copying it',
+const allowFlag = [
+  '--allow <item>',
+  'approve access that the plan names, or one of adopt, ignore-edits and storage-change',
 ] as const;
 
 /** Defines `deploy`, `services` and `projects`. */
@@ -118,7 +118,7 @@ function defineRollback(services: MusterCommand, run: Run): void {
     ['muster services rollback web --to 3', 'for versions, see: muster services show web'],
   ])
     .number('--to <version>', 'version to roll back to', { min: 1, max: 1_000_000_000 })
-    .option(...allowStorageChange)
+    .repeated(...allowFlag)
     .option('--dry-run', 'print the plan, and change nothing')
     .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')
     .option('-y, --yes', 'confirm what the plan drops, without a prompt')
@@ -168,14 +168,14 @@ function defineService(command: MusterCommand): void {
     ])
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option(...perReplicaVolumes)
-    .option(...allowStorageChange)
+    .repeated(...allowFlag)
     .repeated('--publish <ports>', 'publish on gateways: [ADDRESS:]PORT[:TARGET][/udp]')
     .option('--pull', 'update the images to the current digests of their tags')
     .option('--dry-run', 'print the plan, and change nothing')
     .option('--plan <id>', 'fail unless the plan is still the one that --dry-run printed')
     .option(
       '-y, --yes',
-      'confirm what the plan drops and the access that it lists, without a prompt',
+      'confirm what the plan drops or imports, without a prompt; approves no access',
     )
     .option('-d, --detach', 'do not wait until the service is ready');
   defineGatewayFlags(command);
@@ -243,7 +243,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       parse: (text) => parseNumber(text, replicasRange),
     });
   defineComposeFlags(command);
-  command.withCommonFlags(`--file --project --dry-run --yes --pull --replicas --publish --health --detach
+  command.withCommonFlags(`--file --project --dry-run --yes --allow --pull --replicas --publish --health --detach
     --auth --domain --idle --node --image --memory --gpus --network --port --env --secret --volume`);
   command.remoteAction(
     run(async () => (await import('./actions.ts')).deploy),

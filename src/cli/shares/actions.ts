@@ -1,9 +1,8 @@
 /** Handlers for `muster shares`. */
 
 import { realpath } from 'node:fs/promises';
-import { resolve } from 'node:path';
+import { posix, resolve } from 'node:path';
 import type { ShareView } from '../../apps/shares/api.ts';
-import { changedShares, type OwnerChange } from '../../core/nodes/lending/model/approval.ts';
 import {
   namingFlagsOf,
   type Serving,
@@ -12,9 +11,8 @@ import {
   shareUserPattern,
 } from '../../domain/nodes/shares.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { findSftpServer } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
-import { changeLocally, ownNodeClient } from '../lending/actions.ts';
+import { readLending, updateLending } from '../lending/actions.ts';
 import type { View } from '../render/column.ts';
 
 type Arguments = readonly string[];
@@ -27,6 +25,7 @@ interface ShareFlags {
   /** False with `--no-locks`. */
   readonly locks?: boolean;
   readonly user?: Arguments;
+  readonly node?: string;
   readonly all?: boolean;
 }
 
@@ -54,11 +53,6 @@ function servingOf({
     throw invalid(
       `--user: invalid name ${JSON.stringify(wrong)}`,
       'use one user name, or key:NAME',
-    );
-  if (findSftpServer() === undefined)
-    throw invalid(
-      '--serve requires OpenSSH’s sftp-server',
-      'run: sudo muster setup; on Fedora, RHEL and SUSE, install openssh-server',
     );
   return { ...(!locks && { no_locks: true }), ...(users.length > 0 && { users }) };
 }
@@ -101,7 +95,7 @@ const shareView: View<ShareView> = {
 };
 
 export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags): Promise<void> {
-  const { write: isWritable = false, readOnly, as: name } = flags;
+  const { write: isWritable = false, readOnly, as: name, node } = flags;
   if (flags.all) return await cli.showList(shareView, await cli.request('GET /shares'), noShares);
   const serving = servingOf(flags);
   if (isWritable && readOnly)
@@ -113,27 +107,31 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     );
   if (directory === undefined && (isWritable || name !== undefined))
     throw invalid('no directory specified', 'for example: muster shares create /srv/media --write');
-  const client = await ownNodeClient(cli);
-  const before = (await client.request('GET /node/lending')).rules;
+  const { rules: before } = await readLending(cli, node);
   if (directory === undefined) return await showShares(cli, before);
-  const path = await realpath(directory).catch(() => resolve(directory));
+  const path =
+    node === undefined
+      ? await realpath(directory).catch(() => resolve(directory))
+      : onNode(directory);
   if (serving && !Object.hasOwn(before.named_directories ?? {}, name ?? '')) {
-    const other = (await client.request('GET /shares')).find((one) => one.name === name);
+    // A lender has no login. Placement also reports a name that two nodes serve.
+    const other = (await cli.request('GET /shares').catch(() => [])).find(
+      (one) => one.name === name,
+    );
     if (other)
       throw invalid(
         `${other.node} already shares ${other.path} as ${name}`,
         'choose another name with --as',
       );
   }
-  const { needsBindfs } = await cli.daemonCode.commands();
-  const lacksLocks = isWritable && (await needsBindfs(path));
-  const hasSingleWriter = lacksLocks && flags.locks !== false;
-  const change: OwnerChange = {
-    ...{ share: path, isWritable, name, serving },
-    ...(hasSingleWriter && { writers: 'single' }),
-    ...(flags.locks === false && { writers: 'concurrent' }),
+  const request = {
+    path,
+    write: isWritable,
+    no_locks: flags.locks === false,
+    ...(name !== undefined && { name }),
+    ...(serving && { serve: true, ...serving }),
   };
-  const { rules } = await changeLocally(cli, change, changedShares(before, change));
+  const { rules } = await updateLending(cli, { share: request }, node);
   await showShares(cli, rules);
   const kept = namingFlagsOf(rules, path);
   const dropped = namingFlagsOf(before, path).filter((flag) => !kept.includes(flag));
@@ -143,25 +141,30 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     );
   for (const note of serving ? servingNotes(name ?? '', isWritable, serving) : [])
     await cli.note(note);
-  if (lacksLocks) await cli.note(hasSingleWriter ? singleWriterNote : unlockedNote);
+  if (rules.single_writer_directories?.includes(path)) await cli.note(singleWriterNote);
+  else if (request.no_locks && !serving) await cli.note(unlockedNote);
+}
+
+function onNode(directory: string): string {
+  if (directory.startsWith('/')) return posix.resolve(directory);
+  throw invalid('with --node, the directory must be an absolute path', 'for example: /srv/data');
 }
 
 const singleWriterNote =
   'file locks are unreliable between workloads on this file system, so only one at a time may mount a directory for writing; give each its own subdirectory, or add --no-locks';
 const unlockedNote =
-  'workloads write to this file system through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed';
+  'on NFS and FUSE, workloads write through bindfs: SQLite and other databases lose data unless only one service, or one process of one task, uses them; concurrent appends can be mixed';
 
-export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
-  const change = { unshare: resolve(directory) };
-  const { withApproval } = await cli.daemonCode.commands();
-  // Withdraw root's approval first, even if the daemon fails or no longer lists the directory.
-  const { before, rules } = await withApproval(cli.home, change, async () => {
-    const client = await ownNodeClient(cli);
-    const { rules: listed } = await client.request('GET /node/lending');
-    const view = await client.request('POST /node/lending', changedShares(listed, change));
-    return { before: listed, rules: view.rules };
-  });
-  if (!before.directories?.includes(change.unshare)) {
+export async function unshare(
+  cli: Cli,
+  [directory = '']: Arguments,
+  { node }: ShareFlags,
+): Promise<void> {
+  const change = { unshare: node === undefined ? resolve(directory) : onNode(directory) };
+  // A lender's revocation must be stored even if the daemon fails or no longer lists the directory.
+  const before = (await readLending(cli, node).catch(() => undefined))?.rules;
+  const { rules } = await updateLending(cli, change, node);
+  if (before && !before.directories?.includes(change.unshare)) {
     throw new MusterError('NOT_FOUND', `the directory ${change.unshare} is not shared`, {
       details: `shared directories: ${before.directories?.join(', ') || 'none'}`,
     });

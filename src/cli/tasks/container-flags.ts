@@ -28,7 +28,6 @@ export interface ContainerFlags {
   readonly pid?: 'host';
   readonly ipc?: 'host';
   readonly hostPath?: readonly string[];
-  readonly allowPrivileged?: boolean;
 }
 
 function parts(flag: string, text: string, pattern: RegExp, example: string): string[] {

@@ -308,7 +308,6 @@ export function taskSpec(
     image: options.image,
     entrypoint: options.entrypoint === undefined ? undefined : [options.entrypoint].filter(Boolean),
     container: containerOptionsOf(options),
-    allow_privileged: options.allowPrivileged,
     isolation: options.isolation,
     fresh_sandbox: options.freshSandbox,
     network: options.network,

@@ -71,6 +71,7 @@ export const taskMessages = defineMessages({
         host_paths: Type.Optional(
           Type.Object({
             existing: Type.Array(Type.String()),
+            unlocked: Type.Optional(Type.Unsafe<readonly string[]>(Type.Array(Type.String()))),
             refusal: Type.Optional(Type.String()),
           }),
         ),

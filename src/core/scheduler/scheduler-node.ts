@@ -1,7 +1,7 @@
 /** The dispatcher's state for one node: capacity, reservations, measurements and liveness. */
 
 import type { AttemptLoad, Gpu } from '../../domain/nodes/inventory.ts';
-import { confirmedDigest, type LendingState } from '../../domain/nodes/lending-rules.ts';
+import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import type { GossipVerdict } from '../../domain/nodes/liveness.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
@@ -331,14 +331,6 @@ export class SchedulerNode implements RankedNode {
 
   get isLent(): boolean {
     return this.#isRecordedAsLent || this.lending?.is_lent === true;
-  }
-
-  get allowsPrivileged(): boolean {
-    return this.lending?.rules.privileged ?? false;
-  }
-
-  confirmedDigest(project: string): string | undefined {
-    return confirmedDigest(this.lending?.rules ?? {}, project);
   }
 
   get shares(): Shares {

@@ -2,7 +2,11 @@
 
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import type { Housekeeping, WorkerDriver } from '../../execution/ports.ts';
+import {
+  type DriverCapabilities,
+  type Housekeeping,
+  type WorkerDriver,
+} from '../../execution/ports.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { isEphemeral, textOf } from '../../platform/config/model/config.ts';
@@ -74,6 +78,15 @@ export function tasksModule(
   }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, blobSender, workFiles } = adapters;
+  const lend = (capabilities: DriverCapabilities) => ({
+    ...lentNow(lending.state),
+    drivers: new Set([capabilities.driver]),
+    isolationLevels: new Set(
+      allowedLevels(capabilities, config['worker.isolation_min'].text, lending.state.is_lent),
+    ),
+    policy: policyOf(config, capabilities, membership().node.roles),
+    graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
+  });
   const worker = new Worker({
     hooks,
     frozen,
@@ -91,13 +104,7 @@ export function tasksModule(
     log,
     nodeName: () => membership().node.name,
     baseEnv: adapters.baseEnv,
-    lend: (capabilities) => ({
-      ...lentNow(lending.state),
-      drivers: new Set([capabilities.driver]),
-      isolationLevels: new Set(allowedLevels(capabilities, config['worker.isolation_min'].text)),
-      policy: policyOf(config, capabilities, membership().node.roles),
-      graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
-    }),
+    lend,
     sharedDirectory,
     onDiskUnwritable: () => void metricsSampler.reportNow(),
     register: () => link.renew(),
@@ -105,7 +112,8 @@ export function tasksModule(
   });
   const live = new LiveFiles({ workFiles, clock }, (key) => worker.directoryOf(key));
   const retained = new RetainedFileSender({ workFiles, files: client, log }, live);
-  const applyLending = () => worker.updateLending(lentNow(lending.state));
+  const applyLending = () =>
+    worker.updateLending(worker.capabilities ? lend(worker.capabilities) : lentNow(lending.state));
   const isNeeded = (sha256: string) => needsInput(worker.savedReplicas.all, sha256);
   let cancelSweep: (() => void) | undefined;
 
@@ -147,7 +155,11 @@ export function tasksModule(
       gpus.tests?.begin({
         levels: () =>
           worker.capabilities
-            ? allowedLevels(worker.capabilities, config['worker.isolation_min'].text)
+            ? allowedLevels(
+                worker.capabilities,
+                config['worker.isolation_min'].text,
+                lending.state.is_lent,
+              )
             : [],
         changed: () => void metricsSampler.reportNow(),
       });
@@ -191,6 +203,7 @@ export function tasksModule(
 
 /** Converts the lending state to the form that the executor uses. */
 function lentNow({
+  is_lent: isLent = false,
   is_open: isOpen,
   reasons,
   cpus,
@@ -198,6 +211,7 @@ function lentNow({
   rules,
 }: LendingState): CurrentLending {
   return {
+    isLent,
     capacity: { milliCpus: Math.floor(cpus * 1000), memoryBytes: memory_bytes },
     closedReason: isOpen ? null : reasons.join('; '),
     whenClosed: rules.when_closed,

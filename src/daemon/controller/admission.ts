@@ -11,7 +11,7 @@ import {
 } from '../../apps/services/grants/admission.ts';
 import type { GrantedAccess } from '../../apps/services/grants/controller.ts';
 import {
-  checkConfirmations,
+  checkHostAccess,
   checkPrivilegedNetwork,
   checkPrivileges,
   checkProjectNetwork,
@@ -76,7 +76,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkSingleNode,
       checkCopyOwner(deps),
       // Not an access step, because those also run for stored specs that the caller does not change.
-      checkConfirmations(deps),
+      checkHostAccess(deps),
       checkHostPaths(deps),
     ],
     access: [
@@ -101,6 +101,6 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkHostPaths(deps),
       checkLinks(deps),
     ],
-    command: [checkPrivileges(deps), checkConfirmations(deps)],
+    command: [checkPrivileges(deps), checkHostAccess(deps)],
   });
 }

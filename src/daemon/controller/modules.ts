@@ -186,7 +186,7 @@ export function createControllerModules(
   const access: Authoriser = new Authoriser(identities);
 
   const ownerOf: OwnerOf = (owner) => ({
-    hostPathsOf: (task, nodeId) => hostPathTerms(granted, services.services.all, task, nodeId),
+    hostPathsOf: (task, nodeId) => hostPathTerms(granted, services.services, task, nodeId),
     account: accountOf(owner),
     role: workloadRoleOf(owner),
   });

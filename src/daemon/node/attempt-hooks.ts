@@ -45,6 +45,7 @@ export interface HookDeps
   readonly link: Pick<LinkClient, 'request'>;
   readonly files: ControllerFiles;
   readonly sharesPrivateImages: boolean;
+  readonly machineMode: { isLent(): boolean };
   readonly frozen?: FrozenAttempts;
   readonly writerLeasesHook?: AttemptHook;
   nodeName(): string;

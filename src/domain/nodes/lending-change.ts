@@ -2,12 +2,34 @@
 
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { type Static, Type } from '../../lib/schema.ts';
+import { optional, type Static, Type } from '../../lib/schema.ts';
 import { formatSize } from '../../lib/size.ts';
 import { taskLimits } from '../tasks/limits.ts';
 import { Hours } from './hours.ts';
-import { ruleFields as fields, type LendingRules } from './lending-rules.ts';
+import { ruleFields as fields, HostPath, type LendingRules } from './lending-rules.ts';
 import type { Resources } from './resources.ts';
+import { shareNamePattern, shareUserPattern } from './shares.ts';
+
+const ShareRequest = Type.Object(
+  {
+    path: HostPath,
+    ...optional({
+      write: Type.Boolean(),
+      no_locks: Type.Boolean({ description: 'allow writers that cannot lock each other out' }),
+      name: Type.String({ pattern: shareNamePattern }),
+      serve: Type.Boolean({ description: 'let other nodes mount the directory by its name' }),
+      users: Type.Unsafe<readonly string[]>(
+        Type.Array(Type.String({ pattern: shareUserPattern }), {
+          minItems: 1,
+          maxItems: 64,
+          description: 'with `serve`, the only users and API keys whose work may mount it',
+        }),
+      ),
+    }),
+  },
+  { additionalProperties: false, description: 'a directory to share with exactly these settings' },
+);
+export type ShareRequest = Static<typeof ShareRequest>;
 
 /** A partial update of the rules. */
 export const LendingChange = Type.Object(
@@ -29,31 +51,30 @@ export const LendingChange = Type.Object(
     cpus: Type.Optional(fields.cpus),
     memory_bytes: Type.Optional(fields.memory_bytes),
     when_closed: Type.Optional(fields.when_closed),
-    directories: Type.Optional(fields.directories),
-    writable_directories: Type.Optional(fields.writable_directories),
-    single_writer_directories: Type.Optional(fields.single_writer_directories),
-    no_locks_directories: Type.Optional(fields.no_locks_directories),
-    named_directories: Type.Optional(fields.named_directories),
-    served_directories: Type.Optional(fields.served_directories),
-    privileged: Type.Optional(fields.privileged),
-    confirmed_projects: Type.Optional(fields.confirmed_projects),
-    project_paths: Type.Optional(fields.project_paths),
-    admins: Type.Optional(fields.admins),
+    share: Type.Optional(ShareRequest),
+    unshare: Type.Optional(
+      Type.String({ ...HostPath, description: 'a directory to stop sharing' }),
+    ),
+    lent: Type.Optional(
+      Type.Literal(true, {
+        description: 'make the machine lent; only a new invitation reverses this',
+      }),
+    ),
   },
   { additionalProperties: false },
 );
 export type LendingChange = Static<typeof LendingChange>;
 
 /**
- * Applies a change to the rules. Throws INVALID_ARGUMENT if the change is invalid.
+ * Applies a change to the rules, apart from the shares. Throws INVALID_ARGUMENT if the change is invalid.
  * @param machine The machine's total resources.
  */
-export function changedRules(
-  rules: LendingRules,
-  { off_for_ms: offForMs, ...change }: LendingChange,
+export function changedRules<Rules extends Partial<LendingRules>>(
+  rules: Rules,
+  { off_for_ms: offForMs, share: _share, unshare: _unshare, lent: _lent, ...change }: LendingChange,
   wallMs: number,
   machine: Resources,
-): LendingRules {
+): Rules {
   if (typeof change.hours === 'string') Hours.parse(change.hours);
   checkCapacity(change, machine);
   if (offForMs !== undefined && change.is_on !== false) {
@@ -61,11 +82,7 @@ export function changedRules(
       details: `off_for_ms (${formatDuration(offForMs)}) requires is_on: false`,
     });
   }
-  const next = {
-    ...rules,
-    ...change,
-    ...(change.privileged === false && { confirmed_projects: {} }),
-  };
+  const next = { ...rules, ...change };
   if (change.is_on === undefined) return next;
   return { ...next, off_until: offForMs === undefined ? null : wallMs + offForMs };
 }
@@ -89,4 +106,15 @@ function capacityError(what: string, details: string): MusterError {
     details,
     suggestion: 'lend a smaller amount, or all of it',
   });
+}
+
+/** The error for an admin who changes the rules of a lent machine. */
+export function lentMachineError(): MusterError {
+  return new MusterError(
+    'PERMISSION_DENIED',
+    'the machine is lent, so only its owner can change its rules',
+    {
+      suggestion: 'its owner can run this command there, with sudo and without --node',
+    },
+  );
 }

@@ -26,7 +26,7 @@ export const ruleRanges = {
   sleepAfter: { minMs: 10_000, maxMs: 24 * 3_600_000 },
 } as const;
 
-const HostPath = Type.String({
+export const HostPath = Type.String({
   minLength: 1,
   maxLength: taskLimits.pathLengthMax,
   pattern: '^/[^\\u0000]*$',
@@ -37,12 +37,6 @@ const directoryList = (
 ) => Type.Unsafe<readonly string[]>(Type.Array(HostPath, { maxItems, description }));
 
 export const projectNamePattern = '^[a-z0-9][a-z0-9_-]{0,127}$';
-export const projectDigestPattern = '^[0-9a-f]{32}$';
-
-export const PathAccess = Type.Record(HostPath, Type.Enum(['read', 'write']), {
-  additionalProperties: false,
-  maxProperties: 256,
-});
 
 export const ruleFields = {
   is_on: Type.Boolean({ description: 'false turns lending off, regardless of the other rules' }),
@@ -101,7 +95,7 @@ export const ruleFields = {
     description:
       'running tasks either complete (`finish`), are suspended (`pause`) or are rescheduled (`return`)',
   }),
-  directories: directoryList('directories that tasks may read; only the owner can change this'),
+  directories: directoryList('directories that tasks may read'),
   writable_directories: directoryList('those of `directories` that tasks may also write to'),
   single_writer_directories: directoryList(
     'those of `writable_directories` in which only one task at a time may write to a path',
@@ -137,39 +131,6 @@ export const ruleFields = {
       description: 'those of the named directories that other nodes can mount',
     },
   ),
-  privileged: Type.Boolean({
-    description:
-      'whether admins may run privileged containers, which gives them root on the machine; only the owner can change this',
-  }),
-  confirmed_projects: Type.Record(
-    Type.String({ pattern: projectNamePattern }),
-    Type.String({ pattern: projectDigestPattern }),
-    {
-      additionalProperties: false,
-      maxProperties: 256,
-      description:
-        'maps each project that may run privileged to the digest of its confirmed version; only the owner can change this',
-    },
-  ),
-  project_paths: Type.Record(
-    Type.String({ pattern: projectNamePattern }),
-    Type.Object({
-      digest: Type.String({ pattern: projectDigestPattern }),
-      paths: PathAccess,
-      bindfs_paths: Type.Optional(directoryList('the writable paths on NFS or FUSE', 256)),
-      no_locks_paths: Type.Optional(directoryList('the paths that allow several writers', 256)),
-    }),
-    {
-      additionalProperties: false,
-      maxProperties: 256,
-      description:
-        'the files and directories that the confirmed version of each project may mount; only the owner can change this',
-    },
-  ),
-  admins: Type.Boolean({
-    description:
-      'whether cluster admins may also change these rules; only the owner can change this',
-  }),
 };
 
 /**
@@ -185,23 +146,11 @@ export const LendingRules = Type.Object({
   no_locks_directories: Type.Optional(ruleFields.no_locks_directories),
   named_directories: Type.Optional(ruleFields.named_directories),
   served_directories: Type.Optional(ruleFields.served_directories),
-  /** Absent until the owner first sets it. */
-  privileged: Type.Optional(ruleFields.privileged),
-  confirmed_projects: Type.Optional(ruleFields.confirmed_projects),
-  project_paths: Type.Optional(ruleFields.project_paths),
   sleep_after_ms: Type.Optional(ruleFields.sleep_after_ms),
   /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
 });
 export type LendingRules = Static<typeof LendingRules>;
-
-/** Returns the digest of the version of a project that the machine's owner has confirmed. */
-export function confirmedDigest(
-  { confirmed_projects: projects = {} }: Pick<LendingRules, 'confirmed_projects'>,
-  project: string,
-): string | undefined {
-  return Object.hasOwn(projects, project) ? projects[project] : undefined;
-}
 
 /** Rules that lend the whole machine at all times. */
 export const unrestrictedLending: LendingRules = {
@@ -215,7 +164,6 @@ export const unrestrictedLending: LendingRules = {
   cpus: null,
   memory_bytes: null,
   when_closed: 'finish',
-  admins: false,
 };
 
 /** The lending state that a node reports in its `register` and `lending` messages. */

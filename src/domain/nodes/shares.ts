@@ -13,8 +13,6 @@ export interface Shares {
   readonly named_directories?: Readonly<Record<string, string>>;
   /** Those of `directories` that other nodes can mount by name. */
   readonly served_directories?: Readonly<Record<string, Serving>>;
-  /** The paths that only one Compose project may mount, by its name. */
-  readonly project_paths?: Readonly<Record<string, ProjectPaths>>;
 }
 
 export interface Serving {
@@ -24,15 +22,17 @@ export interface Serving {
   readonly users?: readonly string[];
 }
 
-export interface ProjectPaths {
-  /** The version of the project that the owner has confirmed last. */
-  readonly digest: string;
-  /** Maps the real path of a file or directory to the access that the project has. */
-  readonly paths: Readonly<Record<string, 'read' | 'write'>>;
-  /** The writable paths that needed bindfs at their confirmation. */
-  readonly bindfs_paths?: readonly string[];
-  /** The paths to which several containers may write, although locks are unreliable there. */
-  readonly no_locks_paths?: readonly string[];
+/** What a node reports about one of its paths. */
+export interface PathFacts {
+  /** The path without symbolic links. Its last components may be missing. */
+  readonly real: string;
+  readonly exists: boolean;
+  /** Whether it overlaps the node's data directory. */
+  readonly is_node_data: boolean;
+  /** Whether it is or contains the home directory of an account. */
+  readonly is_home: boolean;
+  /** Whether workloads would write to it through bindfs, where file locks are unreliable. */
+  readonly needs_bindfs: boolean;
 }
 
 /** An entry of a spec's `mounts`. */
@@ -92,42 +92,6 @@ export function writersOf(shares: Shares, path: string): Writers | undefined {
   return isUnlocked ? 'concurrent' : undefined;
 }
 
-/** Like `writersOf`, for a confirmed path. The owner's choice applies to every project that uses it. */
-export function projectWritersOf(shares: Shares, path: string): Writers {
-  return unlockedProjectPaths(shares).some((it) => isInside(path, it)) ? 'concurrent' : 'single';
-}
-
-/** The paths that the owner has confirmed with `--no-locks`, for any project. */
-export function unlockedProjectPaths({ project_paths: all = {} }: Shares): readonly string[] {
-  return Object.values(all).flatMap((it) => it.no_locks_paths ?? []);
-}
-
-export function projectPathsOf({ project_paths: all = {} }: Shares, project: string) {
-  return Object.hasOwn(all, project) ? all[project] : undefined;
-}
-
-/** Returns the entries of `wanted` that the owner has not confirmed for the project. */
-export function unconfirmedPaths(shares: Shares, project: string, wanted: ProjectPaths['paths']) {
-  const { paths = {} } = projectPathsOf(shares, project) ?? {};
-  return Object.entries(wanted).filter(
-    ([path, access]) => paths[path] !== 'write' && paths[path] !== access,
-  );
-}
-
-/**
- * Whether a spec is confirmed for the project that its mount names, on this node or else on any. Anyone can
- * name a project in a mount, but admission protects `confirmation`.
- */
-export function isConfirmedFor(
-  project: string,
-  confirmation: { readonly project: string; readonly nodes: readonly string[] } | undefined,
-  nodeId?: string,
-): boolean {
-  return (
-    confirmation?.project === project && confirmation.nodes.some((id) => id === (nodeId ?? id))
-  );
-}
-
 /** Directories that hold kernel interfaces, the sockets of system services or the state of an engine. */
 const systemDirectories = [
   ...['/proc', '/sys', '/dev', '/run', '/var/run', '/var/snap/docker', '/var/snap/lxd'],
@@ -150,12 +114,13 @@ export function isSystemPath(path: string, isWritable: boolean): boolean {
   return directories.some((directory) => overlaps(path, directory));
 }
 
-/** Returns the command with which the node's owner would allow the mount, or undefined if it is allowed. */
-export function missingShare(shares: Shares, { source, writable, project }: MountRequest) {
-  if (project !== undefined) {
-    const missing = unconfirmedPaths(shares, project, { [source]: writable ? 'write' : 'read' });
-    return missing.length > 0 ? 'muster deploy' : undefined;
-  }
+/** Whether a directory holds much more than one project, as `/srv`, `/etc` or a home directory does. */
+export function isBroadDirectory(path: string): boolean {
+  return /^\/([^/]*|(home|Users|var)\/[^/]+)$/.test(path) || isSystemPath(path, true);
+}
+
+/** Returns the command that would share the source of a mount, or undefined if it is shared. */
+export function missingShare(shares: Shares, { source, writable }: MountRequest) {
   const path = hostPathOf(shares, source);
   const isShared = path !== undefined && shares.directories?.some((one) => isInside(path, one));
   if (isShared && (!writable || writableShareOf(shares, path) !== undefined)) return undefined;

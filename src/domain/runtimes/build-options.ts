@@ -21,7 +21,7 @@ export const BuildOptions = Type.Object(
   {
     additionalProperties: false,
     description:
-      'the input that `image` names is a build context (a tar archive), which the node builds with Docker or Podman; requires `allow_privileged`',
+      'the input that `image` names is a build context (a tar archive), which the node builds with Docker or Podman; requires the admin role',
   },
 );
 export type BuildOptions = Static<typeof BuildOptions>;

@@ -97,7 +97,7 @@ const Settings = Type.Object(
   {
     ...closed,
     description:
-      'container settings, as in Docker; requires an image, and `allow_privileged` for those marked as privileged',
+      'container settings, as in Docker; requires an image, and the admin role for those marked as privileged',
   },
 );
 export type ContainerOptions = Wire<typeof Settings>;

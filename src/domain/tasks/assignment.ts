@@ -51,6 +51,8 @@ export function timedSpec({
 export interface HostPathTerms {
   /** The sources that a replica has used since its deployment. The launch fails if one of them is missing. */
   readonly existing: readonly string[];
+  /** The paths of projects on this node that an admin has approved with `no-locks`. */
+  readonly unlocked?: readonly string[];
   /** Why the task's owner may not use one of the sources now. The launch fails with this text. */
   readonly refusal?: string;
 }

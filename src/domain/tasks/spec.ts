@@ -195,7 +195,7 @@ export const HostMount = Type.Object(
       }),
       project: name(
         128,
-        'the source is not shared, but confirmed for this Compose project; requires `confirmation`',
+        'the source is not shared, but approved for this Compose project; requires `host_access`',
       ),
     }),
   },
@@ -270,19 +270,16 @@ export const TaskSpec = Type.Object(
       ),
       build: BuildOptions,
       container: ContainerOptions,
-      allow_privileged: Type.Boolean({
-        description:
-          'allow the privileged settings in `container`; requires the admin role and the consent of the node’s owner',
-      }),
-      confirmation: Type.Object(
+      host_access: Type.Object(
         {
           project: ProjectNetwork.properties.project,
-          nodes: Type.Array(Type.String({ maxLength: 64 }), { minItems: 1, maxItems: 10_000 }),
+          node_id: Type.Optional(
+            Type.String({ maxLength: 64, description: 'the node that has its paths' }),
+          ),
         },
         {
           additionalProperties: false,
-          description:
-            'set when a project with privileges or host paths is deployed: the ids of the nodes whose owners have confirmed it',
+          description: 'set when an admin deploys a Compose project with privileges or host paths',
         },
       ),
       env: Type.Record(

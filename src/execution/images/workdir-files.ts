@@ -96,6 +96,6 @@ async function* entriesOf(directory: Directory, depth: number) {
 }
 
 /** Where the command starts if its image has no WORKDIR. A Compose service starts where it does in Docker. */
-export function defaultWorkdirOf({ project, confirmedProject }: Launch): string {
-  return (project ?? confirmedProject) === undefined ? '/work' : '/';
+export function defaultWorkdirOf({ project, hasHostAccess }: Launch): string {
+  return (project ?? hasHostAccess) === undefined ? '/work' : '/';
 }

@@ -67,7 +67,7 @@ const mountedFiles = 'mounted-files';
 
 /**
  * Whether a container can write to a shared host directory, and so must not set setuid or setgid bits. In
- * the paths that root has confirmed for its project, it has the same rights as under Docker.
+ * the paths that an admin has approved for its project, it has the same rights as under Docker.
  */
 export function writesToHost({ mounts = {}, mountOptions = {} }: Launch): boolean {
   return Object.keys(mounts).some(

@@ -84,13 +84,13 @@ export class BindfsMounts {
 
   /** @param pathsOf Selects the paths of another attempt that must not overlap the source. */
   #assertAlone(
-    { path, options: { writers, share, project, confirmed } }: HostSource,
+    { path, options: { writers, share, project, unlocked } }: HostSource,
     pathsOf: (attempt: string, writable: readonly string[]) => readonly string[],
   ): void {
     let mounts: readonly Mount[] | undefined;
     const locate = (it: string) => locationOf((mounts ??= readMounts()), it);
     const conflicts = (theirs: string) =>
-      !confirmed?.unlocked.some((it) => isInside(theirs, it)) &&
+      !unlocked?.some((it) => isInside(theirs, it)) &&
       (overlaps(theirs, path) || overlaps(locate(theirs), locate(path)));
     const own = basename(this.#directory);
     const [other] =
@@ -99,12 +99,12 @@ export class BindfsMounts {
         .find(([it, writable]) => it !== own && pathsOf(it, writable).some(conflicts)) ?? [];
     if (other === undefined) return;
     const message = `attempt ${other} writes to ${path}, where file locks are unreliable`;
-    if (!confirmed)
+    if (!project)
       throw new MusterError('UNAVAILABLE', message, writers ? {} : { details: shareAdvice(share) });
-    const command = `sudo muster lend confirm ${project} ${confirmed.digest} --write ${shellQuote(path)} --no-locks`;
+    const command = `muster deploy --allow ${shellQuote(`no-locks:${path}`)}`;
     // A one-off container would wait for a service that never ends.
     throw new MusterError(this.#isService ? 'UNAVAILABLE' : 'UNSATISFIABLE', message, {
-      details: `stop it first, or allow several writers on the node with: ${command}`,
+      details: `stop it first, or allow several writers with: ${command}`,
     });
   }
 }

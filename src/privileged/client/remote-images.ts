@@ -35,7 +35,6 @@ export class RemoteImages implements RuntimeImages {
       name,
       isolationLevel,
       ...(build && { build }),
-      ...(image.confirmedProject !== undefined && { confirmedProject: image.confirmedProject }),
       ...(image.isOffline && { isOffline: true }),
       ...(content && {
         content: {

@@ -43,17 +43,16 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     },
     shareExports: { serve: (request) => connection.call('shares.serve', request) },
     sharedDirectories: {
-      shareable: (path, isWritable, isForProject) =>
+      shareable: (path, isWritable, isServed) =>
         connection.call('shares.shareable', {
           path,
           isWritable,
-          ...(isForProject && { isForProject }),
+          ...(isServed && { isServed }),
         }),
+      inspect: (path) => connection.call('shares.inspect', { path }),
       async find(mount, shares, isForEngine) {
-        // Check the daemon's lending rules first. They can be stricter than root's, and only they
-        // contain the names of shares.
         const source = hostPathOf(shares, mount.source);
-        if (source === undefined || missingShare(shares, mount) !== undefined)
+        if (source === undefined || (!mount.project && missingShare(shares, mount) !== undefined))
           throw new MusterError('INVALID_ARGUMENT', `${mount.source} is no longer shared`);
         return await connection.call('shares.find', { ...mount, source, isForEngine });
       },

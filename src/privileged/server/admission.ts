@@ -1,5 +1,5 @@
 /**
- * Admits attempts under the lending rules that root has approved: the on/off switch, the hours, and the
+ * Admits attempts under the lending rules: the on/off switch, the hours, and the
  * caps on CPUs and memory. The daemon applies the same rules first.
  *
  * An attempt that starts under a cap has a reservation until the driver reports its end. The reservation

@@ -2,25 +2,21 @@
 
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import {
-  projectPathsOf,
-  projectWritersOf,
-  unlockedProjectPaths,
-  writersOf,
-} from '../../domain/nodes/shares.ts';
+import { isInside, writersOf } from '../../domain/nodes/shares.ts';
 import { attemptName } from '../../execution/exec-driver/attempt.ts';
 import { throwImageNotFound } from '../../execution/images/model/image-errors.ts';
 import type { AttemptKey, DriverEvents, ImageSource } from '../../execution/ports.ts';
 import { runtimeFor } from '../../execution/runtimes/model/runtimes.ts';
 import { withResolvedPaths } from '../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { readApprovedRules } from '../approved-rules.ts';
+import { isLentMachine } from '../../lib/system/machine-mode.ts';
+import { readLendingRules } from '../lending-rules.ts';
 import type { AttemptStart } from '../protocol.ts';
 import {
   assertGpuDevices,
   assertLaunchAllowed,
   assertOwnDirectory,
-  assertPrivilegesAllowed,
+  assertRealHostPaths,
 } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
@@ -68,14 +64,20 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.stop': () => driver.stop(),
     async 'driver.launch'(launch) {
       assertOwnDirectory(attemptsDirectory, launch);
-      assertLaunchAllowed(config, launch);
-      const rules = await readApprovedRules(home, config);
-      assertPrivilegesAllowed(rules, launch);
+      assertLaunchAllowed(config, launch, isLentMachine(home));
+      const rules = await readLendingRules(home, config);
+      await assertRealHostPaths(launch, sharedDirectories);
       const { isEngine = false } = runtimeFor(launch.isolationLevel);
       const mounts: Record<string, string> = {};
       const mountOptions = { ...launch.mountOptions };
       for (const [target, source] of Object.entries(launch.mounts ?? {})) {
-        const { writable = false, create = false, project, remote } = mountOptions[target] ?? {};
+        const {
+          writable = false,
+          create = false,
+          project,
+          remote,
+          unlocked = [],
+        } = mountOptions[target] ?? {};
         if (remote) {
           mounts[target] = '/dev/null';
           mountOptions[target] = { writable, remote };
@@ -88,12 +90,14 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
           isEngine,
         );
         mounts[target] = path;
-        const writers = project ? projectWritersOf(rules, path) : writersOf(rules, path);
-        const digest = project && projectPathsOf(rules, project)?.digest;
-        const confirmed = digest && {
-          confirmed: { digest, unlocked: unlockedProjectPaths(rules) },
+        const ofProject = unlocked.some((it) => isInside(path, it)) ? 'concurrent' : 'single';
+        const writers = project ? ofProject : writersOf(rules, path);
+        mountOptions[target] = {
+          ...options,
+          ...share,
+          ...(writers && { writers }),
+          ...(project && { unlocked }),
         };
-        mountOptions[target] = { ...options, ...share, ...(writers && { writers }), ...confirmed };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());
       try {
@@ -132,7 +136,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.removeVolume': ({ name }) => housekeeping.removeVolume(name),
     'driver.setWriterGuards': ({ guards }) => workloads.volumeJobs.setGuards(guards),
     async 'driver.runVolumeJob'({ job, body }) {
-      const rules = await readApprovedRules(home, config);
+      const rules = await readLendingRules(home, config);
       const resolved = await withResolvedPaths(job, (mount) =>
         sharedDirectories.find(mount, rules, false),
       );
@@ -142,11 +146,6 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.pruneContainers': ({ kept }) => housekeeping.pruneContainers(kept),
     'driver.removeCache': ({ name }) => housekeeping.removeCache(name),
     async 'driver.pullImage'({ pull, content, archiveSha256: sha256, ...image }, abort) {
-      if (image.build)
-        assertPrivilegesAllowed(await readApprovedRules(home, config), {
-          ...image,
-          privileged: true,
-        });
       const fetch = async () => {
         const { body } = await daemon.call('image.archive', { pull });
         if (body instanceof Readable) return body;

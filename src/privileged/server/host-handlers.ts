@@ -9,6 +9,7 @@ import { registryProcesses } from '../../execution/images/registry-process.ts';
 import { reclaimPorts } from '../../execution/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limitWriteCache } from '../../lib/linux/write-cache.ts';
+import { markLent } from '../../lib/system/machine-mode.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { readConfigFile } from '../../platform/config/config-file.ts';
 import {
@@ -19,7 +20,7 @@ import {
   writeCacheBytesOf,
 } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
-import { readApprovedRules } from '../approved-rules.ts';
+import { readLendingRules } from '../lending-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 /** Shared by all sessions, so that a daemon that reconnects does not start a second keepalived. */
@@ -51,7 +52,7 @@ export function hostHandlers(
     },
     'node.readConfigFile': () => readConfigFile(home, configFile?.path ?? null),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
-    'node.approvedLendingRules': () => readApprovedRules(home, config),
+    'node.markLent': () => markLent(home),
     'node.offerVirtualIp': (offerVirtualIp ??= keepalivedFor(
       config['gateway.virtual_ip'].text,
       clock,
@@ -59,7 +60,7 @@ export function hostHandlers(
     'node.limitWriteCache': ({ isSlow }) =>
       limitWriteCache(home, writeCacheBytesOf(config), isSlow),
     'node.suspend': async () => {
-      if (!(await readApprovedRules(home, config)).sleep_after_ms)
+      if (!(await readLendingRules(home, config)).sleep_after_ms)
         throw new MusterError('PERMISSION_DENIED', 'root has not allowed this machine to sleep');
       await runSuspendCommand(commandOf(config, 'worker.suspend_command'));
     },
@@ -70,16 +71,17 @@ export function hostHandlers(
     },
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
-    'shares.shareable': ({ path, isWritable, isForProject }) =>
-      workloads.sharedDirectories.shareable(path, isWritable, isForProject),
+    'shares.shareable': ({ path, isWritable, isServed }) =>
+      workloads.sharedDirectories.shareable(path, isWritable, isServed),
+    'shares.inspect': ({ path }) => workloads.sharedDirectories.inspect(path),
     'shares.find': async ({ isForEngine, ...mount }) =>
       await workloads.sharedDirectories.find(
         mount,
-        await readApprovedRules(home, config),
+        await readLendingRules(home, config),
         isForEngine,
       ),
     async 'shares.serve'({ socket, ...mount }) {
-      const rules = await readApprovedRules(home, config);
+      const rules = await readLendingRules(home, config);
       const { path, ...share } = await workloads.sharedDirectories.find(mount, rules, false);
       const isServed = Object.entries(rules.served_directories ?? {}).some(
         ([directory, serving]) =>

@@ -4,13 +4,13 @@
  */
 
 import { basename, dirname, join } from 'node:path';
+import type { SharedDirectories } from '../../core/nodes/inventory/ports.ts';
 import { allowedLevels } from '../../core/worker/model/isolation-settings.ts';
-import { confirmedDigest, type LendingRules } from '../../domain/nodes/lending-rules.ts';
+import { isSystemPath } from '../../domain/nodes/shares.ts';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { hostNetworkRefusal, hostNetworkRuleOf } from '../../domain/runtimes/network-mode.ts';
 import type { AttemptKey, Launch } from '../../execution/ports.ts';
 import { isPrivileged } from '../../execution/runtimes/engine/launch-options.ts';
-import { consentCommand } from '../../execution/runtimes/engine/model/privileges.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
 
@@ -37,12 +37,12 @@ export function assertOwnDirectory(
 }
 
 /** Throws PERMISSION_DENIED. The driver itself enforces `worker.isolation_max`. */
-export function assertLaunchAllowed(
-  config: Config,
-  { isolationLevel, network, volumes, caches, devices = [] }: Launch,
-): void {
+export function assertLaunchAllowed(config: Config, launch: Launch, isLent = false): void {
+  const { isolationLevel, network, volumes, caches, devices = [] } = launch;
+  if (isLent && (isPrivileged(launch) || isolationLevel === 'container'))
+    throw denied('a lent machine allows neither privileges nor a container engine', isolationLevel);
   const capabilities = { isolationLevels: [isolationLevel], ownUid: true };
-  if (allowedLevels(capabilities, config['worker.isolation_min'].text).length === 0)
+  if (allowedLevels(capabilities, config['worker.isolation_min'].text, isLent).length === 0)
     throw denied('worker.isolation_min forbids this isolation level', isolationLevel);
   if (network === 'host' || !isSandboxed(isolationLevel)) {
     // Assume the operator role. Only the daemon knows users' roles, and a compromised one could
@@ -63,14 +63,18 @@ export function assertGpuDevices(devices: readonly string[]): void {
   if (device !== undefined) throw denied('the device is not a GPU', device);
 }
 
-/** Throws PERMISSION_DENIED for a privileged container, unless root has consented to it. */
-export function assertPrivilegesAllowed(
-  approved: LendingRules,
-  launch: Pick<Launch, 'container' | 'privileged' | 'confirmedProject'>,
-): void {
-  if (confirmedDigest(approved, launch.confirmedProject ?? '') !== undefined) return;
-  if (isPrivileged(launch) && approved.privileged !== true)
-    throw denied("the machine's owner has not allowed privileged workloads", consentCommand);
+/** Rejects if a symbolic link has replaced a path that an admin approved for a privileged container. */
+export async function assertRealHostPaths(
+  { hasHostAccess, container }: Launch,
+  directories: Pick<SharedDirectories, 'inspect'>,
+): Promise<void> {
+  for (const { source } of hasHostAccess ? (container?.host_paths ?? []) : []) {
+    // The system has links of its own, such as /var/run.
+    if (isSystemPath(source, true)) continue;
+    const { real } = await directories.inspect(source);
+    if (real !== source)
+      throw denied(`a symbolic link leads to ${real}; deploy the project again`, source);
+  }
 }
 
 function denied(reason: string, value: string): MusterError {

@@ -13,9 +13,15 @@ import { chmod, chown, lchown, lstat, mkdir, readdir, stat, writeFile } from 'no
 import { basename, dirname, join } from 'node:path';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import {
+  isLentMachine,
+  lendingFileName,
+  rootOwnsLendingRules,
+  takeLendingRules,
+  writeRootsLendingRules,
+} from '../../lib/system/machine-mode.ts';
 import { isDivided, serviceUids } from '../../lib/system/service-users.ts';
 import { assertOwnedByRoot } from '../../platform/config/config-file.ts';
-import { adoptRules } from '../approve-rules.ts';
 
 const { daemon } = serviceUids;
 
@@ -24,7 +30,7 @@ const { daemon } = serviceUids;
  * their owner.
  */
 const daemonEntries =
-  /^(identity(\.(old|new)-.*)?|ca|etcd|disk-check|superseded-\d+|secrets|backups|backup-staging|former-settings|controller-watch\.json|blobs|stdin|metrics|cache|image-(cache|ids)|share-mounts\.json|programs|services|replicas|start-reserve|lending\.json|node\.json|members\.snapshot|(muster|files)\.sock)$/;
+  /^(identity(\.(old|new)-.*)?|ca|etcd|disk-check|superseded-\d+|secrets|backups|backup-staging|former-settings|controller-watch\.json|blobs|stdin|metrics|cache|image-(cache|ids)|share-mounts\.json|programs|services|replicas|start-reserve|node\.json|members\.snapshot|(muster|files)\.sock)$/;
 
 /**
  * Root's directories: name, group and mode. They are created before the daemon starts, so that it
@@ -52,10 +58,17 @@ export async function divideDataDirectory(home: string, store: string): Promise<
     await chmod(path, mode);
   }
   await reserveConfigFile(join(home, 'muster.toml'), isTrusted);
-  await adoptRules(home, isTrusted);
+  const isLent = isLentMachine(home);
+  if (isLent && isTrusted) await takeLendingRules(home);
+  else if (isLent && !rootOwnsLendingRules(home))
+    await writeRootsLendingRules(home, '{"is_on":false}');
+  if (isLent) await lchown(join(home, 'lent'), 0, 0);
   const logs = join(home, 'logs');
   const entries = [
-    ...(await entriesOf(home, (name) => daemonEntries.test(name))),
+    ...(await entriesOf(
+      home,
+      (name) => daemonEntries.test(name) || (name === lendingFileName && !isLent),
+    )),
     ...(await entriesOf(logs, (name) => name.startsWith('muster.log'))),
     ...(await storeEntries(home, store)),
   ];

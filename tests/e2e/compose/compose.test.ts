@@ -417,7 +417,7 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
       );
       await controller.expect('projects', 'remove', 'album', '--yes', '--volumes');
       assert.match((await deploy('album', file, flags)).stderr, pattern);
-      await deployed('album', file, [...flags, '--allow-storage-change']);
+      await deployed('album', file, [...flags, '--allow=storage-change']);
       await deployed('album', file, flags);
     }
     await controller.expect('shares', 'create', directory, '--write');

@@ -75,7 +75,7 @@ describe('confirmed projects', () => {
       () => client.request('POST /secrets', { name: 'net_key', value: 'other' }),
       () => admin.expect('run', '--volume', 'net_state:/state', '--', 'true'),
       () => admin.expect('run', '--image', image, '--volume', 'net_state:/state:ro', '--', 'true'),
-      () => client.request('POST /services', { name: 'net-vpn', spec: change, adopt: true }),
+      () => client.request('POST /services', { name: 'net-vpn', spec: change, allow: ['adopt'] }),
       () => client.request('DELETE /services/:id', { id: 'net-vpn' }),
       () => client.request('DELETE /projects/:id', { id: 'net' }),
       () => admin.expect('attach', 'net-vpn', '--', 'id'),
@@ -281,9 +281,9 @@ describe('confirmed projects', () => {
       '600 1000\n600 1000\nempty/\nlink@\nold\n',
     );
     await writeFile(join(cwd, 'data/old'), 'edited');
-    assert.equal(await run(admin, 'deploy', '--ignore-edits'), 'done');
+    assert.equal(await run(admin, 'deploy', '--allow=ignore-edits'), 'done');
     assert.equal(await within('cat /app.db /data/old'), 'row\n');
     await writeFile(join(cwd, 'app.db'), 'edited');
-    assert.match(await run(admin, 'deploy'), /1 problem[^]*app\.db.*--allow-storage-change/);
+    assert.match(await run(admin, 'deploy'), /1 problem[^]*app\.db.*--allow storage-change/);
   });
 });

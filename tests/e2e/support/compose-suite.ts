@@ -269,7 +269,7 @@ async function observeEvents(
   const { exitCode, stderr } = await execute(subject, cwd, 'up');
   seen.push([
     'another volume at a mount point',
-    exitCode === 0 ? 'accepted' : stderr.replace(/.*--allow-storage-change.*/s, 'refused'),
+    exitCode === 0 ? 'accepted' : stderr.replace(/.*--allow storage-change.*/s, 'refused'),
     'accepted',
   ]);
   await apply(subject, cwd, 'purge');

@@ -1,5 +1,6 @@
 /** Compares a deployment with the stored project. These functions only read. */
 
+import { allows } from '../../../domain/changes/allow.ts';
 import { diffFields, hiddenValue, withoutValues } from '../../../domain/changes/field-diff.ts';
 import { droppedVolumes, volumeLoss } from '../../../domain/changes/spec-changes.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
@@ -74,7 +75,7 @@ export function obsoleteServices(input: PlacedDeployment): readonly ServiceRecor
   const names = new Set([...drafts.values()].map(({ name }) => name));
   return input.deps.services.inProject(project.name).filter(({ name, member, project: owner }) => {
     const key = member?.key ?? name;
-    const isOwn = input.request.adopt === true || isSameProject(input.project, owner);
+    const isOwn = allows(input.request, 'adopt') || isSameProject(input.project, owner);
     return isOwn && !names.has(name) && (drafts.has(key) || !defined?.has(key));
   });
 }
@@ -113,7 +114,7 @@ function changesOf(
 
 export function lossesOf(input: PlacedDeployment, records: readonly ServiceRecord[]): string[] {
   const { services } = input.deps;
-  const { allow_storage_change: isAllowed } = input.request;
+  const isAllowed = allows(input.request, 'storage-change');
   const mounted = mountedVolumesOf(...input.placement.services.map(({ spec }) => spec));
   // A renamed service does not inherit the sign-in.
   const addsOpenService = records.some(
@@ -165,7 +166,9 @@ export function sourceToStore(input: PlacedDeployment): StoredSource {
   const { services } = input.deps;
   const { name } = input.project;
   const { origin, ...withoutOrigin } = input.request;
-  const usesOrigin = input.placement.services.some(({ node }) => node.id === origin?.node_id);
+  const usesOrigin = input.placement.services.some(
+    ({ node }) => node.id === origin?.node_id && input.hosts?.has(node.id),
+  );
   const own = sourceOf(usesOrigin ? input.request : withoutOrigin, input.scope, input.declared);
   const earlier = openSource(input.deps, services.findProject(name));
   const covered = [...input.scope.drafts.values(), ...obsoleteServices(input)].map((it) => it.name);

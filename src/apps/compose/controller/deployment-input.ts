@@ -1,15 +1,13 @@
 /** Translates a request to deploy a project into the input of all later steps. */
 
 import { createHash } from 'node:crypto';
-import { withoutTime } from '../../../domain/tasks/file-tree.ts';
-import { canonicalJson } from '../../../lib/canonical-json.ts';
+import type { AccessItem } from '../../../domain/changes/allow.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import type { ComposeProject } from '../../services/projects/model/project.ts';
 import type { projects as endpoints } from '../api.ts';
-import type { ProjectVersion } from '../model/confirmation.ts';
 import { resolvePath } from '../model/loader/paths.ts';
-import type { Placement } from '../model/placement.ts';
+import { type Cluster, type Placement } from '../model/placement.ts';
 import { shareNetworks } from '../model/shared-networks.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
@@ -26,13 +24,14 @@ export interface DeploymentInput {
   readonly scope: Scope;
   readonly project: ComposeProject;
   readonly owner: string;
-  readonly version: ProjectVersion;
   /** See `shareNetworks`. */
-  readonly joinedNetworks: readonly string[];
+  readonly joinedNetworks: readonly AccessItem[];
   readonly declared: StoredSource['declared'];
 }
 
 export interface PlacedDeployment extends DeploymentInput {
+  /** See `inspectHosts`. */
+  readonly hosts: Cluster['hosts'];
   readonly placement: Placement;
 }
 
@@ -92,9 +91,6 @@ export function translateDeployment(
   reportGatewayGaps(scope, (service) => deps.services.find(service)?.gateway);
   const owner = deps.services.findProject(project.name)?.owner ?? caller.principal.actor;
   const joinedNetworks = shareNetworks(scope, owner, deps.services.all);
-  // Without the caller, anyone who knows the files could repeat the request and use its confirmation.
-  const digest = deps.secrets.digestOf(`${caller.principal.id}\n${contentOf(request)}`);
-  const version = { project: project.name, digest };
   return {
     deps,
     request,
@@ -102,30 +98,7 @@ export function translateDeployment(
     scope,
     project: identity,
     owner,
-    version,
     joinedNetworks,
     declared,
   };
-}
-
-/** The text of everything in a request that determines what the project runs. */
-function contentOf(request: Request): string {
-  const {
-    confirmed_access: _access,
-    allow_privileged: _privileged,
-    allow_storage_change: _storage,
-    adopt: _adopt,
-    force_recreate: _recreate,
-    ignore_edits: _edits,
-    node: _node,
-    plan_id: _plan,
-    confirmed_losses: _losses,
-    show_values: _values,
-    ...content
-  } = request;
-  const paths = Object.entries(content.paths ?? {}).map(
-    ([path, { files, ...rest }]) =>
-      [path, { ...rest, ...(files && { files: files.map(withoutTime) }) }] as const,
-  );
-  return canonicalJson({ ...content, ...(content.paths && { paths: Object.fromEntries(paths) }) });
 }

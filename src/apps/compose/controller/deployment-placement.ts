@@ -2,6 +2,7 @@
 
 import { parseNodeSelector } from '../../../core/scheduler/placement/selector.ts';
 import { ownerOf } from '../../../core/tasks/admission/admission.ts';
+import { allows } from '../../../domain/changes/allow.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -10,13 +11,11 @@ import { inheritImageVolumes } from '../../services/model/image-volumes.ts';
 import { anonymousVolumeName } from '../../services/projects/model/names.ts';
 import { isSameProject } from '../../services/projects/model/project.ts';
 import { movedMount } from '../../volumes/model/replication.ts';
-import { withConfirmation } from '../model/confirmation.ts';
 import { nodePathOf } from '../model/host-paths.ts';
-import { type Placement, placeProject } from '../model/placement.ts';
-
+import { type Cluster, type Placement, placeProject } from '../model/placement.ts';
 import { type DeploymentInput, hash } from './deployment-input.ts';
 
-export function placeDeployment(input: DeploymentInput): Placement {
+export function placeDeployment(input: DeploymentInput, hosts: Cluster['hosts']): Placement {
   const { services, volumes, queue } = input.deps;
   const { project, drafts, externalVolumes } = input.scope;
   const { node: selector, build_contexts: contexts = {}, allow_untrusted } = input.request;
@@ -43,7 +42,8 @@ export function placeDeployment(input: DeploymentInput): Placement {
       : [];
   });
   return placeProject(input.scope, {
-    version: input.version,
+    hosts,
+    originId: origin?.node_id,
     nodes: nodes.filter(({ online }) => online),
     demandFor: (service, spec) => demandFor(input, service, spec),
     // The load of the nodes must not move a project between its plan and its deployment.
@@ -62,15 +62,10 @@ export function placeDeployment(input: DeploymentInput): Placement {
       const isOmitted = !drafts.has(key) && project.root.get('services')?.get(key) !== undefined;
       return isOmitted ? (spec.project_network ?? []) : [];
     }),
-    binds: { origin, nodeDirectory, copies },
-    adjust: (spec, node) =>
+    binds: { nodeDirectory, copies },
+    adjust: (spec) =>
       inheritImageVolumes(
-        withConfirmation(
-          allow_untrusted ? { ...spec, allow_untrusted } : spec,
-          node,
-          nodes,
-          input.version,
-        ),
+        allow_untrusted ? { ...spec, allow_untrusted } : spec,
         services.find(spec.name ?? '') ?? importedVolumes(input, spec.name),
       ),
     surroundings: {
@@ -82,13 +77,15 @@ export function placeDeployment(input: DeploymentInput): Placement {
       ),
       buildContext: (key) => (Object.hasOwn(contexts, key) ? contexts[key] : undefined),
       storedOptions: (name) => services.find(name)?.gateway,
-      ignoresEdits: input.request.ignore_edits,
+      ignoresEdits: allows(input.request, 'ignore-edits'),
       mountedVolume: (name, target) =>
         volumesOf(services.find(name)?.spec).find((mount) => mount.target === target)?.name,
       movedMount: (bind) => {
         if (bind.access === 'copied') return undefined;
         const path = nodePathOf(bind, input.scope.source.directory, nodeDirectory);
-        const source = origin?.real_paths[path] ?? path;
+        // The node that had the path may be gone.
+        const [source = hosts?.get(origin?.node_id ?? '')?.facts.get(path)?.real ?? path] =
+          Object.values(known?.hosts ?? {}).flatMap(({ links }) => links[path] ?? []);
         return movedMount({ source, target: bind.target, writable: !bind.isReadOnly }, moved);
       },
       existingSeed(name) {

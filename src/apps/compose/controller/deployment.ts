@@ -2,12 +2,11 @@
 
 import { Readable } from 'node:stream';
 import { PolicyRejection } from '../../../core/scheduler/placement/task-policy.ts';
+import { allows, unapproved } from '../../../domain/changes/allow.ts';
 import { stalePlan } from '../../../domain/changes/plan.ts';
-import { type ApiRole, userOfActor } from '../../../domain/roles.ts';
+import { type ApiRole, hasRole, userOfActor } from '../../../domain/roles.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { writesToShare } from '../../../domain/tasks/storage-spec.ts';
-import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
+import { hostMountsOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -21,30 +20,27 @@ import { serviceLimits } from '../../services/limits.ts';
 import { checkProjectAddress } from '../../services/model/project-routes.ts';
 import { type ServiceRecord, withNewVersion } from '../../services/model/service.ts';
 import { storageChangeError } from '../../services/model/storage-changes.ts';
-import { checkSecretChange } from '../../services/projects/admission.ts';
+import { checkSecretChange, checkServiceRemoval } from '../../services/projects/admission.ts';
 import {
   checkProjectDirectory,
   checkSecretProject,
   volumeNamesOf,
 } from '../../services/projects/controller.ts';
-import {
-  allowPrivilegedCommand,
-  type ProjectService,
-} from '../../services/projects/model/project.ts';
+import type { ProjectService } from '../../services/projects/model/project.ts';
 import type { ProjectPlanView } from '../api.ts';
-import {
-  type AccessContext,
-  confirmationOf,
-  lossConfirmationOf,
-  outsideAccessOf,
-} from '../model/access.ts';
+import { approvalOf, confirmationOf } from '../model/access.ts';
 import { bindVolumeChanges } from '../model/bind-volumes.ts';
-import { grantFor, missingConfirmation, missingNoLocks } from '../model/confirmation.ts';
 import type { Value } from '../model/loader/value.ts';
 import type { Permission, Placement } from '../model/placement.ts';
 import { invalidProject, missingPermissions } from '../model/refusal.ts';
 import { servicesToReconnect } from '../model/shared-networks.ts';
-import { labelledDomainsOf } from '../model/translate/traefik.ts';
+import {
+  approvalsOf,
+  bindfsPathsOf,
+  forgetMounts,
+  inspectHosts,
+  newAccess,
+} from './deployment-access.ts';
 import {
   changedSecrets,
   isSourceChanged,
@@ -62,7 +58,7 @@ import {
   type Request,
   translateDeployment,
 } from './deployment-input.ts';
-import { demandFor, importedVolumes, placeDeployment } from './deployment-placement.ts';
+import { importedVolumes, placeDeployment } from './deployment-placement.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import { sealSource } from './source.ts';
 
@@ -75,15 +71,31 @@ export class Deployment {
   /** See `bindVolumeChanges`. */
   readonly #superseded: ReadonlyMap<string, boolean>;
 
-  constructor(deps: ProjectDeps, received: Request, caller: AuthenticatedCaller) {
+  static async of(
+    deps: ProjectDeps,
+    received: Request,
+    caller: AuthenticatedCaller,
+  ): Promise<Deployment> {
     const translated = translateDeployment(deps, received, caller);
-    this.#input = { ...translated, placement: placeDeployment(translated) };
+    const hosts = await inspectHosts(translated);
+    return new Deployment({ ...translated, hosts, placement: placeDeployment(translated, hosts) });
+  }
+
+  constructor(input: PlacedDeployment) {
+    this.#input = input;
     this.#superseded = this.#checkBinds();
-    this.#permissions.push(
-      ...this.#privileges(),
-      ...this.#input.placement.permissions,
-      ...this.#confirmations(),
-    );
+    this.#permissions.push(...input.placement.permissions);
+    for (const { draft, node, spec } of input.placement.services) {
+      if (spec.host_access && input.hosts === null)
+        this.#needRole(`${draft.key} uses host paths, privileges or a build`, 'admin');
+      const written = hostMountsOf(spec).flatMap(({ source, writable }) =>
+        writable ? source : [],
+      );
+      for (const path of bindfsPathsOf(input, node.id).filter((it) => written.includes(it)))
+        draft.at.note(
+          `unless Docker or Podman runs the project, its file locks in ${path} do not reach the host or other projects: while it runs, do not open a database there, such as SQLite, from outside`,
+        );
+    }
   }
 
   /** Returns the plan. Rejects only if the caller may not change the project. */
@@ -106,6 +118,7 @@ export class Deployment {
     )) {
       await files.storeBlob(this.#input.caller, hash(text), Readable.from([Buffer.from(text)]));
     }
+    if (allows(this.#input.request, 'storage-change')) await forgetMounts(this.#input);
     const finish = await this.#prepare(false);
     // Nothing is awaited from here until the commit, so the checks still hold when it is applied.
     this.#checkOwner();
@@ -137,6 +150,7 @@ export class Deployment {
       .filter((volume) => !this.#input.scope.externalVolumes.has(volume));
     const project = {
       ...this.#input.project,
+      ...approvalsOf(this.#input),
       owner,
       ownerId,
       createdAt: known?.createdAt ?? clock.wallNow(),
@@ -186,7 +200,9 @@ export class Deployment {
         'choose another name with --project',
       );
     }
-    if (this.#input.request.adopt) return;
+    for (const service of services.inProject(name))
+      checkServiceRemoval(this.#input.deps, service.name, { caller: this.#input.caller });
+    if (allows(this.#input.request, 'adopt')) return;
     this.#attempt(this.#input.scope.project.root, () =>
       checkProjectDirectory(known, this.#input.project),
     );
@@ -216,7 +232,7 @@ export class Deployment {
         return access.may(this.#input.caller, 'volume.manage', volume) ? volume : undefined;
       },
     });
-    if (this.#input.request.allow_storage_change) return superseded;
+    if (allows(this.#input.request, 'storage-change')) return superseded;
     for (const { at, error } of conflicts) this.#report(at, error);
     const isMoved = node !== null && node.id !== services.findProject(project)?.nodeId;
     for (const { name, member, spec } of services.inProject(project)) {
@@ -226,91 +242,6 @@ export class Deployment {
       this.#report(this.#input.scope.project.root, storageChangeError(name, details));
     }
     return superseded;
-  }
-
-  /** Omits the access that the project's stored services have already. */
-  #outsideAccess(): readonly string[] {
-    const { services, secrets, volumes, access } = this.#input.deps;
-    const stores = { secret: secrets, volume: volumes, service: services };
-    const context: AccessContext = {
-      // The file of an exported source can claim any directory, so no mount counts as inside it.
-      directory: this.#input.request.withheld ? '/dev/null' : this.#input.scope.source.directory,
-      otherOwnerOf: (kind, name) => {
-        const found = stores[kind].find(name);
-        return found && !access.owns(this.#input.caller, found) ? found.owner : undefined;
-      },
-    };
-    const accessOf = (all: readonly { readonly spec: TaskSpec }[]) =>
-      new Set(all.flatMap(({ spec }) => outsideAccessOf(spec, context)));
-    const current = accessOf(services.inProject(this.#input.project.name));
-    const domains = [...this.#input.scope.drafts.values()].flatMap((draft) =>
-      labelledDomainsOf(draft, services.find(draft.name)?.gateway?.domains),
-    );
-    return [
-      ...accessOf(this.#input.placement.services),
-      ...domains,
-      ...this.#input.joinedNetworks,
-      ...this.#inheritedAccess(),
-    ].filter((one) => !current.has(one));
-  }
-
-  /** A file in any directory can set `name`, and would then get what was confirmed for that project. */
-  #inheritedAccess(): readonly string[] {
-    const { services } = this.#input.deps;
-    const { name } = this.#input.project;
-    const known = services.findProject(name);
-    const from = known?.deployedFrom ?? known?.directory;
-    const isIntended = this.#input.request.name !== undefined || this.#input.request.adopt;
-    if (isIntended || from === undefined || from === this.#input.scope.source.directory) return [];
-    return services.inProject(name).some(({ spec }) => spec.confirmation)
-      ? [`the paths and privileges of the project ${name} in ${from}, which it replaces`]
-      : [];
-  }
-
-  /** One permission for each node whose owner has yet to confirm this version. */
-  #confirmations(): Permission[] {
-    const { services, queue } = this.#input.deps;
-    // A privileged service trusts the rest of its project, so every change needs confirmation again.
-    const privilegedOn = services
-      .inProject(this.#input.project.name)
-      .filter(({ spec }) => privilegedReasons(spec).length > 0)
-      .flatMap(({ spec }) => spec.confirmation?.nodes ?? []);
-    return [...queue.dispatcher.nodes()].flatMap((node) => {
-      const specs = this.#input.placement.services.flatMap((one) =>
-        one.node === node ? one.spec : [],
-      );
-      const grant = grantFor(node, specs);
-      const wasPrivileged =
-        privilegedOn.includes(node.id) && !node.removed && !node.allowsPrivileged;
-      const privileged = grant.privileged || wasPrivileged;
-      return (
-        missingConfirmation(node, this.#input.version, { ...grant, privileged }) ??
-        this.#missingNoLocks(node) ??
-        []
-      );
-    });
-  }
-
-  #missingNoLocks(node: Placed['node']): Permission | undefined {
-    const deployed = this.#input.placement.services
-      .filter((one) => one.node === node)
-      .map(({ draft: { name, replicas, isStartFirst }, spec }) => {
-        const count = replicas === 'each' ? 1 : replicas;
-        const { isolationLevels } = demandFor(this.#input, name, spec);
-        return { name, spec, isolationLevels, containers: isStartFirst ? 2 * count : count };
-      });
-    const replaced = [...this.#input.scope.drafts.values(), ...obsoleteServices(this.#input)].map(
-      ({ name }) => name,
-    );
-    const others = this.#input.deps.services.all
-      .filter(
-        ({ name, spec }) => spec.confirmation?.nodes.includes(node.id) && !replaced.includes(name),
-      )
-      .map(({ name, spec, owner, replicas }) => {
-        const { isolationLevels } = this.#input.deps.queue.dispatcher.demandFor(spec, owner);
-        return { name, spec, isolationLevels, containers: replicas };
-      });
-    return missingNoLocks(node, this.#input.version, deployed, others);
   }
 
   /** Moves the projects whose private networks this one joins to the shared router. */
@@ -340,30 +271,18 @@ export class Deployment {
     return moved;
   }
 
-  #privileges(): Permission[] {
-    const uses = this.#input.placement.services.flatMap(({ draft, spec }) => {
-      const reasons = privilegedReasons(spec);
-      return reasons.length === 0 ? [] : `${draft.key} (${reasons.join(', ')})`;
-    });
-    if (uses.length === 0) return [];
-    const reason = `privileged access to the node is needed by ${uses.join(', ')}`;
-    const flag = { reason, node: null, command: allowPrivilegedCommand };
-    const isAllowed = this.#input.deps.access.may(this.#input.caller, 'workload.usePrivileges');
-    return [
-      ...(this.#input.request.allow_privileged ? [] : [flag]),
-      ...(isAllowed
-        ? []
-        : [this.#roleGrant('privileged services require the admin role', 'admin')]),
-    ];
-  }
-
-  #roleGrant(reason: string, role: ApiRole): Permission {
+  #needRole(reason: string, role: ApiRole): undefined {
     const user = userOfActor(this.#input.caller.principal.actor);
     const command =
       user === null
         ? `muster keys create --name deploy --role ${role}`
         : `muster users role ${user} ${role}`;
-    return { reason: `${reason}, which an admin can grant`, node: null, command };
+    if (this.#permissions.some((it) => it.command === command)) return;
+    this.#permissions.push({
+      reason: `${reason}. This needs the ${role} role, which an admin can grant`,
+      node: null,
+      command,
+    });
   }
 
   /** Records the error of a check as a problem at the given value, or as a missing permission. */
@@ -374,17 +293,14 @@ export class Deployment {
       error.code === 'UNAVAILABLE'
     )
       throw error;
-    const { code, message, details, suggestion } = error;
-    if (code !== 'PERMISSION_DENIED' || error instanceof PolicyRejection)
-      return at.problem([message, details, suggestion].filter(Boolean).join('; '));
-    const role = /admin role|role admin/.test(`${message} ${details}`) ? 'admin' : 'operator';
-    const permission = this.#roleGrant(
-      `${at.at.key}: ${message}. This needs the ${role} role`,
-      role,
-    );
-    if (!this.#permissions.some(({ command }) => command === permission.command))
-      this.#permissions.push(permission);
-    return undefined;
+    const { code, reason, message, details, suggestion } = error;
+    const role = reason?.code === 'admin_required' ? 'admin' : 'operator';
+    const isForRole =
+      code === 'PERMISSION_DENIED' &&
+      !(error instanceof PolicyRejection) &&
+      !hasRole(this.#input.caller.principal.role ?? 'viewer', role);
+    if (isForRole) return this.#needRole(`${at.at.key}: ${message}`, role);
+    return at.problem([message, details, suggestion].filter(Boolean).join('; '));
   }
 
   #attempt<Result>(at: Value, check: () => Result): Result | undefined {
@@ -401,10 +317,15 @@ export class Deployment {
     const { drafts, externalVolumes } = this.#input.scope;
     const records: ServiceRecord[] = [];
     const renewed = new Set<string | undefined>();
+    // The name of an image can carry a variable to any registry, and a lookup sends the registry secret.
+    const mayLeak = unapproved(newAccess(this.#input), this.#input.request.allow).some(({ name }) =>
+      /^(env:|file:|secret:|adopt$)/.test(name),
+    );
     const batch: ProjectBatch = {
       project: this.#input.project,
       isPlanOnly,
       imageOf: async (spec, fromRegistry) => {
+        if (mayLeak) return services.find(spec.name ?? '')?.image ?? null;
         const { image, renewal } = await chooseServiceImage(
           this.#input,
           spec,
@@ -434,8 +355,7 @@ export class Deployment {
           ...count,
           name,
           spec,
-          adopt: this.#input.request.adopt ?? false,
-          allow_storage_change: this.#input.request.allow_storage_change ?? false,
+          allow: this.#input.request.allow ?? [],
           per_replica_volumes: draft.hasPerReplicaVolumes ?? false,
         };
         return operations.validation
@@ -498,17 +418,15 @@ export class Deployment {
           return;
         }
         access.require(this.#input.caller, 'secret.manage', known);
-        checkSecretChange({ services, tasks: this.#input.deps.queue.dispatcher }, name, {
-          caller: this.#input.caller,
-          project: this.#input.project.name,
-        });
+        checkSecretChange(this.#input.deps, name, { caller: this.#input.caller });
         access.requireEntrust(
           this.#input.caller,
           known,
           `the secret ${name}`,
           'rename the secret in this file',
         );
-        if (!this.#input.request.adopt) checkSecretProject(services.all, name, this.#input.project);
+        if (!allows(this.#input.request, 'adopt'))
+          checkSecretProject(services.all, name, this.#input.project);
       });
     }
   }
@@ -535,17 +453,15 @@ export class Deployment {
   /** @param records The services as they would be stored. Those that failed a check are missing. */
   #view(records: readonly ServiceRecord[]): ProjectPlanView {
     const { problems, notes } = this.#input.scope.project.diagnostics;
-    const outside = this.#outsideAccess();
-    const unconfirmed = outside.filter(
-      (one) => !this.#input.request.confirmed_access?.includes(one),
-    );
+    const access = newAccess(this.#input);
     const losses = problems.length > 0 ? [] : lossesOf(this.#input, records);
     const missing = [
       ...this.#permissions,
-      ...lossConfirmationOf(
+      ...confirmationOf(
+        'drops',
         losses.filter((one) => !this.#input.request.confirmed_losses?.includes(one)),
       ),
-      ...(unconfirmed.length > 0 ? [confirmationOf(unconfirmed)] : []),
+      ...approvalOf(unapproved(access, this.#input.request.allow)),
     ];
     const permissions = [
       ...Map.groupBy(missing, ({ node, command }) => `${node} ${command}`).values(),
@@ -570,8 +486,12 @@ export class Deployment {
       problems,
       notes,
       permissions,
-      outside_access: outside,
-      digest: this.#input.version.digest,
+      access,
+      writes_to_origin: this.#input.placement.services.some(
+        ({ node, draft }) =>
+          node.id === this.#input.request.origin?.node_id &&
+          draft.binds.some(({ isReadOnly }) => !isReadOnly),
+      ),
       new_volumes: newVolumes(this.#input),
       uploads: [...new Set(this.#input.placement.services.flatMap(({ uploads }) => uploads))],
     };

@@ -71,11 +71,11 @@ export class ProjectOperations {
     // The YAML parser is loaded on first use, because most controllers never need it.
     plan: async (request, { caller }) => {
       const { Deployment } = await import('./deployment.ts');
-      return await new Deployment(this.#deps, request, caller).plan();
+      return await (await Deployment.of(this.#deps, request, caller)).plan();
     },
     deploy: async (request, { caller, commit }) => {
       const { Deployment } = await import('./deployment.ts');
-      const plan = await new Deployment(this.#deps, request, caller).apply(commit);
+      const plan = await (await Deployment.of(this.#deps, request, caller)).apply(commit);
       return { plan, project: await this.#view(caller, this.#find(plan.name)) };
     },
     oneOff: ({ id, service: key, directory }, { caller }) => {
@@ -116,12 +116,11 @@ export class ProjectOperations {
         return { ...next, isAsleep: false };
       }),
     remove: async ({ id, keep_secrets: keepsSecrets }, { caller, commit }) => {
-      const { services, secrets, queue } = this.#deps;
+      const { services, secrets } = this.#deps;
       const project = this.#findAuthorised(caller, id);
       const removed = services.inProject(id);
       const names = new Set(removed.map(({ name }) => name));
-      for (const name of names)
-        checkServiceRemoval({ services, tasks: queue.dispatcher }, name, { caller });
+      for (const name of names) checkServiceRemoval(this.#deps, name, { caller });
       const unused = project.secrets.filter((name) => {
         const secret = secrets.find(name);
         return (
@@ -222,6 +221,13 @@ export class ProjectOperations {
         .map((volume) => ({ name: volume, is_copy: copies.includes(volume) })),
       bind_volumes: binds,
       secrets: project.secrets.filter((secret) => secrets.find(secret) !== undefined),
+      access: [
+        ...Object.values(project.hosts ?? {}).flatMap(({ paths, unlocked }) => [
+          ...Object.entries(paths).map(([path, access]) => `${access}:${path}`),
+          ...unlocked.map((path) => `no-locks:${path}`),
+        ]),
+        ...(project.approved ?? []),
+      ],
       created_at: isoTime(project.createdAt),
       deployed_at: isoTime(project.deployedAt),
     };

@@ -116,14 +116,13 @@ export function mergedSource(earlier: StoredSource, next: StoredSource): StoredS
     ]);
     return { ...earlier[key], ...Object.fromEntries(own) };
   };
-  const origin = b.origin ?? a.origin;
   const options = {
     ...b,
     services: a.services && b.services && union(a.services, b.services),
     profiles: union(a.profiles, b.profiles),
     paths: { ...a.paths, ...b.paths },
     build_contexts: { ...a.build_contexts, ...b.build_contexts },
-    origin: origin && { ...origin, real_paths: { ...a.origin?.real_paths, ...origin.real_paths } },
+    origin: b.origin ?? a.origin,
   };
   return {
     options: Object.fromEntries(Object.entries(options).filter(([, value]) => isSet(value))),

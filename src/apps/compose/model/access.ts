@@ -1,64 +1,83 @@
 /**
  * Lists what the services of a Compose file take from outside the project. The file would get all of it
- * with the authority of the person who deploys it, so that person has to confirm the list.
+ * with the authority of the person who deploys it, so that person has to approve each item.
  */
+
+import { type AccessItem, allowFlags, describeItem } from '../../../domain/changes/allow.ts';
+import type { MountRequest } from '../../../domain/nodes/shares.ts';
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { isWebPort } from '../../gateway/model/web-ports.ts';
 import { publishedPortsOf } from '../../services/model/published-ports.ts';
 import { pathWithin } from './loader/paths.ts';
 
-/** The command of the permission that a confirmation gives. The console shows its checkbox instead. */
-export const confirmCommand = 'muster deploy --yes';
-
 export interface AccessContext {
-  readonly directory: string;
-  /** Returns the owner of an existing resource, unless that is the person who deploys. */
-  otherOwnerOf(kind: 'secret' | 'volume' | 'service', name: string): string | undefined;
+  /** The directory whose content needs no approval, if there is one. */
+  readonly directory?: string | undefined;
+  realPathOf?(path: string): string;
+  /** Whether a resource is not the project's own. */
+  isOutside(kind: 'secret' | 'volume' | 'service', name: string): boolean;
 }
 
-export const describeHostPath = (path: string, isWritable = false): string =>
-  `${path} on the node${isWritable ? ', writable' : ''}`;
+const item = (name: string, description: string): AccessItem => ({ name, description });
 
-/** Each description completes the sentence "The project uses …", and identifies the access. */
-export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonly string[] {
-  const { host_network: isHost, allow_privileged: isPrivileged, isolation = 'sandbox' } = spec;
-  const ofOthers = (kind: 'secret' | 'volume' | 'service', names: readonly string[]) =>
-    names.flatMap((name) => {
-      const owner = context.otherOwnerOf(kind, name);
-      return owner === undefined ? [] : `the ${kind} ${name} of ${owner}`;
-    });
-  // For an image, the host network is among the settings that need --allow-privileged.
-  const isHostUnasked = isHost && !(isPrivileged && spec.image !== undefined);
+const pathItem = ({ source, writable }: MountRequest, description = 'a path of the node') =>
+  item(`${writable ? 'write' : 'read'}:${source}`, description);
+
+const resourceItem = (kind: string, name: string) =>
+  item(`${kind}:${name}`, `a ${kind} from outside the project`);
+
+/** A container that writes to the directory itself or to `.git` can plant code that its user will run. */
+function isOwnPath({ source, writable }: MountRequest, directory: string | undefined): boolean {
+  const inside = directory === undefined ? undefined : pathWithin(directory, source);
+  return inside !== undefined && !(writable && /^$|(^|\/)\.git(\/|$)/i.test(inside));
+}
+
+export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonly AccessItem[] {
+  const { host_pid, host_ipc, host_paths: systemPaths = [], ...container } = spec.container ?? {};
+  const outside = (kind: 'secret' | 'volume' | 'service', names: readonly string[]) =>
+    names.flatMap((name) => (context.isOutside(kind, name) ? resourceItem(kind, name) : []));
+  const privileges = [
+    ...privilegedReasons({ container }).map((reason) => reason.replace(' ', ':')),
+    ...(host_pid ? ['host-pid'] : []),
+    ...(host_ipc ? ['host-ipc'] : []),
+  ];
   return [
-    ...(isHostUnasked ? ['the host network'] : []),
-    ...(isSandboxed(isolation) ? [] : ['the node without a sandbox']),
+    ...hostMountsOf(spec)
+      .map((mount) => ({ ...mount, source: context.realPathOf?.(mount.source) ?? mount.source }))
+      .flatMap((mount) => (isOwnPath(mount, context.directory) ? [] : pathItem(mount))),
+    ...systemPaths.map(({ source, read_only }) =>
+      pathItem({ source, writable: !read_only }, 'a system path, which can give root on the node'),
+    ),
+    ...privileges.map((name) => item(name, 'a privilege, which can give root on the node')),
+    ...(spec.host_network || spec.build?.network === 'host'
+      ? [item('host-network', 'the network of the node, including its loopback servers')]
+      : []),
+    ...(isSandboxed(spec.isolation ?? 'sandbox')
+      ? []
+      : [item('no-sandbox', 'the node without a sandbox')]),
     // A router that forwards these ports to a gateway would expose the service to the internet.
     ...publishedPortsOf(spec)
       .filter(isWebPort)
-      .map(({ port }) => `port ${port} of the gateways`),
-    ...ofOthers('secret', Object.keys(spec.secrets ?? {})),
-    ...ofOthers('volume', mountedVolumesOf(spec)),
-    ...ofOthers('service', Object.keys(spec.links ?? {})),
-    ...hostMountsOf(spec)
-      .filter(({ source }) => pathWithin(context.directory, source) === undefined)
-      .map(({ source, writable }) => describeHostPath(source, writable)),
-    ...(spec.container?.host_paths ?? []).map((it) => describeHostPath(it.source, !it.read_only)),
+      .map(({ port }) => item(`port:${port}`, 'a web port of the gateways')),
+    ...outside('secret', Object.keys(spec.secrets ?? {})),
+    ...outside('volume', mountedVolumesOf(spec)),
+    ...outside('service', Object.keys(spec.links ?? {})),
   ];
 }
 
-/** The permission for access that has not been confirmed. */
-export function confirmationOf(unconfirmed: readonly string[]) {
-  return {
-    reason: `the project uses ${unconfirmed.join('; ')}`,
-    node: null,
-    command: confirmCommand,
-  };
+/** The permission for access that has not been approved, if there is any. */
+export function approvalOf(items: readonly AccessItem[]) {
+  const reason = `the project uses ${items.map(describeItem).join('; ')}`;
+  return items.length === 0
+    ? []
+    : [{ reason, node: null, command: allowFlags(items), is_flag: true }];
 }
 
-/** The permission for the losses that have not been confirmed, if there are any. */
-export function lossConfirmationOf(losses: readonly string[]) {
-  const reason = `the change drops ${losses.join('; ')}`;
-  return losses.length === 0 ? [] : [{ reason, node: null, command: confirmCommand }];
+/** The permission for consequences that have not been confirmed, if there are any. */
+export function confirmationOf(verb: 'drops' | 'starts with', things: readonly string[]) {
+  const reason = `the change ${verb} ${things.join('; ')}`;
+  return things.length === 0 ? [] : [{ reason, node: null, command: '--yes', is_flag: true }];
 }

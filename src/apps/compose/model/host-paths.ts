@@ -3,23 +3,27 @@ import {
   isInside,
   isSystemPath,
   missingShare,
-  overlaps,
+  type PathFacts,
   type Shares,
 } from '../../../domain/nodes/shares.ts';
+import { mayMount, type ProjectHost } from '../../services/projects/model/project.ts';
 import { directoryOf, pathWithin, resolvePath } from './loader/paths.ts';
 import type { Bind } from './translate/draft.ts';
 import { systemPath } from './translate/storage.ts';
 
-/** The node on which its owner runs the deployment. It grants nothing, because any client can claim it. */
-export interface Origin {
-  readonly node_id: string;
-  readonly data_directory: string;
-  /** The sources of the bind mounts, with symbolic links resolved. */
-  readonly real_paths: Readonly<Record<string, string>>;
+/** A managed node whose paths an admin's deployment may use. */
+export interface Host {
+  /** The node's report on the project directory and on the sources of the bind mounts. */
+  readonly facts: ReadonlyMap<string, PathFacts>;
+  /** Whether the client runs on this node. */
+  readonly isOrigin: boolean;
+  readonly stored: ProjectHost | undefined;
 }
 
 export interface BindOptions {
-  readonly origin?: Origin | undefined;
+  readonly host?: Host | undefined;
+  /** The service may run on several nodes, so an absolute path alone must not tie it to this one. */
+  readonly maySpread?: boolean;
   /** The directory on the node that stands for the project directory. */
   readonly nodeDirectory?: string | undefined;
   /** Copy relative paths, even if the node could mount them. */
@@ -50,33 +54,36 @@ export function nodePathOf({ source, access }: Bind, directory: string, nodeDire
 /** Returns undefined if the node offers no such path, so that it must be copied or shared first. */
 export function hostPathFor(
   bind: Bind,
-  { id, shares = {} }: { readonly id: string; readonly shares?: Shares },
-  { project, directory }: { readonly project: string; readonly directory: string },
-  { origin, nodeDirectory, copies, isForImage }: BindOptions,
+  shares: Shares,
+  directory: string,
+  { host, maySpread, nodeDirectory, copies, isForImage }: BindOptions,
 ): HostPath | undefined {
   if (bind.access === 'copied' || (copies && bind.access === 'either')) return undefined;
   const writable = !bind.isReadOnly;
-  const own = origin?.node_id === id ? origin : undefined;
   const path = nodePathOf(bind, directory, nodeDirectory);
-  const source = own?.real_paths[path] ?? path;
-  const wasConfirmed = missingShare(shares, { source, project }) === undefined;
-  const mayConfirm = own !== undefined || nodeDirectory !== undefined || wasConfirmed;
+  const facts = host?.facts.get(path);
+  const source = facts?.real ?? path;
+  const wasUsed =
+    mayMount(host?.stored, { source }) ||
+    host?.stored?.links[path] !== undefined ||
+    mayMount(host?.stored, { source: path });
+  const isNodePath =
+    host !== undefined && (host.isOrigin || (bind.access === 'shared' && !maySpread));
+  const mayUse = isNodePath || nodeDirectory !== undefined || wasUsed;
   const isShared = (one: string) =>
-    missingShare(shares, { source: one, writable: writable && mayConfirm }) === undefined;
-  if (!wasConfirmed && isShared(path) && isShared(source)) {
+    missingShare(shares, { source: one, writable: writable && mayUse }) === undefined;
+  if (!wasUsed && isShared(path) && isShared(source)) {
     // A shared file system is identified by its name, which allows failover.
     const named = Object.entries(shares.named_directories ?? {}).find(([, it]) =>
       isInside(path, it),
     );
     // A container that writes to a share cannot set the setgid bit anywhere, which breaks s6.
-    if (isForImage && writable && own && !named && source === path)
+    if (isForImage && writable && host?.isOrigin && !named && source === path)
       return { source, permission: 'project' };
     return { source: named ? named[0] + path.slice(named[1].length) : path, permission: 'share' };
   }
-  if (!mayConfirm) return undefined;
+  if (!mayUse) return undefined;
   const isPrivileged =
-    systemPath.test(source) ||
-    isSystemPath(source, writable) ||
-    (own !== undefined && overlaps(source, own.data_directory));
+    systemPath.test(source) || isSystemPath(source, writable) || facts?.is_node_data;
   return { source, permission: isPrivileged ? 'privileged' : 'project' };
 }

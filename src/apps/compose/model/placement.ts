@@ -1,16 +1,18 @@
 /** Chooses the node of a project, and finds the permissions that its services lack there. */
 
 import type { Candidate } from '../../../core/scheduler/placement/candidate.ts';
+import { lentRule, usesHost } from '../../../core/scheduler/placement/container-demand.ts';
 import type { Demand } from '../../../core/scheduler/placement/demand.ts';
 import { freeMemory, rules } from '../../../core/scheduler/placement/rules.ts';
 import { hostPathOf, missingShare, overlaps } from '../../../domain/nodes/shares.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { firewallWarnings } from '../../services/model/published-ports.ts';
-import { type Grant, grantFor, missingConfirmation, type ProjectVersion } from './confirmation.ts';
-import { type BindOptions, hostPathFor } from './host-paths.ts';
+import { mayMount } from '../../services/projects/model/project.ts';
+import { type BindOptions, type Host, hostPathFor } from './host-paths.ts';
 import { directoryOf } from './loader/paths.ts';
 import { type Completed, completeSpec, type Surroundings } from './specs.ts';
 import type { Bind, Draft, Scope } from './translate/draft.ts';
@@ -22,8 +24,8 @@ export interface Permission {
   /** The node on which the command must be run, or null for any machine. */
   readonly node: string | null;
   readonly command: string;
-  /** Set if the command is a confirmation by the node's owner. */
-  readonly grant?: Grant;
+  /** Set if `command` holds only the flags with which to repeat the deployment. */
+  readonly is_flag?: boolean;
 }
 
 export interface Cluster {
@@ -40,10 +42,13 @@ export interface Cluster {
   /** The networks of the project's services that this deployment leaves as they are. */
   readonly keptNetworks: readonly NonNullable<TaskSpec['project_network']>[];
   readonly surroundings: Omit<Surroundings, 'hostPath'>;
-  readonly binds: BindOptions;
-  readonly version: ProjectVersion;
+  readonly binds: Pick<BindOptions, 'nodeDirectory' | 'copies'>;
+  /** By node id. Null if the caller is no admin. */
+  readonly hosts: ReadonlyMap<string, Host> | null;
+  /** The node on which the client runs. */
+  readonly originId: string | undefined;
   /** Applies the deployment's flags to a spec. */
-  adjust(spec: TaskSpec, node: Candidate): TaskSpec;
+  adjust(spec: TaskSpec): TaskSpec;
 }
 
 export interface Placement {
@@ -84,14 +89,20 @@ function evaluate(
   cluster: Cluster,
   selector = '',
 ) {
-  const home = { project: scope.project.name, directory: scope.source.directory };
+  const found = cluster.hosts?.get(node.id);
   // A service for every node cannot depend on the files of one.
-  const origin = drafts.some(({ replicas }) => replicas === 'each')
-    ? undefined
-    : cluster.binds.origin;
+  const isOrigin =
+    node.id === cluster.originId && drafts.every(({ replicas }) => replicas !== 'each');
+  const host = found && { ...found, isOrigin };
+  const realPathOf = (path: string) => host?.facts.get(path)?.real ?? path;
   const ofImages = new Set(drafts.flatMap((draft) => (hasImage(draft) ? draft.binds : [])));
   const hostPath = (bind: Bind) =>
-    hostPathFor(bind, node, home, { ...cluster.binds, origin, isForImage: ofImages.has(bind) });
+    hostPathFor(bind, shares, scope.source.directory, {
+      ...cluster.binds,
+      host,
+      maySpread: drafts.some(maySpread),
+      isForImage: ofImages.has(bind),
+    });
   const { shares = {} } = node;
   const permissions: Permission[] = [];
   const obstacles: { readonly draft: Draft; readonly text: string }[] = [];
@@ -102,10 +113,18 @@ function evaluate(
   let isSelected = true;
   const engine = usesEngineNetworks(node, scope, cluster);
   const services = drafts.map((draft) => {
-    const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath });
+    const completed = completeSpec(draft, scope, { ...cluster.surroundings, hostPath, realPathOf });
     const { project_network: network } = completed.spec;
     const onEngine = engine && network && { project_network: { ...network, engine } };
-    const adjusted = cluster.adjust({ ...completed.spec, ...onEngine }, node);
+    const hasPaths = hostMountsOf(completed.spec).some(({ project }) => project);
+    const onNode = hasPaths && { host_access: { project: scope.project.name, node_id: node.id } };
+    const adjusted = cluster.adjust({ ...completed.spec, ...onEngine, ...onNode });
+    if (node.isLent && usesHost(adjusted)) obstacles.push({ draft, text: lentRule });
+    else if (hasPaths && cluster.hosts && !host)
+      obstacles.push({
+        draft,
+        text: 'the node has not reported on the paths; select it with --on',
+      });
     if (network && !engine && cluster.keptNetworks.some((it) => it.engine))
       obstacles.push({ draft, text: 'the other services use Docker’s networks: deploy them too' });
     const spec = withSelector(adjusted, selector);
@@ -132,7 +151,7 @@ function evaluate(
           );
         }
       } else if (rule.name === 'privileged') {
-        // A missing admin role or confirmation is reported for the whole project.
+        // A missing admin role is reported for the whole project, and a lent node above.
       } else if (rule.name === 'isolation' && draft.build) {
         // A missing admin role is reported for the whole project.
         if (!node.isolationLevels.has('container'))
@@ -160,13 +179,21 @@ function evaluate(
   const directMounts = services.reduce((sum, { spec }) => sum + hostMountsOf(spec).length, 0);
   const isClosed = node.draining || node.closedReason !== null;
   const specs = services.map(({ spec }) => spec);
-  const isUnconfirmed =
-    missingConfirmation(node, cluster.version, grantFor(node, specs)) !== undefined;
-  const isOrigin = node.id === origin?.node_id;
+  const newPaths = specs
+    .flatMap(hostMountsOf)
+    .filter((it) => it.project && !mayMount(host?.stored, it));
+  const existing = new Set(
+    host?.facts.values().flatMap(({ real, exists }) => (exists ? [real] : [])),
+  );
+  const needsHost = newPaths.length > 0 || specs.some((spec) => privilegedReasons(spec).length > 0);
+  // Such a port opens only on the node of its replica.
+  const hasLoopbackPort = specs
+    .flatMap(({ ports = {} }) => Object.values(ports))
+    .some(({ publish_address: address = '' }) => /^(127\.|::1$)/.test(address));
   const isOwnPath = ({ access, source }: Bind) =>
     access === 'either' || scope.source.describe(source);
   const hasOwnFiles =
-    isOrigin &&
+    host?.isOrigin &&
     !node.draining &&
     cluster.binds.nodeDirectory === undefined &&
     (cluster.currentNodeId ?? node.id) === node.id &&
@@ -181,8 +208,10 @@ function evaluate(
     Number(isClosed),
     Number(node.id !== cluster.currentNodeId),
     Number(isHeld),
-    permissions.length + Number(isUnconfirmed),
-    Number(isUnconfirmed || permissions.length > 0) * Number(!isOrigin),
+    permissions.length,
+    Number(newPaths.length > 0),
+    newPaths.filter(({ source }) => !existing.has(source)).length,
+    Number(needsHost || hasLoopbackPort || permissions.length > 0) * Number(!isOrigin),
     -preference,
     Number(engine),
     -directMounts,

@@ -12,7 +12,8 @@ export function invalidProject(problems: readonly Diagnostic[]): MusterError {
   });
 }
 
-export function describePermission({ reason, node, command }: Permission): string {
+export function describePermission({ reason, node, command, is_flag: isFlag }: Permission): string {
+  if (isFlag) return `${reason}. Repeat the command with: ${command}`;
   return `${reason}. ${node === null ? 'Run' : `On ${node}, run`}: ${command}`;
 }
 

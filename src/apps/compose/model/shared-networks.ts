@@ -6,6 +6,8 @@
  * the networks as it does within a project. Admission treats the whole router as one project. A project
  * also moves there when another one joins a network such as `PROJECT_default`.
  */
+
+import type { AccessItem } from '../../../domain/changes/allow.ts';
 import { sharedProjectOf } from '../../../domain/runtimes/project-network.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
 import type { Value } from './loader/value.ts';
@@ -36,7 +38,7 @@ export function shareNetworks(
   { project, drafts }: Scope,
   owner: string,
   stored: readonly Stored[],
-): string[] {
+): AccessItem[] {
   const definitions = [...(project.root.get('networks')?.entries() ?? [])];
   const shared = sharedNetworksOf(project);
   const own = stored.filter((one) => one.project?.name === project.name);
@@ -92,13 +94,11 @@ export function shareNetworks(
   return [
     ...[...joined]
       .filter((name) => others.some(joins(name)) && !own.some(joins(name)))
-      .map((name) => `the network ${name} of other projects`),
-    ...new Set(
-      reconnected.map(
-        ({ service }) =>
-          `a network of the project ${service.project?.name}, whose services restart once`,
-      ),
-    ),
+      .map((name) => ({ name: `network:${name}`, description: 'a network of other projects' })),
+    ...reconnected.map(({ service }) => ({
+      name: `network-of:${service.project?.name}`,
+      description: 'a network of that project, whose services restart once',
+    })),
   ];
 }
 

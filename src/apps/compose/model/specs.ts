@@ -1,6 +1,7 @@
 /** Completes the specs of a translated project for one node, whose shares decide how binds are mounted. */
 
 import { checkSpec } from '../../../core/tasks/model/check-spec.ts';
+import { isSystemPath } from '../../../domain/nodes/shares.ts';
 import { withoutTime } from '../../../domain/tasks/file-tree.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import {
@@ -24,6 +25,8 @@ import { hasImage } from './translate/storage.ts';
 export interface Surroundings {
   /** See `hostPathFor`. */
   hostPath(bind: Bind): HostPath | undefined;
+  /** Resolves symbolic links on the node. */
+  realPathOf?(path: string): string;
   /** The seed with which the project's services mount a volume that already exists, or else undefined. */
   existingSeed(volume: string): readonly TreeEntry[] | undefined;
   /** Accept that a directory differs from the seed of its volume. */
@@ -75,7 +78,11 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   const copies: string[] = [];
   const direct: Bind[] = [];
   const mounts: HostMount[] = [];
-  const hostPaths = [...(draft.spec.container?.host_paths ?? [])];
+  const hostPaths = (draft.spec.container?.host_paths ?? []).map((it) =>
+    isSystemPath(it.source, true)
+      ? it
+      : { ...it, source: around.realPathOf?.(it.source) ?? it.source },
+  );
   const volumes: VolumeMount[] = [...draft.volumes];
   const files: FileMount[] = draft.inlineFiles.map(({ target, text, mode }) => {
     return {
@@ -121,7 +128,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     if (permission === 'share' && !isReadOnly && hasImage(draft))
       reports.push(() =>
         at.note(
-          'a container that writes to a share cannot set setuid or setgid bits, which s6 needs; a local path that the node’s owner deploys has no such limit',
+          'a container that writes to a share cannot set setuid or setgid bits, which s6 needs; a local path that an admin deploys has no such limit',
         ),
       );
     if (host === undefined && access !== 'shared')
@@ -141,7 +148,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       const mount = { name, target, no_copy: true, subpath: 'file', seed, ...attributesOf(path) };
       volumes.push({ ...mount, ...(isReadOnly && { read_only: true }) });
       const advice =
-        'A later edit needs --allow-storage-change; add :ro if the service only reads the file';
+        'A later edit needs --allow storage-change; add :ro if the service only reads the file';
       reports.push(() =>
         at.note(`a writable copy of ${shown(path)} is kept in a volume. ${advice}`),
       );
@@ -171,7 +178,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     if (edited && !around.ignoresEdits) {
       reports.push(() =>
         at.problem(
-          `${shown(resolvePath(root, edited))} may differ from its copy in the volume ${name}, which is not overwritten because the service can write to it. Change the copy with muster exec or muster volumes import, or leave it as it is; then deploy once with --ignore-edits`,
+          `${shown(resolvePath(root, edited))} may differ from its copy in the volume ${name}, which is not overwritten because the service can write to it. Change the copy with muster exec or muster volumes import, or leave it as it is; then deploy once with --allow ignore-edits`,
         ),
       );
     }
@@ -195,7 +202,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
           : 'which starts empty';
     const text = isSnapshot
       ? 'so a copy is mounted, which each deployment renews'
-      : `so it becomes the volume ${name}, ${content}. To use a directory of the node instead, deploy there as its owner or pass --node-directory`;
+      : `so it becomes the volume ${name}, ${content}. To use a directory of the node instead, an admin can deploy there or pass --node-directory`;
     reports.push(() => at.note(`${shown(path)} is not shared on the node, ${text}`));
   }
 
@@ -250,6 +257,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   const container = hostPaths.length > 0 && {
     container: { ...draft.spec.container, host_paths: hostPaths },
   };
+  const access = { host_access: { project: project.name } };
   const spec: TaskSpec = {
     ...draft.spec,
     ...container,
@@ -263,9 +271,9 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       inputs: [{ path: contextInput, ...(around.buildContext(draft.key) ?? pendingBlob) }],
     }),
     ...(selector !== '' && { requirements: { ...draft.spec.requirements, node: selector } }),
-    ...(privilegedReasons({ ...draft.spec, ...container, allow_privileged: true }).length > 0 && {
-      allow_privileged: true,
-    }),
+    ...((privilegedReasons({ ...draft.spec, ...container, ...access }).length > 0 ||
+      mounts.some((it) => it.project)) &&
+      access),
   };
   const report = () => {
     for (const one of reports) one();

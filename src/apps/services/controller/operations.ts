@@ -171,8 +171,8 @@ export class ServiceOperations {
     },
     remove: async ({ id }, { caller, commit }) => {
       const service = this.validation.findAuthorised(caller, id);
-      const { services, queue } = this.#deps;
-      checkServiceRemoval({ services, tasks: queue.dispatcher }, service.name, { caller });
+      const { services } = this.#deps;
+      checkServiceRemoval(this.#deps, service.name, { caller });
       await services.remove(service, commit);
       return this.views.view({ ...service, isStopped: true, isAsleep: false });
     },

@@ -6,6 +6,7 @@ import {
   type OptionalStage,
   placementStages,
 } from '../../../core/tasks/admission/admission.ts';
+import { allows } from '../../../domain/changes/allow.ts';
 import { droppedVolumes, volumeLoss } from '../../../domain/changes/spec-changes.ts';
 import { type AdmittedSpec, derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { withoutTimes } from '../../../domain/tasks/file-tree.ts';
@@ -100,7 +101,8 @@ export class ServiceValidation {
    * record to store, so the caller must commit its result without awaiting anything first.
    */
   async prepare(request: DeployRequest, caller: AuthenticatedCaller, batch?: ProjectBatch) {
-    const { name, replicas, each_node: isEach, spec: requested, adopt = false } = request;
+    const { name, replicas, each_node: isEach, spec: requested } = request;
+    const adopt = allows(request, 'adopt');
     const project = batch?.project;
     const find = () => {
       const found = this.#deps.services.find(name) && this.findAuthorised(caller, name);
@@ -118,7 +120,7 @@ export class ServiceValidation {
       this.#deps.imageByDigest(spec.image, this.#loginFor(caller, spec, find()));
     const image = await (batch?.imageOf(spec, fromRegistry) ??
       (isLookedUp ? fromRegistry() : null));
-    const emptyVolumes = request.allow_storage_change
+    const emptyVolumes = allows(request, 'storage-change')
       ? []
       : await this.#emptySwappedVolumes(find(), spec);
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
@@ -216,7 +218,7 @@ export class ServiceValidation {
     const [last] = known.earlier;
     const isLast = version === undefined || version === last?.generation;
     if (!known.isProven && last !== undefined && isLast) {
-      checkServiceRemoval({ services, tasks: queue.dispatcher }, known.name, { caller });
+      checkServiceRemoval(this.#deps, known.name, { caller });
       return () => rolledBack(known, `rolled back by ${caller.principal.actor}`, clock.wallNow());
     }
     const { spec, image = null } = versionOf(known, version);
@@ -224,13 +226,13 @@ export class ServiceValidation {
     await this.#admit(caller, known.name, spec, known);
     return () => {
       const removed = writtenVolumesOf(spec).find((name) => !volumes.find(name));
-      if (removed !== undefined && !request.allow_storage_change)
+      if (removed !== undefined && !allows(request, 'storage-change'))
         throw new MusterError(
           'CONFLICT',
           `that version uses the volume ${removed}, which has been removed`,
           {
             suggestion:
-              'restore the volume, or pass --allow-storage-change to start with an empty one',
+              'restore the volume, or pass --allow storage-change to start with an empty one',
           },
         );
       const current = this.findAuthorised(caller, id);
@@ -446,10 +448,7 @@ export class ServiceValidation {
   /** Applies the storage options of a request. Throws if the service would lose storage without consent. */
   withStorageChecked(
     service: ServiceRecord,
-    request: Pick<
-      DeployRequest,
-      'allow_storage_change' | 'per_replica_volumes' | 'confirmed_losses' | 'isPlan'
-    >,
+    request: Pick<DeployRequest, 'allow' | 'per_replica_volumes' | 'confirmed_losses' | 'isPlan'>,
     emptyVolumes: readonly string[] = [],
   ): ServiceRecord {
     const { services, volumes } = this.#deps;
@@ -458,7 +457,7 @@ export class ServiceValidation {
       (name) =>
         request.isPlan ?? request.confirmed_losses?.includes(volumeLoss(name, service.name)),
     );
-    if (stored && !request.allow_storage_change)
+    if (stored && !allows(request, 'storage-change'))
       checkStorageKept(
         stored,
         service.spec,

@@ -1,6 +1,7 @@
 /** The API views of services. */
 
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
+import { allows } from '../../../domain/changes/allow.ts';
 import { withoutValues } from '../../../domain/changes/field-diff.ts';
 import { type ChangePlan, planChange } from '../../../domain/changes/plan.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
@@ -123,11 +124,11 @@ export class ServiceViews {
   planOf(
     caller: AuthenticatedCaller,
     next: ServiceRecord,
-    request: Pick<DeployRequest, 'allow_storage_change' | 'show_values'>,
+    request: Pick<DeployRequest, 'allow' | 'show_values'>,
   ): ChangePlan {
     const stored = this.#deps.services.find(next.name);
     return planChange(...comparedServices(stored, next), {
-      losses: serviceLosses(stored, next, request.allow_storage_change),
+      losses: serviceLosses(stored, next, allows(request, 'storage-change')),
       showsValues: this.showsValues(caller, [next], request.show_values),
       digestOf: this.#deps.digestOf,
     });

@@ -16,7 +16,13 @@ export function checkShares({ granted }: { readonly granted: GrantedAccess }): C
 export function checkHostPaths({ granted }: { readonly granted: GrantedAccess }): CheckStep {
   return (spec, request) => {
     for (const mount of hostMountsOf(spec)) {
-      const refusal = granted.hostPathRefusal(workOf(request), spec, mount);
+      const refusal = granted.hostPathRefusal(
+        workOf(request),
+        spec,
+        mount,
+        undefined,
+        request.project,
+      );
       if (refusal) throw refusal;
     }
   };

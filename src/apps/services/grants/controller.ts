@@ -7,7 +7,7 @@ import type { Identities } from '../../../cluster/accounts/controller/identities
 import { type GrantKind, type Resource } from '../../../cluster/accounts/model/grants.ts';
 import { placementRole } from '../../../core/scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
-import { isConfirmedFor, type MountRequest } from '../../../domain/nodes/shares.ts';
+import type { MountRequest } from '../../../domain/nodes/shares.ts';
 import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -22,12 +22,13 @@ import { type Reference, referencesOf } from '../controller/spec-references.ts';
 import type { ServiceSecrets, ServiceVolumes } from '../controller/storage.ts';
 import { existingPathsOf } from '../model/created-paths.ts';
 import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
+import { mayMount, unlockedPathsOf } from '../projects/model/project.ts';
 
 interface GrantedAccessDeps {
   readonly access: Authoriser;
   readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf'>;
-  readonly services: Pick<Services, 'find'>;
+  readonly services: Pick<Services, 'find' | 'findProject'>;
   readonly volumes: Pick<ServiceVolumes, 'find'>;
   readonly secrets: Pick<ServiceSecrets, 'find'>;
 }
@@ -78,31 +79,40 @@ export class GrantedAccess {
    * assignment and each copy call this, because a stored spec proves nothing about its owner's rights. The
    * node checks separately that it still offers the path.
    * @param nodeId Undefined until the work has a node.
+   * @param deployedProject The project whose deployment stores the spec together with its approvals.
    */
   hostPathRefusal(
     work: Owned,
     spec: TaskSpec,
     mount: MountRequest,
     nodeId?: string,
+    deployedProject?: string,
   ): MusterError | undefined {
-    const { access, identities } = this.#deps;
+    const { access, identities, services } = this.#deps;
     const { source, project } = mount;
-    if (project !== undefined) {
-      if (isConfirmedFor(project, spec.confirmation, nodeId)) return undefined;
+    const role = placementRole(spec, identities.lastingRoleOf(work) ?? 'submitter');
+    if (project === undefined) return this.#shareRefusal(access.ownerOf(work, role), work, mount);
+    if (role !== 'admin')
       return new MusterError(
         'PERMISSION_DENIED',
-        `only a confirmed deployment of the project ${project} may use ${source}`,
+        `only the work of an admin may use ${source} of the project ${project}`,
         {
+          reason: { code: 'admin_required' },
+          details: `the work belongs to ${work.owner}`,
           suggestion:
-            'deploy the project on the node that has the path, or mount a shared directory',
+            'have an admin remove the project and deploy it again, or mount a shared directory',
         },
       );
-    }
-    const role = identities.lastingRoleOf(work);
-    return this.#shareRefusal(
-      access.ownerOf(work, placementRole(spec, role ?? 'submitter')),
-      work,
-      mount,
+    const { project: named, node_id: id = '' } = spec.host_access ?? {};
+    const isApproved =
+      project === deployedProject || mayMount(services.findProject(project)?.hosts?.[id], mount);
+    if (isApproved && named === project && id === (nodeId ?? id)) return undefined;
+    return new MusterError(
+      'PERMISSION_DENIED',
+      `no admin has approved ${source} for this work of the project ${project}`,
+      {
+        suggestion: 'deploy the project on the node that has the path, or mount a shared directory',
+      },
     );
   }
 
@@ -209,15 +219,17 @@ export class GrantedAccess {
 
 export function hostPathTerms(
   granted: GrantedAccess,
-  services: readonly ServiceRecord[],
+  services: Pick<Services, 'all' | 'projects'>,
   task: TaskRecord,
   nodeId: string,
 ): HostPathTerms {
   const [error] = hostMountsOf(task.spec).flatMap(
     (mount) => granted.hostPathRefusal(task, task.spec, mount, nodeId) ?? [],
   );
+  const unlocked = task.spec.host_access ? unlockedPathsOf(services.projects, nodeId) : [];
   return {
-    existing: existingPathsOf(services, task, nodeId),
+    existing: existingPathsOf(services.all, task, nodeId),
+    ...(unlocked.length > 0 && { unlocked }),
     ...(error && { refusal: `${error.message}; ${error.suggestion}` }),
   };
 }

@@ -55,7 +55,7 @@ export function storageChangeError(subject: string, details: string, volume?: st
   const copy = volume === undefined ? '' : ` (muster volumes export ${volume})`;
   return new MusterError('CONFLICT', `this change would separate ${subject} from its data`, {
     details,
-    suggestion: `keep the storage as it is, or stop the service, copy the data${copy} and repeat the command with --allow-storage-change`,
+    suggestion: `keep the storage as it is, or stop the service, copy the data${copy} and repeat the command with --allow storage-change`,
   });
 }
 

@@ -16,7 +16,7 @@ const maps = [
   'container',
 ] as const;
 /** The controller sets these, or they restrict the service. */
-const fixed = ['command', 'name', 'lifetime', 'role_max', 'confirmation', 'project_network'];
+const fixed = ['command', 'name', 'lifetime', 'role_max', 'host_access', 'project_network'];
 
 /** @param fields Named as in a plan. An absent field is ignored, so that a request can be repeated. */
 export function withoutFields(spec: TaskSpec, fields: readonly string[]): TaskSpec {

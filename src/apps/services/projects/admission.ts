@@ -1,6 +1,5 @@
 /** The admission steps for project networks, and for the privileged workloads that can be in them. */
 import type { Authoriser } from '../../../cluster/access/controller.ts';
-import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import {
   type AdmissionRequest,
   type CheckStep,
@@ -13,7 +12,7 @@ import { privilegedReasons } from '../../../execution/runtimes/engine/model/priv
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { type SpecUsersDeps, volumeAccessNeeded } from '../controller/spec-references.ts';
-import { usesSecret, usesVolume } from '../model/service.ts';
+import { type ServiceRecord, usesSecret, usesVolume } from '../model/service.ts';
 
 interface NetworkStepDeps extends SpecUsersDeps {
   readonly access: Authoriser;
@@ -74,6 +73,7 @@ export function checkPrivileges(deps: NetworkStepDeps): CheckStep {
     if (reason === undefined) return;
     const { actor, role } = caller.principal;
     throw new MusterError('PERMISSION_DENIED', 'a privileged workload requires the admin role', {
+      reason: { code: 'admin_required' },
       details: `${actor} has the role ${role}, and ${reason}`,
       suggestion: 'ask an admin to do this, or remove those settings',
     });
@@ -101,16 +101,16 @@ export function checkPrivilegedNetwork(deps: NetworkStepDeps): CheckStep {
   };
 }
 
-interface ConfirmationDeps extends Pick<SpecUsersDeps, 'services'> {
-  readonly tasks: Pick<DispatcherView, 'node'>;
-}
+type HostAccessDeps = Pick<NetworkStepDeps, 'services' | 'access'>;
 
 /**
- * Protects the specs, network and volumes of a confirmed project. See src/apps/compose/model/confirmation.ts.
+ * Reserves a project with privileges or host paths for admins, including its network and volumes. Even in the
+ * project's own directory, a container can leave files that give root on the node.
  */
-export function checkConfirmations(deps: ConfirmationDeps): CheckStep {
+export function checkHostAccess(deps: HostAccessDeps): CheckStep {
   return (spec, request) => {
-    requireMachineOwner(deps, spec, request);
+    if (spec.host_access && !deps.access.may(request.caller, 'workload.usePrivileges'))
+      throw adminsOnly(spec.host_access.project);
     if (spec.lifetime === 'service') checkServiceRemoval(deps, spec.name ?? '', request);
     const network = spec.project_network?.project;
     if (network === undefined && spec.volumes === undefined) return;
@@ -119,67 +119,62 @@ export function checkConfirmations(deps: ConfirmationDeps): CheckStep {
       ({ name, no_copy: noCopy }) =>
         volumeAccessNeeded(spec, name) === 'write' || (spec.image !== undefined && !noCopy),
     );
-    for (const service of protectedServices(deps, request)) {
-      const sharesNetwork =
-        network !== undefined &&
-        service.spec.project_network?.project === network &&
-        runningPrivileges(service.spec).length > 0;
-      if (sharesNetwork || written.some(({ name }) => usesVolume(service, name)))
-        requireMachineOwner(deps, service.spec, request);
-    }
+    protect(
+      deps,
+      request,
+      (service) =>
+        (network !== undefined && service.spec.project_network?.project === network) ||
+        written.some(({ name }) => usesVolume(service, name)),
+    );
   };
 }
 
-/** Like `checkConfirmations`, for a new value of a secret. */
+/** Like `checkHostAccess`, for a new value of a secret. */
 export function checkSecretChange(
-  deps: ConfirmationDeps,
+  deps: HostAccessDeps,
   name: string,
   request: AdmissionRequest,
 ): void {
-  for (const service of protectedServices(deps, request))
-    if (usesSecret(service, name)) requireMachineOwner(deps, service.spec, request);
+  protect(deps, request, (service) => usesSecret(service, name));
 }
 
-/**
- * Guards the removal or replacement of a confirmed service. Without the service, nothing protects its volumes
- * and network, although the confirmed version can be deployed again.
- */
+/** Like `checkHostAccess`, for removing or replacing a service, which would end that protection. */
 export function checkServiceRemoval(
-  deps: ConfirmationDeps,
+  deps: HostAccessDeps,
   name: string,
   request: AdmissionRequest,
 ): void {
-  const spec = deps.services.all.find((service) => service.name === name)?.spec;
-  if (spec?.confirmation === undefined || runningPrivileges(spec).length === 0) return;
-  const { project, nodes } = spec.confirmation;
-  const isConfirmed = nodes
-    .flatMap((id) => deps.tasks.node(id) ?? [])
-    .some((node) => !node.removed && (!node.online || node.confirmedDigest(project) !== undefined));
-  const suggestion = `stop the project instead, or first run on that machine: sudo muster lend withdraw ${project}`;
-  if (isConfirmed) requireMachineOwner(deps, spec, request, suggestion);
+  protect(deps, request, (service) => service.name === name);
 }
 
-/** A service that has only paths is not protected from its own account, which chose its image and data. */
-function protectedServices({ services }: ConfirmationDeps, { caller }: AdmissionRequest) {
-  return services.all.filter(
-    ({ spec, owner }) =>
-      spec.confirmation && (owner !== caller.principal.actor || runningPrivileges(spec).length > 0),
-  );
-}
-
-/** A deployment of the project itself passes, because it compares its digest with the confirmed one. */
-function requireMachineOwner(
-  _deps: ConfirmationDeps,
-  { confirmation }: TaskSpec,
-  { caller, project }: AdmissionRequest,
-  suggestion = 'run this command with sudo on that machine, or change the Compose file and run muster deploy -f, which requests a new confirmation',
+/** Throws unless the caller is an admin, if an affected service belongs to a project with host access. */
+function protect(
+  { services, access }: HostAccessDeps,
+  { caller }: AdmissionRequest,
+  isAffected: (service: ServiceRecord) => boolean,
 ): void {
-  if (confirmation === undefined || confirmation.project === project) return;
-  if (caller.principal.role === 'admin') return;
-  throw new MusterError(
+  if (access.may(caller, 'workload.usePrivileges')) return;
+  const projects = new Set(
+    services.all.flatMap(({ spec }) =>
+      spec.host_access && (spec.host_access.node_id || runningPrivileges(spec).length > 0)
+        ? spec.host_access.project
+        : [],
+    ),
+  );
+  for (const service of projects.size > 0 ? services.all : []) {
+    const project = service.spec.host_access?.project ?? service.project?.name ?? '';
+    if (projects.has(project) && isAffected(service)) throw adminsOnly(project);
+  }
+}
+
+function adminsOnly(project: string): MusterError {
+  return new MusterError(
     'PERMISSION_DENIED',
-    `only the machine's owner can change or enter the confirmed project ${confirmation.project}`,
-    { suggestion },
+    `only admins can change or enter the project ${project}, which has host access`,
+    {
+      reason: { code: 'admin_required' },
+      suggestion: 'ask an admin to do this',
+    },
   );
 }
 

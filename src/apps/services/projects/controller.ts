@@ -84,7 +84,7 @@ function conflict(what: string, owner: Project, project: Project, step: string):
   const otherwise =
     owner !== undefined && owner.name === project?.name
       ? `If this is the same project, add \`name: ${owner.name}\` to the file`
-      : 'To take it over, run `muster deploy` or `muster apply` with --adopt';
+      : 'To take it over, run `muster deploy` or `muster apply` with --allow adopt';
   return new MusterError('CONFLICT', problem, {
     details:
       project === undefined

@@ -72,7 +72,7 @@ export async function prepareImage(
   nodeId: string,
 ): Promise<boolean> {
   const spec = replicaSpec(service);
-  const { image: name, build, confirmation } = spec;
+  const { image: name, build } = spec;
   const node = queue.dispatcher.node(nodeId);
   if (name === undefined || node === undefined) return true;
   const { isolationLevels, role } = queue.dispatcher.demandFor(spec, service.owner);
@@ -84,7 +84,6 @@ export async function prepareImage(
     ...(secret !== undefined && { login: secrets.open(secret) }),
     ...(input && { archive: { sha256: input.sha256, size_bytes: input.size_bytes } }),
     ...(build && { build }),
-    ...(confirmation && { project: confirmation.project }),
   };
   try {
     return (await links.request(nodeId, 'image_prepare', request)).is_ready;

@@ -41,7 +41,6 @@ export const volumeMessages = defineMessages({
         login: text(64 << 10),
         archive: Type.Object({ sha256: Sha256, size_bytes: Type.Integer({ minimum: 0 }) }),
         build: BuildOptions,
-        project: text(256),
       }),
     },
     response: Type.Object({ is_ready: Type.Boolean() }),

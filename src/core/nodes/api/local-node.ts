@@ -110,7 +110,7 @@ export const host = defineEndpoints('node', {
     route: 'POST /node/lending',
     summary: 'Change the lending rules of this node',
     description:
-      'Omitted fields keep their values. On a node that was started as root, a change is rejected if it lends more than root has allowed with `muster lend` and `muster shares`.',
+      'Omitted fields keep their values. On a lent node that was started as root, use `muster lend` and `muster shares`, because the daemon cannot write the rules.',
     role: 'local',
     input: LendingChange.properties,
     output: refTo(Lending),

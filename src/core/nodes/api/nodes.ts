@@ -368,9 +368,7 @@ export const nodes = defineEndpoints('nodes', {
   lend: endpoint({
     route: 'POST /nodes/:id/lending',
     summary: 'Change the lending rules of a node',
-    description:
-      'Omitted fields keep their values. The owner must first run `muster lend set --admins on` on the node. ' +
-      'A node that was started as root rejects a change that lends more than root has allowed.',
+    description: 'Omitted fields keep their values. A lent node rejects the request.',
     role: 'admin',
     input: { id: Id, ...LendingChange.properties },
     output: refTo(Lending),

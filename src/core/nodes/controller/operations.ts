@@ -9,6 +9,7 @@ import {
   withGatewayRole,
 } from '../../../cluster/membership/identity/model/trust.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { lentMachineError } from '../../../domain/nodes/lending-change.ts';
 import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import { levelNumber } from '../../../domain/runtimes/isolation.ts';
@@ -170,11 +171,8 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       await enrolment.updateNode(id, (node) => ({ roles: withGatewayRole(node, enabled) }), commit);
       return nodeView(find(id));
     },
-    /**
-     * Forwards a change of lending rules to the node, which accepts it only if the machine's owner
-     * lets cluster admins change them.
-     */
     async lend({ id, ...change }, { caller }) {
+      if (find(id).isLent) throw lentMachineError();
       const { actor } = caller.principal;
       const requested = { change, actor, source: caller.source };
       return lendingView(await links.request(find(id).id, 'lending_request', requested));

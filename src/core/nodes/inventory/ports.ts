@@ -4,7 +4,7 @@
 
 import type { Gpu, MachineProfile, SystemMetrics } from '../../../domain/nodes/inventory.ts';
 import type { LendingRules } from '../../../domain/nodes/lending-rules.ts';
-import type { Shares } from '../../../domain/nodes/shares.ts';
+import { type PathFacts, type Shares } from '../../../domain/nodes/shares.ts';
 import type { GpuRuntime } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
@@ -35,11 +35,13 @@ export interface Presence {
   idleMs(): Promise<number | undefined>;
 }
 
-/**
- * Returns the lending rules that root has approved, or null on a node that was started without root.
- * Rejects with INVALID_CONFIG.
- */
-export type ApprovedLendingRules = () => Promise<LendingRules | null>;
+/** The machine's own record of whether it is managed or lent. */
+export interface MachineMode {
+  /** Whether the node was started as root. If it is also lent, only root can write its lending rules. */
+  readonly hasRoot: boolean;
+  isLent(this: void): boolean;
+  markLent(): Promise<void>;
+}
 
 /** Stores the lending rules that the machine's owner has set. */
 export interface LendingFile {
@@ -69,11 +71,10 @@ export interface SharedPath {
 
 /** Validates the host directories that the machine's owner shares with tasks. */
 export interface SharedDirectories {
-  /**
-   * Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared.
-   * @param isForProject The path may also be a file or be missing, but must be a real path already.
-   */
-  shareable(path: string, isWritable: boolean, isForProject?: boolean): Promise<string>;
+  /** Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared. */
+  shareable(path: string, isWritable: boolean, isServed?: boolean): Promise<string>;
+  /** @param forgetsMounts Accept that the file system which held the path is no longer mounted. */
+  inspect(path: string, forgetsMounts?: boolean): Promise<PathFacts>;
   /**
    * Resolves a directory or file that is shared or inside a shared directory. Otherwise rejects with
    * INVALID_ARGUMENT.

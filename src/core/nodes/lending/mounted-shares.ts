@@ -32,11 +32,16 @@ export function withMountCheck(
   }
 
   return {
-    async shareable(path, isWritable, isForProject) {
-      const share = await directories.shareable(path, isWritable, isForProject);
+    async shareable(path, isWritable, isServed) {
+      const share = await directories.shareable(path, isWritable, isServed);
       const mounted = await mountPoints();
       await update(share, () => mounted.filter((at) => isInside(share, at) || isInside(at, share)));
       return share;
+    },
+    async inspect(path, forgetsMounts) {
+      const facts = await directories.inspect(path);
+      if (forgetsMounts) await update(facts.real, () => []);
+      return facts;
     },
     async find(mount, shares, isForEngine) {
       // Resolve the path first, because that triggers an automount.
@@ -48,7 +53,7 @@ export function withMountCheck(
       const missing = expected.find((point) => isAround(point) && !mounted.includes(point));
       if (missing === undefined) return found;
       const step = mount.project
-        ? `"muster lend withdraw ${mount.project}" there and deploy again`
+        ? '"muster deploy --allow storage-change"'
         : `"muster shares remove ${share}" there and share it again`;
       throw new MusterError('UNAVAILABLE', `the file system at ${missing} is not mounted`, {
         reason: { code: 'path_missing' },

@@ -1,4 +1,4 @@
-/** Predicts whether a host path can be staged with an ID-mapped mount, so that the CLI can warn or decide. */
+/** Predicts whether a host path can be staged with an ID-mapped mount. */
 import { existsSync, openSync } from 'node:fs';
 import { dirname } from 'node:path';
 import {

@@ -6,21 +6,20 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ZoneOffset } from '../../../domain/nodes/hours.ts';
 import type { SystemMetrics } from '../../../domain/nodes/inventory.ts';
-import { changedRules, type LendingChange } from '../../../domain/nodes/lending-change.ts';
+import {
+  changedRules,
+  type LendingChange,
+  lentMachineError,
+} from '../../../domain/nodes/lending-change.ts';
 import type { LendingRules, LendingState } from '../../../domain/nodes/lending-rules.ts';
 import type { Resources } from '../../../domain/nodes/resources.ts';
-import { type Shares, unconfirmedPaths } from '../../../domain/nodes/shares.ts';
+import type { Shares } from '../../../domain/nodes/shares.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
-import type {
-  ApprovedLendingRules,
-  LendingFile,
-  Presence,
-  SharedDirectories,
-} from '../inventory/ports.ts';
-import { assertApproved, type CommonShares, corrections } from './model/approval.ts';
+import type { LendingFile, MachineMode, Presence, SharedDirectories } from '../inventory/ports.ts';
 import { LendingGate } from './model/lending-gate.ts';
+import { withShareChange } from './model/share-changes.ts';
 
 /** Interval at which the rules are re-evaluated while any of them depends on time or sensors. */
 export const lendingIntervalMs = 5000;
@@ -30,9 +29,10 @@ export interface LendingDeps {
   readonly log: Log;
   readonly zone: ZoneOffset;
   readonly file: LendingFile;
-  readonly approvedRules: ApprovedLendingRules;
+  readonly mode: MachineMode;
+  isController(): boolean;
   readonly presence: Presence;
-  readonly sharedDirectories: Pick<SharedDirectories, 'shareable'>;
+  readonly sharedDirectories: Pick<SharedDirectories, 'shareable' | 'inspect'>;
   /** The machine's total resources. */
   readonly machine: Resources;
   /** Values for the rules that the owner has not set. */
@@ -78,9 +78,9 @@ export class Lending {
    * forbidden lending.
    */
   async start(): Promise<void> {
-    const { file, log, defaults, approvedRules } = this.#deps;
+    const { file, log, defaults } = this.#deps;
     try {
-      this.#rules = this.#within({ ...defaults, ...(await file.read()) }, await approvedRules());
+      this.#rules = { ...defaults, ...(await file.read()) };
     } catch (error) {
       const { message, details, suggestion } = toMusterError(error);
       log.error(message, { details, suggestion });
@@ -106,79 +106,38 @@ export class Lending {
    */
   change(change: LendingChange, { isOwner, actor }: Requester): Promise<LendingState> {
     return this.#serialise(async () => {
-      const { clock, machine, defaults, file, log, approvedRules } = this.#deps;
-      if (!isOwner) checkAdminMayChange(this.#rules, change);
+      const { clock, machine, defaults, file, log, mode } = this.#deps;
+      if (!isOwner && mode.isLent()) throw lentMachineError();
+      if (change.lent && this.#deps.isController())
+        throw new MusterError('CONFLICT', 'a controller cannot be lent', {
+          suggestion: 'to limit its work, use muster lend set without --lent',
+        });
       if (change.sleep_after_ms && this.#deps.sleepObstacle !== undefined) {
         throw new MusterError('INVALID_ARGUMENT', 'this node cannot suspend its machine', {
           details: this.#deps.sleepObstacle,
           suggestion: 'omit --sleep-after, which needs a permanent Linux node',
         });
       }
-      const approved = await approvedRules();
-      const changed = changedRules(
-        this.#within(this.#rules, approved),
-        change,
-        clock.wallNow(),
-        machine,
-      );
-      const rules = changesShares(change)
-        ? { ...changed, ...(await this.#shareable(changed)) }
-        : changed;
-      if (changesShares(change)) assertServable(rules, approved !== null);
-      if (approved) assertApproved(rules, approved, clock.wallNow());
-      for (const [project, { paths }] of Object.entries(change.project_paths ?? {})) {
-        for (const [path, access] of unconfirmedPaths(this.#rules, project, paths))
-          await this.#deps.sharedDirectories.shareable(path, access === 'write', true);
-      }
-      await file.write(differences(rules, defaults));
+      // Root's command has stored the change already, and the daemon only validates and loads it.
+      const stored = mode.hasRoot && mode.isLent() ? { ...defaults, ...(await file.read()) } : null;
+      const changed = changedRules(stored ?? this.#rules, change, clock.wallNow(), machine);
+      const rules = await withShareChange(changed, change, this.#deps.sharedDirectories);
+      if (change.share) assertServable(rules, mode.hasRoot);
+      if (stored === null) await file.write(differences(rules, defaults));
+      else if (!isDeepStrictEqual({ ...rules, off_until: stored.off_until }, stored))
+        throw lentMachineError();
+      if (change.lent) await mode.markLent();
       log.info('lending rules changed', { actor, ...change });
-      this.#rules = rules;
+      this.#rules = stored ?? rules;
       this.#isUnreadable = false;
       this.#gate.resetViolations();
       return await this.#evaluate();
     });
   }
 
-  /** Tightens the rules that are looser than the approved ones, which the privileged process enforces. */
-  #within(rules: LendingRules, approved: LendingRules | null): LendingRules {
-    return { ...rules, ...(approved && corrections(rules, approved, this.#deps.clock.wallNow())) };
-  }
-
-  /**
-   * Resolves the list of directories to share. Validates only the newly added ones, because a
-   * directory that is already shared may be temporarily unavailable.
-   */
-  async #shareable(wanted: Shares): Promise<CommonShares> {
-    const { directories: paths = [], writable_directories: writable = [] } = wanted;
-    const realPaths = new Map<string, string>();
-    for (const path of paths) {
-      const isWritable = writable.includes(path);
-      const isKnown =
-        this.#rules.directories?.includes(path) &&
-        isWritable === (this.#rules.writable_directories ?? []).includes(path);
-      realPaths.set(
-        path,
-        isKnown ? path : await this.#deps.sharedDirectories.shareable(path, isWritable),
-      );
-    }
-    // A directory that is no longer shared also loses its name and its write permission.
-    const real = (list: readonly string[]) =>
-      [...new Set(list.flatMap((path) => realPaths.get(path) ?? []))].toSorted();
-    const named = Object.entries(wanted.named_directories ?? {}).flatMap(([name, path]) =>
-      real([path]).map((found) => [name, found] as const),
-    );
-    const served = Object.entries(wanted.served_directories ?? {}).flatMap(([path, serving]) =>
-      real([path]).map((found) => [found, serving] as const),
-    );
-    const { single_writer_directories: single, no_locks_directories: unlocked } = wanted;
-    return {
-      ...(wanted.served_directories && { served_directories: Object.fromEntries(served) }),
-      directories: real(paths),
-      writable_directories: real(writable),
-      ...(single && { single_writer_directories: real(single) }),
-      ...(unlocked && { no_locks_directories: real(unlocked) }),
-      named_directories: Object.fromEntries(named),
-    };
+  /** Makes the machine lent because the controller records that. */
+  async markLent(): Promise<void> {
+    await this.#serialise(() => this.#deps.mode.markLent().then(() => this.#evaluate()));
   }
 
   /**
@@ -203,7 +162,11 @@ export class Lending {
     const conditions = await this.#readConditions();
     const at = { nowMs: clock.now(), wallMs: clock.wallNow(), zone };
     const evaluated = this.#gate.evaluate(at, this.#rules, conditions, this.#heldBytes);
-    const state = this.#isUnreadable ? { ...evaluated, ...withheld } : evaluated;
+    const state = {
+      ...evaluated,
+      ...(this.#isUnreadable && withheld),
+      ...(this.#deps.mode.isLent() && { is_lent: true }),
+    };
     this.#rules = state.rules;
     const isNew = !isDeepStrictEqual(state, this.#state);
     this.#state = state;
@@ -244,17 +207,6 @@ function isMeasured({ mains_only, battery_min, temperature_max }: LendingRules):
   return mains_only || battery_min !== null || temperature_max !== null;
 }
 
-function changesShares(change: LendingChange): boolean {
-  return (
-    (change.directories ??
-      change.writable_directories ??
-      change.single_writer_directories ??
-      change.no_locks_directories ??
-      change.named_directories ??
-      change.served_directories) !== undefined
-  );
-}
-
 function assertServable(shares: Shares, isRoot: boolean): void {
   for (const path of Object.keys(shares.served_directories ?? {})) {
     if (!isRoot) {
@@ -267,28 +219,6 @@ function assertServable(shares: Shares, isRoot: boolean): void {
       suggestion: `choose another name with --as, or run: muster shares remove ${path}`,
     });
   }
-}
-
-function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): void {
-  if ((change.confirmed_projects ?? change.project_paths) !== undefined) {
-    throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
-      details: 'only the owner can confirm a project',
-      suggestion: 'on that machine: sudo muster lend confirm PROJECT DIGEST',
-    });
-  }
-  if (change.privileged !== undefined) {
-    throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
-      details: 'only the owner can allow or forbid privileged workloads',
-      suggestion: `on that machine: sudo muster lend set --privileged ${change.privileged ? 'on' : 'off'}`,
-    });
-  }
-  if (admins && change.admins === undefined && !changesShares(change)) return;
-  throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
-    details: admins
-      ? 'only the owner can change admin access and shared directories'
-      : 'the owner has not allowed cluster admins to change the lending rules',
-    suggestion: 'on that machine: muster lend set --admins on, or muster shares create DIR',
-  });
 }
 
 /**

@@ -1,14 +1,15 @@
 /** Stores the owner's lending rules in a JSON file. */
+
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Hours } from '../../../domain/nodes/hours.ts';
 import { LendingRules } from '../../../domain/nodes/lending-rules.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { readPrivateFile, writePrivateFile } from '../../../lib/system/private-files.ts';
+import { lendingFileName } from '../../../lib/system/machine-mode.ts';
+import { writePrivateFile } from '../../../lib/system/private-files.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import { describeViolation } from '../../../lib/validation-message.ts';
 import type { LendingFile } from '../inventory/ports.ts';
-
-export const lendingFileName = 'lending.json';
 
 /** Schema of the file, in which every rule is optional. */
 const PartialRules = { ...LendingRules, required: [] };
@@ -22,8 +23,11 @@ export class JsonLendingFile implements LendingFile {
   }
 
   async read(): Promise<Partial<LendingRules>> {
-    const text = await readPrivateFile(this.#path);
-    return text === undefined ? {} : parseRules(text, this.#path);
+    const text = await readFile(this.#path, 'utf8').catch((error: unknown) => {
+      if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return '{}';
+      throw error;
+    });
+    return parseRules(text, this.#path);
   }
 
   async write(rules: Partial<LendingRules>): Promise<void> {

@@ -3,7 +3,7 @@
  * safely.
  */
 
-import { lstat, realpath, stat } from 'node:fs/promises';
+import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import {
   hostPathOf,
@@ -11,6 +11,8 @@ import {
   isInside,
   isSystemPath,
   missingShare,
+  overlaps,
+  type PathFacts,
   type Shares,
   writableShareOf,
   writersOf,
@@ -20,37 +22,64 @@ import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { readMounts } from '../../../lib/linux/mount-table.ts';
 import { findPrivateDirectory } from '../../../lib/system/private-directory.ts';
-import { ProgramError, runProgram, userEnvironment } from '../../../lib/system/programs.ts';
+import {
+  findSftpServer,
+  ProgramError,
+  runProgram,
+  userEnvironment,
+} from '../../../lib/system/programs.ts';
 import type { SharedDirectories, SharedPath, SharedPathRequest } from '../inventory/ports.ts';
+import { needsBindfs } from './needs-bindfs.ts';
 
 /**
- * Host directories that the owner lets tasks use. Tasks never get a directory that was not shared.
+ * Host directories that the owner lets tasks use. Tasks get only shares and, on a managed machine, the
+ * paths of projects.
  */
 export class HostDirectories implements SharedDirectories {
   readonly #hidden: readonly string[];
   readonly #timeoutMs: number;
+  readonly #isLent: () => boolean;
 
   /**
    * @param hidden Directories that can never be shared, such as those that hold cluster keys or the
    *   files of other tasks.
-   * @param timeoutMs Timeout for resolving a path.
    */
-  constructor(hidden: readonly string[], timeoutMs = 10_000) {
+  constructor(
+    hidden: readonly string[],
+    { timeoutMs = 10_000, isLent = (): boolean => false } = {},
+  ) {
+    this.#isLent = isLent;
     this.#hidden = hidden;
     this.#timeoutMs = timeoutMs;
   }
 
-  async shareable(path: string, isWritable = false, isForProject = false): Promise<string> {
+  async shareable(path: string, isWritable = false, isServed = false): Promise<string> {
     if (!isAbsolute(path)) throw notShared(path, 'the path must be absolute, such as /mnt/models');
-    if (isForProject)
-      return (await this.#findForProject({ source: path, writable: isWritable, create: true }))
-        .path;
+    if (isServed && findSftpServer() === undefined)
+      throw new MusterError('INVALID_ARGUMENT', '--serve requires OpenSSH’s sftp-server', {
+        suggestion:
+          'run on the node: sudo muster setup; on Fedora, RHEL and SUSE, install openssh-server',
+      });
     const { real, type } = await resolvePath(path, this.#timeoutMs);
     if (type !== 'directory') throw notShared(path, 'no such directory on this machine');
     await this.#assertOrdinary(real, isWritable);
     // On a node that runs as root, tasks read a read-only share with the permissions of "others".
     if (process.getuid?.() === 0 && !isWritable) await assertWorldReadable(real);
     return real;
+  }
+
+  async inspect(path: string): Promise<PathFacts> {
+    const found = await resolvePath(path, this.#timeoutMs);
+    const real = join(found.real, found.missing);
+    const accounts = await readFile('/etc/passwd', 'utf8').catch(() => '');
+    const isOrdinary = found.type !== 'other' && !isSystemPath(real, true);
+    return {
+      real,
+      exists: found.type !== 'missing',
+      is_node_data: (await this.#hiddenAt(real)) !== undefined,
+      is_home: accounts.split('\n').some((line) => isInside(line.split(':')[5] ?? '', real)),
+      needs_bindfs: isOrdinary && (await needsBindfs(found.real)),
+    };
   }
 
   async find(mount: SharedPathRequest, shares: Shares, isForEngine: boolean): Promise<SharedPath> {
@@ -62,8 +91,8 @@ export class HostDirectories implements SharedDirectories {
         suggestion: `on that machine: ${command}`,
       });
     };
-    assertShared(mount.source);
     if (mount.project !== undefined) return await this.#findForProject(mount);
+    assertShared(mount.source);
     const requested = hostPathOf(shares, mount.source) ?? '';
     const problem = syntaxProblem(requested);
     if (problem !== undefined) throw notShared(requested, `the path ${problem}`);
@@ -104,10 +133,11 @@ export class HostDirectories implements SharedDirectories {
     return { path, ...(share !== undefined && { share }) };
   }
 
-  /** The owner has confirmed exactly this path, so no symbolic link may lead elsewhere. */
+  /** An admin has approved exactly this path, so no symbolic link may lead elsewhere. */
   async #findForProject({ source, writable, create }: SharedPathRequest): Promise<SharedPath> {
     const refusal = (details: string) =>
       notShared(source, details, { suggestion: 'correct the path or the mount, and deploy again' });
+    if (this.#isLent()) throw notShared(source, 'a lent machine offers only its owner’s shares');
     const problem = syntaxProblem(source);
     if (problem !== undefined) throw refusal(`the path ${problem}`);
     const { real, missing, type } = await resolvePath(source, this.#timeoutMs);
@@ -129,12 +159,13 @@ export class HostDirectories implements SharedDirectories {
   }
 
   async #assertNotHidden(real: string): Promise<void> {
-    for (const directory of this.#hidden) {
-      const hidden = await realpath(directory).catch(() => directory);
-      if (isInside(real, hidden) || isInside(hidden, real)) {
-        throw notShared(real, `Muster stores secrets in ${hidden}`);
-      }
-    }
+    const hidden = await this.#hiddenAt(real);
+    if (hidden !== undefined) throw notShared(real, `Muster stores secrets in ${hidden}`);
+  }
+
+  async #hiddenAt(real: string): Promise<string | undefined> {
+    const all = await Promise.all(this.#hidden.map((path) => realpath(path).catch(() => path)));
+    return all.find((hidden) => overlaps(real, hidden));
   }
 }
 

@@ -67,10 +67,6 @@ export interface Candidate {
   readonly shareWriters?: ShareWriters;
   /** All trusted nodes that serve shares. */
   readonly shareServers?: Iterable<ShareServer>;
-  /** Whether the node's owner allows privileged workloads. */
-  readonly allowsPrivileged?: boolean;
-  /** The digest of the version of a privileged project that the node's owner has confirmed. */
-  confirmedDigest?(project: string): string | undefined;
   /** Caches known to be on the node, as `account/name`. */
   readonly caches?: ReadonlySet<string>;
   /** Number of tasks on the node, by the id of their service, job array or schedule. */

@@ -5,10 +5,8 @@ import type { ContainerOptions } from '../../../domain/runtimes/container-option
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { type OciFeature, ociRequirements } from '../../../domain/runtimes/oci-features.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import {
-  consentCommand,
-  privilegedReasons,
-} from '../../../execution/runtimes/engine/model/privileges.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
+import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import type { Candidate } from './candidate.ts';
 import { chooseLevel } from './node-policy.ts';
@@ -19,7 +17,6 @@ export interface ContainerDemand {
   /** The names of the task's container settings. */
   readonly settings: readonly string[];
   readonly isPrivileged: boolean;
-  readonly confirmation?: TaskSpec['confirmation'];
 }
 
 interface Demanded {
@@ -37,7 +34,6 @@ export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
     ociFeatures: ociFeaturesOf(spec.container ?? {}),
     settings: Object.keys(spec.container ?? {}),
     isPrivileged,
-    confirmation: spec.confirmation,
   };
 }
 
@@ -65,15 +61,15 @@ function ociFeaturesOf({ init, tty }: ContainerOptions): OciFeature[] {
 export function privilegeRefusal(node: Candidate, { container, role }: Demanded): string | null {
   if (!container?.isPrivileged) return null;
   if (!hasRole(role, 'admin')) return 'the owner of a privileged workload must have the admin role';
-  if (node.allowsPrivileged) return null;
-  const { confirmation } = container;
-  if (confirmation) {
-    const isConfirmed =
-      confirmation.nodes.includes(node.id) &&
-      node.confirmedDigest?.(confirmation.project) !== undefined;
-    return isConfirmed
-      ? null
-      : `the node's owner has not confirmed the project ${confirmation.project}: deploy it again with sudo muster deploy --allow-privileged`;
-  }
-  return `the node's owner has not allowed privileged workloads: run on that node: ${consentCommand}`;
+  return node.isLent ? lentRule : null;
+}
+
+export const lentRule = 'the node is lent, and allows no host paths, privileges or builds';
+
+/** Whether a spec needs a managed node. */
+export function usesHost(spec: TaskSpec): boolean {
+  return (
+    privilegedReasons(spec).length > 0 ||
+    hostMountsOf(spec).some(({ project }) => project !== undefined)
+  );
 }

@@ -54,7 +54,8 @@ export interface Demand extends PolicyDemand {
   readonly features: readonly Feature[];
   /** Names of the volumes that the task uses. */
   readonly volumes: readonly string[];
-  readonly confirmation?: TaskSpec['confirmation'];
+  /** The id of the node that has the project paths in `mounts`. */
+  readonly pathNodeId?: string | undefined;
   readonly volumeAccess: VolumeAccess;
   /** The shared directories that the task mounts. */
   readonly mounts: readonly MountRequest[];
@@ -101,8 +102,7 @@ export const features = [
   'build',
   'restart',
   'container',
-  'allow_privileged',
-  'confirmation',
+  'host_access',
   'links',
   'mounts',
   'files',
@@ -183,7 +183,7 @@ export function demandOf(
     mounts: hostMountsOf(spec),
     localMounts: spec.mounts === undefined ? none : localMountsOf(spec),
     account,
-    confirmation: spec.confirmation,
+    pathNodeId: spec.host_access?.node_id,
     volumeAccess: volumeAccessOf(spec),
     caches: spec.caches?.map((name) => `${account}/${name}`) ?? none,
     group,
@@ -332,7 +332,7 @@ export function demandKey(demand: Demand, priority: number): string {
       .map(({ source, writable, project = '' }) => `${writable ? 'w' : 'r'}${project}:${source}`)
       .join('\u0000'),
     demand.mounts.length > 0 && JSON.stringify([demand.account, demand.localMounts]),
-    demand.confirmation && JSON.stringify(demand.confirmation),
+    demand.pathNodeId,
     demand.caches.join('\u0000'),
     demand.group,
     demand.isPacked,

@@ -1,7 +1,7 @@
 /** The placement rules: the filters that a node must pass to run a task. */
 
 import type { GpuDemand } from '../../../domain/nodes/resources.ts';
-import { isConfirmedFor, missingShare } from '../../../domain/nodes/shares.ts';
+import { missingShare } from '../../../domain/nodes/shares.ts';
 import { formatLevels, isAtLeast } from '../../../domain/runtimes/isolation.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { formatDuration } from '../../../lib/duration.ts';
@@ -11,9 +11,9 @@ import {
   portableSystems,
 } from '../../../lib/operating-system.ts';
 import type { Candidate } from './candidate.ts';
-import { containerRefusal, privilegeRefusal } from './container-demand.ts';
+import { containerRefusal, lentRule, privilegeRefusal } from './container-demand.ts';
 import { type Demand, engineRule, type Feature } from './demand.ts';
-import { consentRefusal, isolationGap } from './isolation-gap.ts';
+import { consentRefusal, isolationGap, unisolatedSetting } from './isolation-gap.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
 import { isRemote, offlineServer, servedShareRefusal, serversOf } from './remote-mounts.ts';
 
@@ -48,16 +48,12 @@ export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand
 export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
   Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
 
-const firstMissingShare = (node: Candidate, { mounts, confirmation }: Demand) =>
-  mounts.find(
-    (mount) =>
-      (missingShare(node.shares ?? {}, mount) !== undefined &&
-        !(
-          mount.project === undefined &&
-          isRemote(node, mount) &&
-          serversOf(node, mount).length > 0
-        )) ||
-      (mount.project !== undefined && !isConfirmedFor(mount.project, confirmation, node.id)),
+const firstMissingShare = (node: Candidate, { mounts, pathNodeId }: Demand) =>
+  mounts.find((mount) =>
+    mount.project === undefined
+      ? missingShare(node.shares ?? {}, mount) !== undefined &&
+        !(isRemote(node, mount) && serversOf(node, mount).length > 0)
+      : node.isLent || node.id !== pathNodeId,
   );
 
 const sourceOfSeveralRanks = (node: Candidate, demand: Demand) =>
@@ -175,7 +171,13 @@ export const rules: readonly Rule[] = [
     // A node with no isolation level cannot run commands, because its driver did not start.
     passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
       needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
-    describe: ({ isolationLevels: levels }, { isolationLevels: needed, features, role }) => {
+    describe: (
+      { isolationLevels: levels, isLent },
+      { isolationLevels: needed, features, role },
+    ) => {
+      if (isLent && levels.size === 0)
+        return `the node is lent and has no sandbox: its owner can run muster doctor, or set ${unisolatedSetting}`;
+      if (isLent && needed?.[0] === 'container') return 'a lent node does not use Docker or Podman';
       if (levels.size === 0) return 'the node cannot run commands: run muster doctor on it';
       if (needed === null) return `needs any level, the node has ${formatLevels(levels)}`;
       if (needed.includes('microvm'))
@@ -305,11 +307,13 @@ export const rules: readonly Rule[] = [
       if (mount === undefined) return 'the node shares all requested directories';
       const needed = `${mount.source}${mount.writable ? ' for writing' : ''}`;
       if (mount.project !== undefined)
-        return `needs ${needed}, which the node's owner has not confirmed for the project ${mount.project}: run muster deploy on that node`;
+        return node.isLent
+          ? lentRule
+          : `needs ${needed} on the node to which the project ${mount.project} was deployed`;
       const orServe = isRemote(node, mount)
         ? ', or add --serve on a trusted node that has the files'
         : '';
-      return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} on that node${orServe}`;
+      return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} ${node.isLent ? 'on that node' : `--node ${node.name}`}${orServe}`;
     },
   },
   {

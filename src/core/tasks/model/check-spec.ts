@@ -20,7 +20,6 @@ import { hostMountsOf, volumesOf, writesToShare } from '../../../domain/tasks/st
 import { leaseExtensionMs } from '../../../domain/tasks/timing.ts';
 import { imageVariableName } from '../../../execution/images/model/documents.ts';
 import { checkContainerOptions } from '../../../execution/runtimes/engine/model/check-options.ts';
-import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { invalidField, MusterError } from '../../../lib/errors.ts';
 import { needsSandbox } from '../../scheduler/placement/demand.ts';
 import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
@@ -263,9 +262,6 @@ function checkRestart({
 function checkBuild(spec: TaskSpec): Violation | undefined {
   const { build, image = '', isolation } = spec;
   if (build === undefined) return undefined;
-  if (!spec.allow_privileged) {
-    return violation('build', 'a build gives power over the node and needs --allow-privileged');
-  }
   if (inputOfImage(image) === null) {
     return violation('build', 'image must name the input that holds the build context');
   }
@@ -342,12 +338,7 @@ function checkContainer(spec: TaskSpec): Violation | undefined {
   if (problem) return violation(`container/${problem.field}`, problem.details);
   if (container.tty && (spec.terminal || spec.stdin === 'stream'))
     return violation('container/tty', 'it cannot be combined with a terminal or streamed stdin');
-  const reasons = privilegedReasons(spec);
-  if (reasons.length === 0 || spec.allow_privileged) return undefined;
-  return violation(
-    'container',
-    `these settings give power over the node and need --allow-privileged: ${reasons.join(', ')}`,
-  );
+  return undefined;
 }
 
 function checkEnvironment(spec: TaskSpec): Violation | undefined {

@@ -49,6 +49,7 @@ import {
   noResources,
   subtractResources,
 } from '../../scheduler/placement/candidate.ts';
+import { lentRule, usesHost } from '../../scheduler/placement/container-demand.ts';
 import { type Demand, demandOf, engineRule } from '../../scheduler/placement/demand.ts';
 import {
   type GpuReservation,
@@ -535,6 +536,8 @@ export class Executor {
     const { capacity, closedReason, drivers, isolationLevels, policy } = this.#lending;
     if (this.#isStoppingAll) return shutdownReason;
     if (closedReason !== null) return closedReason;
+    if (this.#lending.isLent && usesHost(spec)) return lentRule;
+    if (isolationLevels.size === 0) return 'the node offers no isolation level';
     if (Number.isFinite(this.#offlineSinceMs) && this.#fenceOf(spec) !== null) return fenceReason;
     const total = addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
@@ -589,6 +592,8 @@ export class Executor {
     const fence = this.#fenceOf(tracked.assignment.spec);
     if (fence === 'superseded') return this.#abandon(nowMs, tracked, 'SIGKILL');
     if (tracked.ending || !mayRun(tracked)) return;
+    if (this.#lending.isLent && usesHost(tracked.assignment.spec))
+      return this.#end(nowMs, tracked, 'returned', lentRule, 'SIGTERM');
     // Stop and requeue a service instead of pausing it, because its clients could otherwise hang
     // for hours.
     const isService = tracked.assignment.spec.lifetime === 'service';

@@ -10,6 +10,7 @@ import { type Config, textOf } from '../../../platform/config/model/config.ts';
  * Returns the isolation levels that tasks may use on this node. If the node cannot give tasks their
  * own uids, an unsandboxed task runs as the daemon's user, and can read the daemon's keys and
  * control the daemon. On such a node, the machine's owner must opt in to levels below the sandbox.
+ * So must the owner of a lent machine, which never uses a container engine.
  * @param configuredMin The configured minimum (`none`, `limits` or `sandbox`), or null if unset.
  */
 export function allowedLevels(
@@ -18,10 +19,11 @@ export function allowedLevels(
     ownUid,
   }: { readonly isolationLevels: readonly IsolationLevel[]; readonly ownUid: boolean },
   configuredMin: string | null,
+  isLent = false,
 ): readonly IsolationLevel[] {
-  const defaultMin = ownUid || !levels.includes('sandbox') ? 'none' : 'sandbox';
+  const defaultMin = !isLent && (ownUid || !levels.includes('sandbox')) ? 'none' : 'sandbox';
   const min = levelNamed(configuredMin ?? defaultMin);
-  return levels.filter((level) => isAtLeast(level, min));
+  return levels.filter((level) => isAtLeast(level, min) && !(isLent && level === 'container'));
 }
 
 /** Returns the highest isolation level that the node tries to use. */

@@ -37,7 +37,7 @@ export async function mountsOf(
   assignment: Assignment,
   isolationLevel: IsolationLevel,
 ): Promise<Pick<Launch, 'volumes' | 'mounts' | 'mountOptions' | 'files'>> {
-  const { existing = [], refusal } = assignment.hostPaths ?? {};
+  const { existing = [], unlocked, refusal } = assignment.hostPaths ?? {};
   if (refusal !== undefined) throw new MusterError('PERMISSION_DENIED', refusal);
   const volumes: Record<string, string> = {};
   const mounts: Record<string, string> = {};
@@ -63,7 +63,7 @@ export async function mountsOf(
     };
     const { path, ...share } = await sharedDirectory({ source, ...options }, isEngine, assignment);
     mounts[target] = path;
-    mountOptions[target] = { ...options, ...share };
+    mountOptions[target] = { ...options, ...share, ...(project && unlocked && { unlocked }) };
   }
   const files = assignment.spec.files?.map(({ target }) => target) ?? [];
   return {

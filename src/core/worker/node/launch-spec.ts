@@ -170,7 +170,7 @@ function processSpecOf(
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
     ...(spec.container && { container: spec.container }),
     ...(isPrivileged && { privileged: true }),
-    ...(spec.confirmation && { confirmedProject: spec.confirmation.project }),
+    ...(spec.host_access && { hasHostAccess: true }),
     env: {
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),

@@ -6,7 +6,8 @@ import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { NodeModule } from '../../../platform/node/module.ts';
 import type { MetricsSampler } from '../../nodes/inventory/node/metrics-sampler.ts';
-import { allowedLevels, allowsUnisolated } from '../model/isolation-settings.ts';
+import type { MachineMode } from '../../nodes/inventory/ports.ts';
+import { allowedLevels } from '../model/isolation-settings.ts';
 import type { Worker } from '../node/worker.ts';
 import type { RegistrationAdapters } from './node.ts';
 import { exposureOf, policyOf, registration } from './node.ts';
@@ -22,7 +23,7 @@ interface StatusDeps {
 
 export function statusModule(
   context: NodeContext,
-  adapters: RegistrationAdapters,
+  adapters: RegistrationAdapters & { readonly machineMode: MachineMode },
   deps: StatusDeps,
 ) {
   const { worker, measuring, gateway } = deps;
@@ -33,15 +34,16 @@ export function statusModule(
     const diskBytes = deps.diskBytes();
     if (diskBytes === null || !capabilities)
       throw new Error('the worker must start before its link');
+    const lending = deps.lendingState();
     return registration(context, adapters, {
-      lending: deps.lendingState(),
+      lending,
       measured: measuring.latest,
       diskBytes,
       driver: capabilities.driver,
       hasRemoteMounts: capabilities.hasRemoteMounts,
       hasEngineNetworks: capabilities.hasEngineNetworks,
       fault: capabilities.fault,
-      isolationLevels: allowedLevels(capabilities, isolationMin),
+      isolationLevels: allowedLevels(capabilities, isolationMin, lending.is_lent),
       policy: policyOf(context.config, capabilities, context.membership().node.roles),
       attempts: worker.attempts(),
       virtualIp: gateway.virtualIp,
@@ -65,7 +67,7 @@ export function statusModule(
   /** A warning for the owner about weak task isolation on this node, or null. */
   function exposure(): string | null {
     const { capabilities } = worker;
-    return capabilities && exposureOf(capabilities, isolationMin, allowsUnisolated(context.config));
+    return capabilities && exposureOf(capabilities, isolationMin, adapters.machineMode.isLent());
   }
 
   const module: NodeModule = {

@@ -161,7 +161,7 @@ export function policyOf(
 export function exposureOf(
   { isolationLevels: levels, ownUid, notes }: DriverCapabilities,
   configuredMin: string | null,
-  isAllowedForAll: boolean,
+  isLent: boolean,
 ): string | null {
   if (levels.length === 0 || levels.includes('sandbox') || configuredMin !== null) return null;
   const why = notes.find((note) => note.startsWith('sandbox: '))?.slice('sandbox: '.length);
@@ -170,9 +170,7 @@ export function exposureOf(
   const portable =
     portableSystem !== null &&
     `tasks have all the rights of this user, so use a dedicated account; the node runs only tasks that name it or --platform ${portableSystem}`;
-  const scope = isAllowedForAll
-    ? 'to refuse tasks, set worker.isolation_min = "sandbox"'
-    : `it runs only the work of admins, unless you set ${unisolatedSetting}`;
+  const scope = `it runs ${isLent ? 'no work' : 'only the work of admins'}, unless you set ${unisolatedSetting}`;
   const problem = `tasks can ${exposed} of this node because it has no sandbox${reason}`;
   return [problem, portable, scope].filter(Boolean).join('; ');
 }

@@ -73,6 +73,10 @@ async function call(context: ToolContext, isRead: boolean, route: string, input:
     route,
     endpoints.filter((endpoint) => endpoint.route.startsWith('GET ') === isRead),
   );
+  if ('allow' in input)
+    throw new MusterError('PERMISSION_DENIED', 'an MCP client cannot approve anything', {
+      suggestion: 'the user can make this change with --allow, or in the console',
+    });
   const client = await context.connect();
   // The route exists, and the API server validates the input.
   return [json(await client.request(route as Route, input))];

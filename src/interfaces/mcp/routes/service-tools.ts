@@ -14,7 +14,7 @@ import { json, lines, pageFields, readOnlyTool, tool, withPageSize } from './too
 
 const { name: serviceField, replicas, auth } = services.deploy.input;
 const { unset, pull } = services.update.input;
-const projectFields = pick(projects.deploy.input, ['files', 'pull', 'confirmed_access']);
+const projectFields = pick(projects.deploy.input, ['files', 'pull']);
 const changeFields = pick(workloadFields, ['image', 'env', 'resources', 'requirements']);
 const serviceFields = {
   ...pick(TaskSpec.properties, ['ports', 'health', 'links', 'secrets']),

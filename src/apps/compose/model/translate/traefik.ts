@@ -2,6 +2,8 @@
  * Turns the Traefik labels of a service into a gateway route. The gateway serves all paths of a service
  * alike, so a service gets a route only if every router for it and for its host names can be honoured.
  */
+
+import type { AccessItem } from '../../../../domain/changes/allow.ts';
 import { isDomainName, isPrivateDomain, isWithin } from '../../../../lib/domain-name.ts';
 import type { LoadedProject } from '../loader/load.ts';
 import type { Value } from '../loader/value.ts';
@@ -161,12 +163,13 @@ export function readTraefikRoute(draft: Draft, context: TraefikContext): number 
 export function labelledDomainsOf(
   { labelledDomains = [], options }: Draft,
   stored: readonly string[] = [],
-): string[] {
+): AccessItem[] {
   return labelledDomains
     .filter((domain) => options.domains?.includes(domain) && !stored.includes(domain))
-    .map(
-      (domain) => `the public domain ${domain}, without any restrictions of Traefik’s entry points`,
-    );
+    .map((domain) => ({
+      name: `domain:${domain}`,
+      description: 'a public domain, without any restrictions of Traefik’s entry points',
+    }));
 }
 
 /** Rejects a reverse proxy that finds its backends through the Docker API, because it would find none. */

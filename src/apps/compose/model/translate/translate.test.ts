@@ -159,7 +159,7 @@ test('an edit of a directory whose copy is writable is refused until it is ackno
       files: { 'conf/a': text },
       around: { existingSeed: () => first?.seed, ignoresEdits },
     }).problems.join();
-  assert.match(problemsOf('edited'), /\.\/conf\/a may differ.*--ignore-edits/);
+  assert.match(problemsOf('edited'), /\.\/conf\/a may differ.*--allow ignore-edits/);
   assert.deepEqual([problemsOf('old'), problemsOf('edited', true)], ['', '']);
 });
 

@@ -1,4 +1,6 @@
 /** The stored form of a Compose project, and its identity on its services and volumes. */
+
+import type { MountRequest } from '../../../../domain/nodes/shares.ts';
 import type { Owned } from '../../../../lib/principals.ts';
 
 export interface ComposeProject {
@@ -21,9 +23,43 @@ export interface ProjectRecord extends ComposeProject, Owned {
   readonly copies: readonly string[];
   /** The encrypted `StoredSource`. */
   readonly source: string;
+  /** The names of the approved access, apart from the paths in `hosts`. */
+  readonly approved?: readonly string[];
+  /** The names of the approved files and variables of clients, by the id of the user or key. */
+  readonly approvedByClient?: Readonly<Record<string, readonly string[]>>;
+  /** By node id. */
+  readonly hosts?: Readonly<Record<string, ProjectHost>>;
 }
 
-/** The options of a deployment that are stored with its files. Consent is not among them. */
+/** What a project may mount on one node. Earlier paths remain, because a rollback needs them. */
+export interface ProjectHost {
+  /** The real path of the directory to which the project is bound. Paths below it need no approval. */
+  readonly directory?: string | undefined;
+  /** By real path. */
+  readonly paths: Readonly<Record<string, 'read' | 'write'>>;
+  /** Those of `paths` to which several containers may write, although locks are unreliable there. */
+  readonly unlocked: readonly string[];
+  /** The real paths of the sources that have symbolic links. */
+  readonly links: Readonly<Record<string, string>>;
+}
+
+export function mayMount(
+  host: ProjectHost | undefined,
+  { source, writable }: MountRequest,
+): boolean {
+  const access = host?.paths[source];
+  return access === 'write' || (access === 'read' && !writable);
+}
+
+/** An approval of `no-locks` applies to every project that uses the path. */
+export function unlockedPathsOf(
+  projects: readonly ProjectRecord[],
+  nodeId: string,
+): readonly string[] {
+  return projects.flatMap(({ hosts }) => hosts?.[nodeId]?.unlocked ?? []);
+}
+
+/** The options of a deployment that are stored with its files. `allow` is not among them. */
 export const sourceOptions = [
   'directory',
   'compose_files',
@@ -38,9 +74,6 @@ export const sourceOptions = [
   'paths',
   'build_contexts',
 ] as const;
-
-/** The command of the permission that the deployment itself gives. The console shows its checkbox instead. */
-export const allowPrivilegedCommand = 'muster deploy --allow-privileged';
 
 export const dependencyConditions = [
   'service_started',

@@ -1,7 +1,8 @@
 /** Control link messages for lending. */
 
 import { LendingChange } from '../../../../domain/nodes/lending-change.ts';
-import { LendingState } from '../../../../domain/nodes/lending-rules.ts';
+import { HostPath, LendingState } from '../../../../domain/nodes/lending-rules.ts';
+import { Type } from '../../../../lib/schema.ts';
 import { defineMessages, text } from '../../../../platform/link/model/define-messages.ts';
 
 /** The messages by type. */
@@ -21,5 +22,24 @@ export const lendingMessages = defineMessages({
     },
     response: LendingState,
     offlineSuggestion: 'change the lending settings locally on that node: muster lend set',
+  },
+
+  /** Describes paths of a managed machine for an admin's deployment. The `ack` has one entry for each. */
+  path_request: {
+    data: {
+      paths: Type.Array(HostPath, { maxItems: 4096 }),
+      /** Accept that the file systems which held these paths are no longer mounted. */
+      forget_mounts: Type.Optional(Type.Boolean()),
+    },
+    response: Type.Array(
+      Type.Object({
+        real: HostPath,
+        exists: Type.Boolean(),
+        is_node_data: Type.Boolean(),
+        is_home: Type.Boolean(),
+        needs_bindfs: Type.Boolean(),
+      }),
+      { maxItems: 4096 },
+    ),
   },
 });

@@ -2,6 +2,7 @@
 import { parseImageName } from '../../../../domain/runtimes/image-reference.ts';
 import { withoutTimes } from '../../../../domain/tasks/file-tree.ts';
 import { inputOfImage, type TaskSpec } from '../../../../domain/tasks/spec.ts';
+import { privilegedReasons } from '../../../../execution/runtimes/engine/model/privileges.ts';
 import { canonicalJson } from '../../../../lib/canonical-json.ts';
 
 /** The fields that give a task an input that Muster cannot compare, or a side effect. */
@@ -21,13 +22,13 @@ const unrepeatable = {
   memory_outputs: 'remote memory',
   terminal: 'a terminal',
   build: 'an image build',
-  allow_privileged: 'privileged settings',
 } as const satisfies Partial<Record<keyof TaskSpec, string>>;
 
 /** Returns why the result of this task cannot be reused, or undefined if it can. */
 export function reuseObstacle(spec: TaskSpec): string | undefined {
   const fields: Readonly<Record<string, unknown>> = spec;
-  const [, used] = Object.entries(unrepeatable).find(([field]) => fields[field]) ?? [];
+  const [, used = privilegedReasons(spec).length > 0 ? 'privileged settings' : undefined] =
+    Object.entries(unrepeatable).find(([field]) => fields[field]) ?? [];
   if (used !== undefined)
     return `a task that uses ${used} can have a different result each time; remove that setting, or do not use --reuse`;
   if (spec.stdin === 'stream')

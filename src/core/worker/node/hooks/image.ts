@@ -18,18 +18,26 @@ interface Deps {
   readonly images: Pick<NodeImages, 'pull'>;
   readonly files: Pick<ControllerFiles, 'openBlob' | 'openImage'>;
   readonly link: Pick<LinkClient, 'request'>;
+  readonly machineMode: { isLent(): boolean };
   /** Whether `worker.private_images` is `everyone`. */
   readonly sharesPrivateImages: boolean;
 }
 
-export function imageHook({ images, files, link, sharesPrivateImages, log }: Deps): AttemptHook {
+export function imageHook({
+  images,
+  files,
+  link,
+  machineMode,
+  sharesPrivateImages,
+  log,
+}: Deps): AttemptHook {
   return {
     name: 'image',
     async prepare({ assignment, isolationLevel, abort, timer, reportProgress }, prepared) {
       const { account = '', role = 'submitter', spec } = assignment;
       if (spec.image === undefined || prepared.image !== undefined) return undefined;
       const origin = originOf(files, assignment);
-      const isPublicOnly = !(sharesPrivateImages || mayUsePrivateImages(role));
+      const isPublicOnly = !(sharesPrivateImages || mayUsePrivateImages(role, machineMode));
       const source = {
         name: spec.image,
         isolationLevel,
@@ -53,9 +61,9 @@ export function imageHook({ images, files, link, sharesPrivateImages, log }: Dep
   };
 }
 
-/** Whether work may use the images and registry logins of the machine. */
-export function mayUsePrivateImages(role: ApiRole): boolean {
-  return hasRole(role, 'operator');
+/** Whether a role may use the images and registry logins of the machine. A controller can claim any role. */
+export function mayUsePrivateImages(role: ApiRole, mode: Deps['machineMode']): boolean {
+  return hasRole(role, 'operator') && !mode.isLent();
 }
 
 async function loginOf(
@@ -71,14 +79,13 @@ async function loginOf(
 function originOf(
   files: Deps['files'],
   { taskId, attempt, spec }: Assignment,
-): Pick<ImageRequest, 'archive' | 'build' | 'confirmedProject' | 'fetchFromPeerNode'> {
+): Pick<ImageRequest, 'archive' | 'build' | 'fetchFromPeerNode'> {
   const input = spec.inputs?.findLast((file) => isImageArchive(spec, file));
   if (input) {
     const fetch = () => files.openBlob(input.sha256, input.size_bytes);
     return {
       archive: { sha256: input.sha256, fetch },
       ...(spec.build && { build: spec.build }),
-      ...(spec.confirmation && { confirmedProject: spec.confirmation.project }),
     };
   }
   return {

@@ -63,9 +63,6 @@ export function tmpfsOptions(mount: NonNullable<ContainerOptions['tmpfs']>[strin
 /** Limits that allow real-time scheduling, a higher priority, or core dumps that the host handles. */
 const privilegedUlimits = ['core', 'nice', 'rtprio'];
 
-/** The command with which a machine's owner allows privileged workloads. */
-export const consentCommand = 'sudo muster lend set --privileged on';
-
 /** Converts `cap_chown` to `CHOWN`. */
 export function capabilityName(text: string): string {
   return text.toUpperCase().replace(/^CAP_/, '');
@@ -75,15 +72,15 @@ export function capabilityName(text: string): string {
  * Lists the settings that give power over the host, such as `cap_add NET_ADMIN`. Empty if there are
  * none. Adding a default capability is not privileged, because it only undoes `cap_drop`.
  *
- * The host network alone has its own rule (`worker.host_network`). With an image and `allow_privileged`,
- * which a Compose file requires for it, it is privileged as well.
+ * The host network alone has its own rule (`worker.host_network`). For an image of a Compose project, which
+ * has `host_access`, it is privileged as well.
  */
 export function privilegedReasons(spec: {
   readonly container?: ContainerOptions | undefined;
   readonly build?: object | undefined;
   readonly image?: string | undefined;
   readonly host_network?: boolean | undefined;
-  readonly allow_privileged?: boolean | undefined;
+  readonly host_access?: object | undefined;
 }): readonly string[] {
   const { container = {} } = spec;
   const { cap_add = [], devices = [], security_opt = [], host_paths = [] } = container;
@@ -102,8 +99,6 @@ export function privilegedReasons(spec: {
     ...(container.host_pid ? ['host PID namespace'] : []),
     ...(container.host_ipc ? ['host IPC namespace'] : []),
     ...host_paths.map(({ source }) => `host path ${source}`),
-    ...(spec.image !== undefined && spec.host_network && spec.allow_privileged
-      ? ['host network']
-      : []),
+    ...(spec.image !== undefined && spec.host_network && spec.host_access ? ['host network'] : []),
   ];
 }

@@ -1,0 +1,79 @@
+/** Adds a directory to a node's shares, or removes it. */
+
+import { clusterLimits } from '../../../../domain/cluster/limits.ts';
+import { type LendingChange, type ShareRequest } from '../../../../domain/nodes/lending-change.ts';
+import { type PathFacts, type Shares } from '../../../../domain/nodes/shares.ts';
+import { MusterError } from '../../../../lib/errors.ts';
+
+interface Directories {
+  shareable(path: string, isWritable: boolean, isServed?: boolean): Promise<string>;
+  inspect(path: string): Promise<PathFacts>;
+}
+
+/** Validates only the added directory, because another one may be temporarily unavailable. */
+export async function withShareChange<Rules extends Shares>(
+  rules: Rules,
+  { share, unshare }: LendingChange,
+  directories: Directories,
+): Promise<Rules> {
+  const rest = unshare === undefined ? rules : { ...rules, ...changedShares(rules, unshare) };
+  if (share === undefined) return rest;
+  if (share.users && !share.serve)
+    throw new MusterError('INVALID_ARGUMENT', '--user requires --serve', {
+      suggestion: 'add it, or use: muster shares grant',
+    });
+  const path = await directories.shareable(share.path, share.write === true, share.serve);
+  const { needs_bindfs: needsBindfs } = await directories.inspect(path);
+  const shares = changedShares(rest, path, { ...share, needsBindfs });
+  const { sharedDirectoriesMax: max } = clusterLimits;
+  if ((shares.directories?.length ?? 0) <= max) return { ...rest, ...shares };
+  throw new MusterError('INVALID_ARGUMENT', `a node can share at most ${max} directories`, {
+    suggestion: 'share a common parent, or run: muster shares remove DIRECTORY',
+  });
+}
+
+/**
+ * Returns the shares after a real path has been shared with exactly these settings.
+ * @param settings Undefined removes the share.
+ */
+function changedShares(
+  before: Shares,
+  path: string,
+  settings?: Omit<ShareRequest, 'path'> & { readonly needsBindfs: boolean },
+): Shares {
+  const {
+    write: isWritable = false,
+    no_locks: noLocks,
+    name,
+    serve,
+    users,
+    needsBindfs,
+  } = settings ?? {};
+  const writers = isWritable && (noLocks ? 'concurrent' : needsBindfs && 'single');
+  const serving = serve
+    ? { ...(writers === 'concurrent' && { no_locks: true }), ...(users && { users }) }
+    : undefined;
+  const { [path]: _serving, ...served } = before.served_directories ?? {};
+  const listWith = (paths: readonly string[] = [], isListed = false) =>
+    [...paths.filter((other) => other !== path), ...(isListed ? [path] : [])].toSorted();
+  const named = Object.entries(before.named_directories ?? {}).filter(
+    ([, other]) => other !== path,
+  );
+  return {
+    directories: listWith(before.directories, settings !== undefined),
+    writable_directories: listWith(before.writable_directories, isWritable),
+    ...((writers === 'single' || before.single_writer_directories) && {
+      single_writer_directories: listWith(before.single_writer_directories, writers === 'single'),
+    }),
+    ...((writers === 'concurrent' || before.no_locks_directories) && {
+      no_locks_directories: listWith(before.no_locks_directories, writers === 'concurrent'),
+    }),
+    ...((serving ?? before.served_directories) && {
+      served_directories: { ...served, ...(serving && { [path]: serving }) },
+    }),
+    named_directories: {
+      ...Object.fromEntries(named),
+      ...(name !== undefined && { [name]: path }),
+    },
+  };
+}
