@@ -246,6 +246,11 @@ export interface Launch {
    * The owning account; absent if unknown. Accounts share no uid and no runner.
    */
   readonly account?: string;
+  /**
+   * Attempts of one account share uids only while this value is the same. A descriptor of a share works for
+   * the uid that mounted it, so a later attempt with that uid could use it after access was revoked.
+   */
+  readonly shareRights?: string;
   /** New limits for all attempts together, from the lending rules. Absent: they stay as they are. */
   readonly totalLimits?: { readonly cpus?: number; readonly memoryBytes?: number };
   /**

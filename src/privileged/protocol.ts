@@ -85,6 +85,7 @@ const launch = fields({
   leased: Flag,
   ...optional({
     account: Text,
+    shareRights: Text,
     trees: Type.Array(Name, { minItems: 1, maxItems: 64 }),
     series: Text,
     entrypoint: Texts,

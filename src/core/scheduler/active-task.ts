@@ -45,6 +45,8 @@ export function slotsOf(spec: TaskSpec): number {
 export type OwnerOf = (owner: string) => TaskOwner & {
   /** Called for each assignment of a task with `mounts`. */
   hostPathsOf?(task: TaskRecord, nodeId: string): HostPathTerms;
+  /** Called for each assignment. See `Assignment`. */
+  shareRights?(): string;
 };
 
 /** The default `OwnerOf`: each owner gets a separate account and the `submitter` role. */

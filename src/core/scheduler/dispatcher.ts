@@ -488,6 +488,7 @@ export class Dispatcher {
     const { leaseMs } = node.contact;
     const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
     const reserved = gpus.reservations.of(record.id);
+    const owner = this.#ownerOf(record.owner);
     return assignDraft(record, {
       leaseMs,
       account,
@@ -495,7 +496,8 @@ export class Dispatcher {
       role: lesserRole(demand.role, record.assignedRole ?? demand.role),
       gpus: reserved,
       existingVolumes,
-      hostPaths: record.spec.mounts && this.#ownerOf(record.owner).hostPathsOf?.(record, node.id),
+      hostPaths: record.spec.mounts && owner.hostPathsOf?.(record, node.id),
+      shareRights: owner.shareRights?.(),
       rendezvous,
     });
   }

@@ -65,6 +65,8 @@ export const taskMessages = defineMessages({
          * The value is unique even if an account name is reused.
          */
         account: Type.Optional(text(512)),
+        /** See `Assignment`. */
+        share_rights: Type.Optional(text(64)),
         /** The volumes that an earlier attempt has used. The node must not create them again. */
         existing_volumes: Type.Optional(Type.Array(VolumeName)),
         /** See `HostPathTerms`. */

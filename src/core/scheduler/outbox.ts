@@ -196,6 +196,7 @@ export function assignDraft(
     gpus = [],
     existingVolumes = [],
     hostPaths,
+    shareRights,
     rendezvous,
   }: {
     readonly leaseMs: number;
@@ -205,6 +206,7 @@ export function assignDraft(
     readonly gpus?: readonly string[];
     readonly existingVolumes?: readonly string[];
     readonly hostPaths?: HostPathTerms | undefined;
+    readonly shareRights?: string | undefined;
     readonly rendezvous?: Rendezvous | undefined;
   },
 ): OutgoingMessage {
@@ -233,6 +235,7 @@ export function assignDraft(
         ...(rendezvous && { rendezvous }),
         ...(series !== undefined && { series }),
         account,
+        ...(shareRights && { share_rights: shareRights }),
         role,
         ...(origin.requestId !== undefined && { request_id: origin.requestId }),
         ...(trace && traceHeaders(trace)),

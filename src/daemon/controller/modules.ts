@@ -187,6 +187,7 @@ export function createControllerModules(
 
   const ownerOf: OwnerOf = (owner) => ({
     hostPathsOf: (task, nodeId) => hostPathTerms(granted, services.services, task, nodeId),
+    shareRights: () => granted.shareRightsOf(owner),
     account: accountOf(owner),
     role: workloadRoleOf(owner),
   });

@@ -18,6 +18,8 @@ export interface Assignment {
   readonly gpus?: readonly string[];
   /** The account of the task's owner. Each account has its own cache directories on a node. */
   readonly account?: string;
+  /** An opaque value that changes whenever the account gains or loses access to a share. */
+  readonly shareRights?: string;
   /**
    * The role of the task's owner, which the node checks against its policy. Absent means submitter.
    */

@@ -442,7 +442,8 @@ export class ExecDriver implements Driver, RuntimeImages {
   async #acquire(launch: Launch, network: NetworkSource, sandboxKey?: string): Promise<Runner> {
     const { host, pool } = this.#parts;
     const { account, fileSizeBytes } = launch;
-    const firstSlot = (await host.uids?.firstUidOf(uidKindOf(launch), account)) ?? 0;
+    const firstSlot =
+      (await host.uids?.firstUidOf(uidKindOf(launch), account, launch.shareRights)) ?? 0;
     return await pool.acquire(network, { firstSlot, account, sandboxKey, fileSizeBytes });
   }
 

@@ -100,8 +100,14 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
         };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());
+      const { directories = [], writable_directories: written = [] } = rules;
+      const shareRights = JSON.stringify([launch.shareRights, directories, written]);
       try {
-        await driver.launch({ ...admitted, ...(launch.mounts && { mounts, mountOptions }) });
+        await driver.launch({
+          ...admitted,
+          shareRights,
+          ...(launch.mounts && { mounts, mountOptions }),
+        });
       } catch (error) {
         await admission.release(launch.key);
         throw error;

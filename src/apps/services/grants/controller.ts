@@ -1,5 +1,6 @@
 /** Applies grants to the references in specs, and stops the work whose owner has lost a grant. */
 
+import { hash } from 'node:crypto';
 import { type Actor, type Authoriser, promotionOf } from '../../../cluster/access/controller.ts';
 import type { Use } from '../../../cluster/access/model/conditions.ts';
 import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
@@ -26,7 +27,7 @@ import { mayMount, unlockedPathsOf } from '../projects/model/project.ts';
 
 interface GrantedAccessDeps {
   readonly access: Authoriser;
-  readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
+  readonly grants: Pick<Grants, 'all' | 'allows' | 'hasWithdrawn'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf'>;
   readonly services: Pick<Services, 'find' | 'findProject'>;
   readonly volumes: Pick<ServiceVolumes, 'find'>;
@@ -149,6 +150,15 @@ export class GrantedAccess {
     return enclosingShareNames(mount.source).some((name) =>
       this.#deps.grants.allows(shareNamed(name), work, access),
     );
+  }
+
+  /** Summarises the role and the grants that give an owner access to shares. See `Assignment`. */
+  shareRightsOf(owner: string): string {
+    const role = this.#deps.identities.roleOfAnyOwner(owner) ?? '';
+    const grants = this.#deps.grants.all
+      .filter(({ grantee, resource }) => grantee === owner && resource.kind === 'share')
+      .map(({ resource, accepted }) => `${accepted} ${resource.name}`);
+    return grants.length === 0 ? role : hash('sha256', JSON.stringify([role, grants.toSorted()]));
   }
 
   /** Whether the caller has a grant on the service. */

@@ -397,6 +397,7 @@ export class Executor {
         task.timeout > (spec.timeout_ms ?? Infinity) && { extendedTimeoutMs: task.timeout }),
       ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
       ...(task.account === undefined ? {} : { account: task.account }),
+      ...(task.share_rights && { shareRights: task.share_rights }),
       ...(task.series !== undefined && { series: task.series }),
       ...(task.role === undefined ? {} : { role: task.role }),
       ...(task.host_paths && { hostPaths: task.host_paths }),

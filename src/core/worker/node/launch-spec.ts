@@ -33,7 +33,7 @@ interface LaunchRequest {
 /** Rejects if a shared directory is not available, or if the attempt's lease has expired. */
 export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
   const { assignment, isolationLevel } = request;
-  const { account = '', series } = assignment;
+  const { account = '', series, shareRights } = assignment;
   const { image, secrets, trees } = request.fetched;
   if (assignment.gpus?.length)
     await deps.gpus.tests?.assertPassed(
@@ -44,6 +44,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   return {
     ...processSpecOf(deps, request, image),
     ...(account !== '' && { account }),
+    ...(shareRights && { shareRights }),
     ...(series !== undefined && { series }),
     ...(secrets && { secrets }),
     ...(trees && { trees }),

@@ -103,13 +103,17 @@ export class UidRanges {
    * Returns the first of the `taskLimits.attemptsPerNodeMax` uids that this run of the daemon uses for an
    * account's attempts of one kind.
    *
+   * @param shareRights See `Launch`.
    * @throws RESOURCE_EXHAUSTED if the machine has no unused range, or a system error
    */
-  async firstUidOf(kind: UidKind, account?: string): Promise<number> {
+  async firstUidOf(kind: UidKind, account?: string, shareRights = ''): Promise<number> {
     const offset = this.#generationOffset + (kind === 'unsandboxed' ? unsandboxedOffset : 0);
     const group = kind === 'unsandboxed' ? 'sandbox' : kind;
     if (account === undefined && group === 'sandbox') return this.#ownBase + offset;
-    const owner = createHash('sha256').update(`${group}\0${account}`).digest('hex').slice(0, 32);
+    const owner = createHash('sha256')
+      .update(`${group}\0${account}\0${shareRights}`)
+      .digest('hex')
+      .slice(0, 32);
     const base = this.#allocations.ranges[owner] ?? (await this.#allocateRange(owner));
     if (group !== 'sandbox') this.#containerBases.add(base);
     return base + offset;

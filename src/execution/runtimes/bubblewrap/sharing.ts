@@ -27,6 +27,7 @@ const inside = {
 
 /** The fields that shape the sandbox. */
 const sandboxFields = [
+  'shareRights',
   'series',
   'account',
   'isolationLevel',
@@ -49,6 +50,7 @@ const itemFields = [
   'diskBytes',
   'outputBytes',
   'leaseMs',
+  'totalLimits',
 ] as const;
 const supportedFields: ReadonlySet<string> = new Set<keyof Launch>([
   ...sandboxFields,
