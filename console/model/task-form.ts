@@ -28,6 +28,7 @@ export interface TaskForm extends ContainerForm {
   readonly wantsReceipt: boolean;
   readonly priority: string;
   readonly isPreemptible: boolean;
+  readonly isPrivate: boolean;
   /** `pack` or `spread`; empty for the default. */
   readonly placement: string;
   readonly node: string;
@@ -70,6 +71,7 @@ export const emptyForm: TaskForm = {
   wantsReceipt: false,
   priority: 'normal',
   isPreemptible: false,
+  isPrivate: false,
   placement: '',
   node: '',
   hasNetwork: false,
@@ -212,6 +214,7 @@ function optionsOf(form: TaskForm): Partial<TaskSpec> {
     ...(form.wantsReceipt && { receipt: true }),
     ...(priority !== undefined && priority !== 'normal' && { priority }),
     ...(form.isPreemptible && { preemptible: true }),
+    ...(form.isPrivate && { private: true }),
     ...(placement !== undefined && { placement }),
     ...(form.hasNetwork && { network: true }),
     ...(form.hasHostNetwork && { host_network: true }),
@@ -246,6 +249,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     receipt: wantsReceipt = false,
     priority = 'normal',
     preemptible: isPreemptible = false,
+    private: isPrivate = false,
     placement = '',
     network: hasNetwork = false,
     host_network: hasHostNetwork = false,
@@ -287,6 +291,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     wantsReceipt,
     priority,
     isPreemptible,
+    isPrivate,
     placement,
     node,
     hasNetwork,

@@ -127,6 +127,7 @@ export async function openControllerDeps(
     secretBox,
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
     oidcProvider: oidcProviderOf(config, await readSecretSetting('oidc.client_secret_file')),
+    isSharingOn: config['users.sharing'].text === 'on',
     consoleUrl: config['console.url'].text?.replace(/\/$/, '') ?? null,
     baseDomain: config['gateway.domain'].text,
     acmeIssuer: acmeIssuerOf(config, env),

@@ -63,6 +63,8 @@ class TaskOptions(TypedDict, total=False):
     checkpoint: str
     #: Lets services and urgent tasks stop the task, which is then queued again.
     preemptible: bool
+    #: Hides the command, logs and outputs from other submitters.
+    private: bool
     #: A shell command that builds an environment, which each node caches.
     setup: str
     allow_untrusted: bool

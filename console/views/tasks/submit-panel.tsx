@@ -190,6 +190,7 @@ export function SubmitPanel() {
           class="more"
           open={
             form.isPreemptible ||
+            form.isPrivate ||
             form.shouldReuse ||
             form.wantsReceipt ||
             advancedFields.some(([key]) => form[key] !== '')
@@ -204,6 +205,11 @@ export function SubmitPanel() {
             label="Preemptible: services and urgent tasks may stop and requeue it"
             isOn={form.isPreemptible}
             onChange={(isPreemptible) => set({ isPreemptible })}
+          />
+          <Checkbox
+            label="Private: hide it from other submitters"
+            isOn={form.isPrivate}
+            onChange={(isPrivate) => set({ isPrivate })}
           />
           <Checkbox
             label="Reuse the result of an identical task"

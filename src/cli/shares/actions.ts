@@ -131,8 +131,10 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     ...(name !== undefined && { name }),
     ...(serving && { serve: true, ...serving }),
   };
-  const { rules } = await updateLending(cli, { share: request }, node);
+  const { rules, is_lent: isLent } = await updateLending(cli, { share: request }, node);
   await showShares(cli, rules);
+  if (!isLent && !serving?.users && rules.open_directories?.includes(path))
+    await cli.note('every user who can run tasks may read this share, unless users.sharing is off');
   const kept = namingFlagsOf(rules, path);
   const dropped = namingFlagsOf(before, path).filter((flag) => !kept.includes(flag));
   if (dropped.length > 0)

@@ -235,6 +235,7 @@ export function defineOutcome(command: MusterCommand): void {
       [...taskNotificationChannels],
     )
     .choice('--priority <level>', 'scheduling priority', priority.enum)
+    .option('--private', 'hide the command, logs and outputs from other submitters')
     .option('--preemptible', 'let services and urgent tasks stop and requeue this task')
     .option('-d, --detach', 'print the task ID and return without waiting');
   defineResultFlags(command);

@@ -74,6 +74,7 @@ export interface RunOptions extends ContainerFlags {
   readonly placement?: NonNullable<TaskSpec['placement']>;
   readonly priority?: PriorityName;
   readonly preemptible?: boolean;
+  readonly private?: boolean;
   readonly detach?: boolean;
   readonly after?: readonly string[];
   readonly at?: string;
@@ -318,6 +319,7 @@ export function taskSpec(
     placement: options.placement,
     priority: options.priority,
     preemptible: options.preemptible,
+    private: options.private,
     timeout_ms: options.timeout,
     grace_ms: options.grace,
     max_retries: options.retries,

@@ -1,6 +1,8 @@
 /** Applies the access table to callers, and turns a refusal into an error. */
 
 import { type ApiRole, apiRoles } from '../../domain/roles.ts';
+import { isPrivateWork } from '../../domain/tasks/privacy.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
 import { type AuthenticatedCaller, permissionDenied } from '../../platform/http/api/caller.ts';
@@ -15,11 +17,17 @@ export interface Actor {
   readonly principal: Subject;
 }
 
+/** Without its spec, work counts as private. */
+type Work = Owned & { readonly spec?: TaskSpec };
+
 /** Decides whether a principal may perform an action on a resource. */
 export class Authoriser {
   readonly #owners: Owners;
+  /** The setting `users.sharing`. */
+  readonly isSharingOn: boolean;
 
-  constructor(owners: Owners) {
+  constructor(owners: Owners, isSharingOn: boolean) {
+    this.isSharingOn = isSharingOn;
     this.#owners = owners;
   }
 
@@ -38,19 +46,25 @@ export class Authoriser {
   }
 
   /** Whether the caller may read more than the summary of work. */
-  mayRead(caller: Actor, { owner: name, ownerId, createdAt }: Owned, isGranted = false): boolean {
-    return this.may(caller, 'work.read', { owner: name, ownerId, createdAt, isGranted });
+  mayRead(
+    caller: Actor,
+    { owner: name, ownerId, createdAt, spec }: Work,
+    isGranted = false,
+  ): boolean {
+    const isShared =
+      this.isSharingOn && name.startsWith('user:') && spec !== undefined && !isPrivateWork(spec);
+    return this.may(caller, 'work.read', { owner: name, ownerId, createdAt, isGranted, isShared });
   }
 
   /** Throws PERMISSION_DENIED unless `mayRead` holds. */
-  requireRead(caller: Actor, work: Owned, isGranted = false): void {
+  requireRead(caller: Actor, work: Work, isGranted = false): void {
     if (this.mayRead(caller, work, isGranted)) return;
     const { actor, role } = caller.principal;
     throw new MusterError(
       'PERMISSION_DENIED',
       'reading logs, outputs and specs requires ownership, a grant or the operator role',
       {
-        details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}`,
+        details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}${this.isSharingOn ? '; colleagues share only tasks without --private, secrets, storage or host access' : ''}`,
         suggestion: `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
       },
     );

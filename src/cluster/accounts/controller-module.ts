@@ -33,6 +33,8 @@ import { type NewUser, Users } from './controller/users.ts';
 import type { OidcProvider, Passwords } from './ports.ts';
 
 export interface AccountsAdapters {
+  /** The setting `users.sharing`. */
+  readonly isSharingOn: boolean;
   readonly passwords: Passwords;
   /** The operating system accounts that may sign in, or null if none may. */
   readonly hostAccounts: Pick<HostSigninDeps, 'accounts' | 'roles'> | null;

@@ -183,7 +183,7 @@ export function createControllerModules(
     later: () => ({ access, work }),
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
-  const access: Authoriser = new Authoriser(identities);
+  const access: Authoriser = new Authoriser(identities, context.isSharingOn);
 
   const ownerOf: OwnerOf = (owner) => ({
     hostPathsOf: (task, nodeId) => hostPathTerms(granted, services.services, task, nodeId),
@@ -268,6 +268,7 @@ export function createControllerModules(
   const resources = { ...taskCreators, secrets: secrets.secrets, volumes: volumes.volumes };
   const granted: GrantedAccess = new GrantedAccess({
     ...resources,
+    nodeDirectory,
     access,
     identities,
     grants: accounts.grants,

@@ -83,6 +83,7 @@ export async function testControllerDeps(
     hostAccounts: null,
     oidcProvider: null,
     consoleUrl: null,
+    isSharingOn: true,
     baseDomain: null,
     acmeIssuer: null,
     createRelay: (deps) => new RelayServer(clock, deps),

@@ -97,6 +97,7 @@ export const ruleFields = {
   }),
   directories: directoryList('directories that tasks may read'),
   writable_directories: directoryList('those of `directories` that tasks may also write to'),
+  open_directories: directoryList('those of `directories` that contain no home directory'),
   single_writer_directories: directoryList(
     'those of `writable_directories` in which only one task at a time may write to a path',
   ),
@@ -142,6 +143,7 @@ export const LendingRules = Type.Object({
   /** Absent until the owner first shares a directory. */
   directories: Type.Optional(ruleFields.directories),
   writable_directories: Type.Optional(ruleFields.writable_directories),
+  open_directories: Type.Optional(ruleFields.open_directories),
   single_writer_directories: Type.Optional(ruleFields.single_writer_directories),
   no_locks_directories: Type.Optional(ruleFields.no_locks_directories),
   named_directories: Type.Optional(ruleFields.named_directories),

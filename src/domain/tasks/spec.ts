@@ -665,6 +665,9 @@ export const TaskSpec = Type.Object(
           'Default: the emptiest node',
       }),
       priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
+      private: Type.Boolean({
+        description: 'other submitters cannot read the logs and outputs of the task',
+      }),
       copy_of: text(
         taskLimits.taskNameLengthMax,
         'the service from which this one-off task was derived; the task belongs to the owner of that service',

@@ -6,9 +6,10 @@ import type { Use } from '../../../cluster/access/model/conditions.ts';
 import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import { type GrantKind, type Resource } from '../../../cluster/accounts/model/grants.ts';
+import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { placementRole } from '../../../core/scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
-import type { MountRequest } from '../../../domain/nodes/shares.ts';
+import { isOpenShare, type MountRequest } from '../../../domain/nodes/shares.ts';
 import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -27,6 +28,7 @@ import { mayMount, unlockedPathsOf } from '../projects/model/project.ts';
 
 interface GrantedAccessDeps {
   readonly access: Authoriser;
+  readonly nodeDirectory: Pick<NodeDirectory, 'allLive'>;
   readonly grants: Pick<Grants, 'all' | 'allows' | 'hasWithdrawn'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf'>;
   readonly services: Pick<Services, 'find' | 'findProject'>;
@@ -126,8 +128,10 @@ export class GrantedAccess {
   #shareRefusal(actor: Actor, work: Owned, mount: MountRequest): MusterError | undefined {
     const { name, access } = shareReferenceOf(mount);
     const isGranted = this.#coversMount(work, mount);
-    if (this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted }))
-      return undefined;
+    const may = (isShared: boolean) =>
+      this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted, isShared });
+    // The second check reads every node.
+    if (may(false) || may(access === 'read' && this.#isOpenTo(work, name))) return undefined;
     const grantee = work.owner;
     const command = /^(user|key):/.test(grantee)
       ? `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`
@@ -143,6 +147,19 @@ export class GrantedAccess {
           : `an admin can run: ${command}`,
       },
     );
+  }
+
+  /** A revoked grant also ends the access that its holder would have by default. */
+  #isOpenTo({ owner }: Owned, source: string): boolean {
+    const { access, grants, nodeDirectory } = this.#deps;
+    const nodes = [...nodeDirectory.allLive()].map(({ shares = {}, isLent }) => ({
+      shares,
+      isLent,
+    }));
+    const isRevoked = enclosingShareNames(source).some((name) =>
+      grants.hasWithdrawn(shareNamed(name), owner, 'read'),
+    );
+    return access.isSharingOn && !isRevoked && isOpenShare(nodes, source);
   }
 
   #coversMount(work: Owned, mount: MountRequest): boolean {

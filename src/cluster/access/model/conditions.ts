@@ -40,6 +40,17 @@ export interface Grantable extends Owned {
 
 export const granted: Condition<Grantable> = (_, { isGranted }) => isGranted;
 
+export interface Shareable extends Grantable {
+  /** Nothing makes the resource private, and the setting `users.sharing` is on. */
+  readonly isShared: boolean;
+}
+
+export const shared: Condition<Shareable> = (_, { isShared }) => isShared;
+
+/** A person who may run work. A key is no colleague. */
+export const colleague: Condition = ({ actor, role }) =>
+  actor.startsWith('user:') && hasRole(role, 'submitter');
+
 export interface ForWork {
   /** The existing task, job array, schedule or service that a spec is for. Undefined for new work. */
   readonly work: Owned | undefined;

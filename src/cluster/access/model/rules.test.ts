@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ApiRole } from '../../../domain/roles.ts';
 import { type Owned, principalId } from '../../../lib/principals.ts';
-import { type Grantable, type Use } from './conditions.ts';
+import { type Grantable, type Shareable, type Use } from './conditions.ts';
 import { allows, type Owners, type Rule, type Subject } from './decide.ts';
 import { type Action, type FactsOf, rules } from './rules.ts';
 
@@ -76,6 +76,15 @@ const grantable: readonly Case<Grantable>[] = [
   [ben, 'may', { ...of(anna), isGranted: true }],
 ];
 
+const sharedByAnna = { ...of(anna), isGranted: false, isShared: true };
+const shareable: readonly Case<Shareable>[] = [
+  ...withFacts(ownerOrOperator, { isGranted: false, isShared: false }),
+  [ben, 'may', { ...of(anna), isGranted: true, isShared: false }],
+  [ben, 'may', sharedByAnna],
+  [{ ...ben, role: 'viewer' }, 'may not', sharedByAnna],
+  [annasKey, 'may not', sharedByAnna],
+];
+
 const newUse = { isGranted: false, isAlreadyUsed: false, work: undefined };
 const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
   ...resource,
@@ -86,7 +95,7 @@ const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
 const noProject = { work: undefined, founder: undefined };
 
 const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
-  'work.read': grantable,
+  'work.read': shareable,
   'task.manage': ownerOrOperator,
   'task.readSpec': ownerOrAdmin,
   'task.findAny': operatorsOnly,
@@ -126,7 +135,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'checkpoint.resume': ownerOrOperator,
   'secret.use': grantable,
   'volume.mount': grantable,
-  'share.mount': grantable,
+  'share.mount': shareable,
   'volume.storeServiceData': [
     [anna, 'may', use(of(anna))],
     [anna, 'may', use(of(operator))],

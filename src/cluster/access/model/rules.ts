@@ -16,7 +16,7 @@ const table = {
    * Read the logs, outputs and spec of a task, job array, schedule or service. Everyone else receives a
    * summary. A grant on a service also covers its replicas.
    */
-  'work.read': anyOf<is.Grantable>(is.owner, is.operator, is.granted),
+  'work.read': anyOf<is.Shareable>(is.owner, is.operator, is.granted, [is.colleague, is.shared]),
   /** Cancel, delete or retry a task, read its files on a node, or connect to it. */
   'task.manage': anyOf<Owned>(is.owner, is.operator),
   /** Read the values in a spec that may be confidential, such as environment variables. */
@@ -89,7 +89,7 @@ const table = {
   /** Remove, export, replace, move or back up a volume. */
   'volume.manage': anyOf<Owned>(is.owner, is.operator),
   /** Mount a directory that a node shares, or keep a backup repository in it. */
-  'share.mount': anyOf<is.Grantable>(is.owner, is.operator, is.granted),
+  'share.mount': anyOf<is.Shareable>(is.owner, is.operator, is.granted, [is.colleague, is.shared]),
   'cache.remove': anyOf<Owned>(is.owner, is.operator),
   'backup.manage': anyOf<Owned>(is.owner, is.operator),
   /** restic connects to S3 from the host network. */

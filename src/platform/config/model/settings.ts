@@ -511,6 +511,13 @@ const table = [
       'command that creates and deletes TXT records for DNS-01 challenges; default: use HTTP-01 challenges on port 80',
   },
   {
+    key: 'users.sharing',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'on',
+    description:
+      "whether submitters can read each other's tasks, and mount the shares of managed machines read-only, without a grant",
+  },
+  {
     key: 'pam.enabled',
     kind: { oneOf: ['on', 'off'] },
     default: 'off',

@@ -10,6 +10,9 @@ interface Directories {
   inspect(path: string): Promise<PathFacts>;
 }
 
+/** Hidden directories, and the usual places of homes, whose accounts may not be in /etc/passwd. */
+const personalPath = /\/\.|\/(homes?\d*|users)(\/[^/]+)?$/i;
+
 /** Validates only the added directory, because another one may be temporarily unavailable. */
 export async function withShareChange<Rules extends Shares>(
   rules: Rules,
@@ -23,8 +26,9 @@ export async function withShareChange<Rules extends Shares>(
       suggestion: 'add it, or use: muster shares grant',
     });
   const path = await directories.shareable(share.path, share.write === true, share.serve);
-  const { needs_bindfs: needsBindfs } = await directories.inspect(path);
-  const shares = changedShares(rest, path, { ...share, needsBindfs });
+  const { needs_bindfs: needsBindfs, is_home: isHome } = await directories.inspect(path);
+  const isOpen = !isHome && !personalPath.test(path);
+  const shares = changedShares(rest, path, { ...share, needsBindfs, isOpen });
   const { sharedDirectoriesMax: max } = clusterLimits;
   if ((shares.directories?.length ?? 0) <= max) return { ...rest, ...shares };
   throw new MusterError('INVALID_ARGUMENT', `a node can share at most ${max} directories`, {
@@ -39,7 +43,10 @@ export async function withShareChange<Rules extends Shares>(
 function changedShares(
   before: Shares,
   path: string,
-  settings?: Omit<ShareRequest, 'path'> & { readonly needsBindfs: boolean },
+  settings?: Omit<ShareRequest, 'path'> & {
+    readonly needsBindfs: boolean;
+    readonly isOpen: boolean;
+  },
 ): Shares {
   const {
     write: isWritable = false,
@@ -62,6 +69,7 @@ function changedShares(
   return {
     directories: listWith(before.directories, settings !== undefined),
     writable_directories: listWith(before.writable_directories, isWritable),
+    open_directories: listWith(before.open_directories, settings?.isOpen),
     ...((writers === 'single' || before.single_writer_directories) && {
       single_writer_directories: listWith(before.single_writer_directories, writers === 'single'),
     }),

@@ -1,0 +1,102 @@
+/** Tests what users share without a grant. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { withShareChange } from '../../core/nodes/lending/model/share-changes.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { forServices, outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import { Authoriser } from './controller.ts';
+
+const { cluster, client } = await startCluster();
+const [anna, ben] = [await cluster.login('anna', 'admin'), await cluster.login('ben', 'submitter')];
+const program = await cluster.key('submitter');
+const get = (key: string, path: string) => client.call('GET', `/api/v1/${path}`, { key });
+const post = (key: string, path: string, json: object) =>
+  client.call('POST', `/api/v1/${path}`, { key, json });
+
+const directories = {
+  shareable: async (path: string) => path,
+  inspect: async (real: string) => ({
+    real,
+    exists: true,
+    is_node_data: false,
+    is_home: real === '/tank',
+    needs_bindfs: false,
+  }),
+};
+
+async function newWorker(name: string, isLent: boolean, paths: readonly string[]) {
+  let rules = unrestrictedLending;
+  for (const path of paths)
+    rules = await withShareChange(rules, { share: { path, write: true } }, directories);
+  const lending = {
+    is_open: true,
+    reasons: [],
+    next_change_at: null,
+    cpus: 4,
+    memory_bytes: 2 ** 32,
+    rules,
+  };
+  const created = new TestWorker(cluster, await cluster.join(name, isLent), {
+    ...forServices,
+    lending,
+    heartbeat_ms: 600_000,
+  });
+  after(() => created.http.close());
+  await until('the node has registered', () => cluster.nodeDirectory.find(name).lending);
+  return created;
+}
+const worker = await newWorker('nas', false, ['/srv/models', '/tank', '/nfs/home/anna']);
+await newWorker('pc', true, ['/srv/games']);
+const plain = { command: ['true'], env: { TOKEN: 'hunter2' }, queue_if_unsatisfiable: true };
+
+test("a colleague reads a task's output, but not its variables, and cannot manage it", async () => {
+  const { id }: { id: string } = (await post(anna, 'tasks', plain)).json.data;
+  worker.end(await worker.run(), { stdout: outputTail('result') });
+  await get(anna, `tasks/${id}/wait`);
+  assert.match((await get(ben, `tasks/${id}/logs`)).text, /result/);
+  for (const path of ['tasks', `tasks/${id}`, `tasks/${id}/result`])
+    assert.doesNotMatch((await get(ben, path)).text, /hunter2/);
+  assert.equal((await post(ben, `tasks/${id}/retry`, {})).status, 403);
+  for (const other of [program, await cluster.login('vera', 'viewer')])
+    assert.equal((await get(other, `tasks/${id}/logs`)).status, 403);
+});
+
+test('services, and tasks with --private, a secret or storage, stay private', async () => {
+  await post(anna, 'secrets', { name: 'S', value: 'x' });
+  for (const more of [
+    { private: true },
+    { secrets: { S: 'S' } },
+    { volumes: { data: '/data' } },
+    { mounts: [{ source: '/tank', target: '/x' }] },
+    { isolation: 'none' },
+  ]) {
+    const created = await post(anna, 'tasks', { ...plain, ...more });
+    assert.equal(created.status, 201, created.text);
+    const { id }: { id: string } = created.json.data;
+    assert.equal((await get(ben, `tasks/${id}/logs`)).status, 403, JSON.stringify(more));
+  }
+  await post(anna, 'services', { name: 'web', replicas: 0, spec: plain });
+  assert.match((await get(ben, 'services/web')).text, /"is_summary":true/);
+});
+
+test("a colleague mounts an admin's share read-only, unless it contains a home", async () => {
+  const mount = async (key: string, source: string, writable = false) =>
+    (await post(key, 'tasks', { ...plain, mounts: [{ source, target: '/x', writable }] })).status;
+  assert.equal(await mount(ben, '/srv/models/llama'), 201);
+  assert.equal(await mount(ben, '/srv/models', true), 403);
+  assert.equal(await mount(program, '/srv/models'), 403);
+  for (const source of ['/tank/a', '/nfs/home/anna/data', '/srv/games', '/srv/later'])
+    assert.equal(await mount(ben, source), 403, source);
+});
+
+test('with users.sharing off, a colleague reads no task', () => {
+  const caller = { principal: { id: 'ben', actor: 'user:ben', role: 'submitter' } } as const;
+  const task = { owner: 'user:anna', ownerId: 'anna', createdAt: 0, spec: plain };
+  for (const isOn of [true, false])
+    assert.equal(
+      new Authoriser(cluster.modules.accounts.identities, isOn).mayRead(caller, task),
+      isOn,
+    );
+});
