@@ -284,6 +284,7 @@ export function createControllerModules(
     links,
     queue,
     events,
+    enrolment,
     identities,
     taskCreators,
     isGranted: (caller, task) => granted.coversReplica(caller, task),
