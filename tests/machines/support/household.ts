@@ -89,7 +89,7 @@ export function shellOf(account: string, machine: Machine) {
       const output = await run(`log=$(mktemp)
         await() { until grep -qiF -e "$1" -e 'Script done' $log; do sleep 0.1; done; }
         { ${typing.join(' ')} await 'Script done'; } |
-          NO_COLOR=1 timeout 300 script -qefc ${quote(`sh -ec ${quote(script)}`)} $log`);
+          timeout 300 script -qefc ${quote(`stty cols 80 rows 24; sh -ec ${quote(script)}`)} $log`);
       return output.replaceAll('\r', '');
     },
   };

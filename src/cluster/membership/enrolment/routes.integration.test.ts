@@ -129,10 +129,10 @@ test('malformed join requests from unauthenticated clients are rejected', async 
   await anonymous.close();
 });
 
-test('a join code with a lifetime of more than a day is rejected', async () => {
+test('a join code with a lifetime of more than three days is rejected', async () => {
   const response = await admin.call('POST', '/api/v1/join/codes', { json: { ttl_ms: 2 ** 40 } });
   assert.equal(response.status, 400);
-  assert.match(response.text, /at most one day/);
+  assert.match(response.text, /\(3d\) or less/);
 });
 
 test('a node that leaves is removed from the cluster', async () => {

@@ -202,7 +202,7 @@ test('a join code with invalid addresses, roles or lifetime cannot be created', 
     { addresses, roles: ['worker', 'controller'] as const },
     { addresses, ttlMs: 0 },
     { addresses, ttlMs: Number.NaN },
-    { addresses, ttlMs: 86_400_001 },
+    { addresses, ttlMs: 259_200_001 },
   ];
   for (const options of bad) {
     await assert.rejects(enrolment.createJoinCode(options, audit), { code: 'INVALID_ARGUMENT' });
