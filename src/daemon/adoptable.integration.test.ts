@@ -28,7 +28,6 @@ for (const [script, expected] of [
   [`echo 'otlp.headers_file = "/tmp/created/later"' >muster.toml`, /missing file/],
   [`echo 'worker.microvm_kernel = "/tmp/vmlinuz-1"' >muster.toml`, /root would read/],
   [`echo 'store = "sqlite:../../../etc/passwd"' >muster.toml`, /outside the data directory/],
-  [`echo '{"privileged":true}' >lending.json`, /privileged containers/],
   [`echo '{"directories":["/usr"],"writable_directories":["/usr"]}' >lending.json`, /write \/usr/],
 ] as const)
   test(`adoption is refused after: ${script}`, async (t) => {

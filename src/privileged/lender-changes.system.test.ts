@@ -1,63 +1,44 @@
-/** Tests how root's record of the lending rules is created and changed. */
+/** Tests how root changes the lending rules of a lent machine. */
 import assert from 'node:assert/strict';
-import { chmod, chown, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { chmod, chown, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { markLent } from '../lib/system/machine-mode.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
-import { adoptRules, withApproval } from './approve-rules.ts';
-import { approvedRulesFile } from './approved-rules.ts';
+import { withLenderChange } from './lender-changes.ts';
+import { readStoredRules } from './lending-rules.ts';
 
 async function homeWith(t: TestContext, rules: string): Promise<string> {
   const home = await mkdtemp(join(tmpdir(), 'approved-'));
   t.after(() => rm(home, { recursive: true }));
-  await mkdir(join(home, 'run'));
+  await chown(home, 0, serviceUids.daemon);
+  await chmod(home, 0o1771);
   await writeFile(join(home, 'lending.json'), rules);
+  await markLent(home);
   return home;
 }
 
-test("the daemon's rules are adopted once, without their shared directories", async (t) => {
-  const home = await homeWith(t, '{"cpus":2,"directories":["/etc","/mnt"]}');
-  await adoptRules(home, false);
-  await writeFile(join(home, 'lending.json'), '{}');
-  await adoptRules(home, false);
-  assert.deepEqual(await approvedRulesFile(home).read(), { cpus: 2, directories: [] });
-  assert.deepEqual(await readdir(join(home, 'run')), ['lending.json']);
+const asRoot = { skip: process.getuid?.() !== 0 && 'needs root' };
+const reject = () => Promise.reject(new Error('no'));
+
+test('rules that the daemon of a lent machine has planted turn lending off', asRoot, async (t) => {
+  const home = await homeWith(t, '{"directories":["/etc"]}');
+  await chown(join(home, 'lending.json'), serviceUids.daemon, 0);
+  assert.deepEqual(await readStoredRules(home), { is_on: false });
 });
 
-test('rules that root wrote are adopted whole, and unreadable rules turn lending off', async (t) => {
-  for (const [text, expected] of [
-    ['{"directories":["/mnt"]}', { directories: ['/mnt'] }],
-    ['{', { is_on: false, directories: [] }],
-  ] as const) {
-    const home = await homeWith(t, text);
-    await adoptRules(home, true);
-    assert.deepEqual(await approvedRulesFile(home).read(), expected);
-  }
-});
-
-test('a change that the daemon rejects is not approved', {
-  skip: process.getuid?.() !== 0 && 'needs root',
-}, async (t) => {
+test('a change that the daemon rejects is not stored', asRoot, async (t) => {
   const home = await homeWith(t, '{}');
-  await chown(home, 0, serviceUids.daemon);
-  await chmod(home, 0o1771);
-  await withApproval(home, { rules: { cpus: 1 } }, async () => {});
-  await assert.rejects(
-    withApproval(home, { rules: { cpus: 999 } }, () => Promise.reject(new Error('no'))),
-  );
-  assert.equal((await approvedRulesFile(home).read()).cpus, 1);
+  await withLenderChange(home, { cpus: 1 }, async () => {});
+  await assert.rejects(withLenderChange(home, { cpus: 999 }, reject));
+  assert.deepEqual(await readStoredRules(home), { cpus: 1 });
 });
 
-test('a daemon cannot keep an access by rejecting its revocation', {
-  skip: process.getuid?.() !== 0 && 'needs root',
-}, async (t) => {
-  const home = await homeWith(t, '{"privileged":true,"directories":["/mnt"]}');
-  await adoptRules(home, true);
-  await chown(home, 0, serviceUids.daemon);
-  await chmod(home, 0o1771);
-  for (const change of [{ rules: { is_on: false, privileged: false } }, { unshare: '/mnt' }])
-    await assert.rejects(withApproval(home, change, () => Promise.reject(new Error('no'))));
-  const { is_on: isOn, privileged, directories } = await approvedRulesFile(home).read();
-  assert.deepEqual([isOn, privileged, directories], [false, false, []]);
+test('a daemon cannot keep an access by rejecting its revocation', asRoot, async (t) => {
+  const home = await homeWith(t, '{"directories":["/mnt"]}');
+  for (const change of [{ is_on: false }, { unshare: '/mnt' }])
+    await assert.rejects(withLenderChange(home, change, reject));
+  const { is_on: isOn, directories } = await readStoredRules(home);
+  assert.deepEqual([isOn, directories], [false, []]);
 });

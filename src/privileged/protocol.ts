@@ -344,10 +344,13 @@ export const privilegedOperations = {
   'terminal.close': operation(fields({ id: Count })).returns<void>(),
 
   // `SharedDirectories`
-  'shares.shareable': operation(
-    fields({ path: Text, isWritable: Flag, ...optional({ isServed: Flag }) }),
-  ).returns<string>(),
-  'shares.inspect': operation(fields({ path: AbsolutePath })).returns<PathFacts>(),
+  /** With `share`, rejects unless the path can be shared in that way. */
+  'shares.inspect': operation(
+    fields({
+      path: AbsolutePath,
+      ...optional({ share: fields({ isWritable: Flag, isServed: Flag }) }),
+    }),
+  ).returns<PathFacts>(),
   /** Reads the shares itself. `source` must be a host path. */
   'shares.find': operation(
     fields({

@@ -62,19 +62,18 @@ test('a problem in a pasted file leads to its line', async () => {
   assert.equal(await button('Deploy').count(), 0);
 });
 
-test('the plan lists the missing permissions with their commands', async () => {
+test('the plan lists each access that needs approval', async () => {
   await setCompose('services: {web: {image: web, volumes: ["/srv/shop:/shop"], privileged: true}}');
   await button('Update plan').click();
   const missing = plan.getByRole('list', { name: 'Missing permissions' });
-  await missing.getByText('muster shares create /srv/shop --write').waitFor();
-  const advice = missing.getByText('Select “Allow privileged settings” above');
-  await advice.waitFor();
+  await missing.getByText('Allow each item above').waitFor();
   await assertFitsPhone();
-  await page.getByLabel('Allow privileged settings').check();
+  await page.getByLabel('Allow privileged').check();
   await button('Update plan').click();
-  await advice.waitFor({ state: 'detached' });
+  await missing.getByText('privileged').waitFor({ state: 'detached' });
+  await missing.getByText('write:/srv/shop').waitFor();
   assert.equal(await button('Deploy').count(), 0);
-  await page.getByLabel('Allow privileged settings').uncheck();
+  await page.getByLabel('Allow privileged').uncheck();
 });
 
 test('deploys a pasted file with variables, other files and sign-in', async () => {

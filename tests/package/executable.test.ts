@@ -256,7 +256,7 @@ describe('the single executable', () => {
     }
   });
 
-  test('upgrade --all upgrades nodes in place, skips one that opted out and stops at a failure', async () => {
+  test('upgrade --all upgrades nodes in place, skips a lent one and stops at a failure', async () => {
     const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, 'all-home') };
     const clone = (...args: string[]) =>
       execute(process.execPath, [newerSources, ...args], { env });
@@ -271,7 +271,6 @@ describe('the single executable', () => {
         name: string,
         host: number,
         key: KeyObject,
-        more = {},
         flags: readonly string[] = [],
       ) => {
         const path = join(publicDirectory, name, 'muster');
@@ -282,14 +281,13 @@ describe('the single executable', () => {
         const { code } = JSON.parse((await clone('nodes', 'invite', '--format', 'json')).stdout);
         const home = join(publicDirectory, name, 'home');
         const run = (...args: string[]) =>
-          execute(path, args, { env: { ...env, ...more, MUSTER_HOME: home } });
+          execute(path, args, { env: { ...env, MUSTER_HOME: home } });
         stops.unshift(() => run('down', '--kill-tasks'));
         await run('join', code, '--detach', '--name', name, '--bind', `127.0.78.${host}`, ...flags);
         return { daemonPid: () => readFileSync(join(home, 'muster.pid'), 'utf8') };
       };
-      const upgraded = await addNode('a-upgraded', 11, clusterKey, {}, ['--allow-upgrades']);
-      await addNode('b-no-consent', 14, clusterKey);
-      await addNode('b-opted-out', 12, clusterKey, { MUSTER_UPGRADE_REMOTE: 'off' });
+      const upgraded = await addNode('a-upgraded', 11, clusterKey);
+      await addNode('b-lent', 14, clusterKey, ['--lent']);
       await addNode('c-other-key', 13, releaseKey);
       const sleep = ['run', '--detach', '--on', 'a-upgraded', '--', 'sleep', '1000'];
       const id = (await clone(...sleep)).stdout.trim();
@@ -305,8 +303,7 @@ describe('the single executable', () => {
       );
       assert.equal(code, 1);
       assert.match(stdout, /^a-upgraded,upgraded,99\.0\.0/m);
-      assert.match(stdout, /^b-no-consent,skipped,.*--allow-remote/m);
-      assert.match(stdout, /^b-opted-out,skipped,.*upgrade\.remote/m);
+      assert.match(stdout, /^b-lent,skipped,.*only signed releases/m);
       assert.match(stdout, /^c-other-key,failed,.*untrusted key/m);
       assert.equal(upgraded.daemonPid(), pidBefore);
       const { state, attempt } = await task();
@@ -333,7 +330,6 @@ describe('the single executable', () => {
         MUSTER_NAME: name,
         MUSTER_BIND: `127.0.78.${21 + at}`,
         MUSTER_CONTROLLERS_LEASE: '10s',
-        MUSTER_UPGRADE_REMOTE: 'on',
       };
       const env = { ...process.env, ...noEngines, ...settings, MUSTER_HOME: home };
       return { home, env, run: (...args: string[]) => execute(path, args, { env }) };

@@ -41,7 +41,7 @@ export function secretsModule(
     addEndpoints: (endpoints) =>
       endpoints.add(
         secretEndpoints,
-        secretOperations({ access, secrets, services: taskCreators.services, tasks: dispatcher }),
+        secretOperations({ access, secrets, services: taskCreators.services }),
       ),
     linkHandlers: {
       secrets_request: async ({ task_id: taskId, attempt }, nodeId) => ({

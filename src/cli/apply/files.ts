@@ -1,6 +1,6 @@
 /** Reads configuration documents, and the files beside them. */
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
-import { dirname, join, relative, resolve, sep } from 'node:path';
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { parseAllDocuments } from 'yaml';
 import { readEnvFile } from '../../apps/compose/model/loader/env-file.ts';
 import { Diagnostics, describeDiagnostic } from '../../apps/compose/model/loader/value.ts';
@@ -8,7 +8,6 @@ import { fileError } from '../../client/errors.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { findViolation } from '../../lib/validate.ts';
 import { describeViolation } from '../../lib/validation-message.ts';
-import { realPathOf } from '../compose/local-source.ts';
 import { uploadInputs } from '../tasks/inputs.ts';
 import {
   type Documents,
@@ -199,4 +198,13 @@ export function readDocuments(
     if (second)
       throw invalid(second.path, `${first?.path} also defines the ${name}`, 'remove one of them');
   return all;
+}
+
+/** Resolves the symbolic links in the part of a path that exists. */
+function realPathOf(path: string): string {
+  try {
+    return realpathSync.native(path);
+  } catch {
+    return join(realPathOf(dirname(path)), basename(path));
+  }
 }

@@ -172,7 +172,10 @@ export const backup: Kind<Documents['backup']> = {
     return {
       ...plan,
       losses: keepsFewer ? [`all but ${settings.keep} snapshots of ${id}`] : [],
-      access: changeOf('to') && /[:/]/.test(settings.to) ? [`the repository ${settings.to}`] : [],
+      access:
+        changeOf('to') && /[:/]/.test(settings.to)
+          ? [{ name: `repository:${settings.to}`, description: 'a destination of backups' }]
+          : [],
     };
   },
 };

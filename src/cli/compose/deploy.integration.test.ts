@@ -1,27 +1,19 @@
-/** Tests the arguments of `muster deploy`, and what it sends to the controller before the user confirms. */
+/** Tests the arguments of `muster deploy`, and its approval of what the client reads. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';
-import { TestWorker } from '../../daemon/testing/worker.ts';
+import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import { runCli } from '../testing.ts';
 
 const { cluster } = await startCluster();
 
-test('outside files and shell variables reach the controller only after the confirmation', async (t) => {
-  t.after(new TestWorker(cluster, await cluster.join('nas')).stayOnline());
+test('outside files and shell variables are approved once, by name', async (t) => {
+  t.after(new TestWorker(cluster, await cluster.join('nas'), forServices).stayOnline());
   const home = join(cluster.home, 'shop');
-  mkdirSync(home, { mode: 0o700 });
-  let sent = '';
-  const proxy = createServer((socket) => {
-    socket.on('data', (chunk) => (sent += String(chunk))).on('error', () => {});
-    socket.pipe(connect(join(cluster.home, 'muster.sock')).on('error', () => {})).pipe(socket);
-  });
-  await once(proxy.listen(join(home, 'muster.sock')), 'listening');
-  t.after(() => proxy.close());
+  mkdirSync(home);
   writeFileSync(join(cluster.home, 'private.env'), 'A=canary-of-file');
   const app = {
     command: ['echo', '$TOKEN'],
@@ -30,15 +22,21 @@ test('outside files and shell variables reach the controller only after the conf
   };
   writeFileSync(join(home, 'compose.yaml'), JSON.stringify({ services: { app } }));
   const deploy = (...flags: string[]) =>
-    runCli(['deploy', '-f', home, ...flags], { home, env: { TOKEN: 'canary-of-shell' } });
-  for (const flags of [[], ['--dry-run']]) {
+    runCli(['deploy', '-f', home, '--detach', ...flags], {
+      home: cluster.home,
+      env: { TOKEN: 'canary-of-shell' },
+    });
+  const items = ['write:/srv/absent', `file:${cluster.home}/private.env`, 'env:TOKEN'];
+  const allow = items.flatMap((item) => ['--allow', item]);
+  for (const flags of [[], ['--dry-run'], ['--yes']]) {
     const { code, stdout, stderr } = await deploy(...flags);
     assert.equal(code, 7, stderr);
-    assert.match(stdout + stderr, /private\.env on this machine.*TOKEN.*absent on the node.*--yes/);
+    assert.ok((stdout + stderr).includes(allow.join(' ')), stdout + stderr);
   }
-  assert.doesNotMatch(sent, /canary/);
-  await deploy('--dry-run', '--yes');
-  assert.match(sent, /canary-of-file.*canary-of-shell/);
+  for (const flags of [allow, []]) {
+    const { code, stderr } = await deploy(...flags);
+    assert.equal(code, 0, stderr);
+  }
 });
 
 test('arguments of docker compose up are not taken for a service and its command', async () => {

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { type LocalUse, localAccessOf, placeholder, withheld } from './local-access.ts';
+import { type LocalUse, localAccessOf } from './local-access.ts';
 
 test('paths count as outside by their targets, and variables unless they select the project', (t) => {
   const home = realpathSync(mkdtempSync(join(tmpdir(), 'compose-access-')));
@@ -18,22 +18,18 @@ test('paths count as outside by their targets, and variables unless they select 
   symlinkSync('../compose.yaml', inside('plain/link'));
   symlinkSync('.', inside('plain/cycle'));
   const nothing = { fileFlags: [project], envFileFlags: [], read: [], copied: [], variables: [] };
-  const accessOf = (use: Partial<LocalUse>) => localAccessOf({ ...nothing, ...use });
+  const accessOf = (use: Partial<LocalUse>) =>
+    localAccessOf({ ...nothing, ...use }).map(({ name }) => name);
 
   for (const use of [
     { read: [key] },
     { read: [inside('conf/link')] },
     { copied: [inside('conf')] },
   ])
-    assert.deepEqual(accessOf(use), [`${key} on this machine`]);
+    assert.deepEqual(accessOf(use), [`file:${key}`]);
   assert.equal(accessOf({ copied: [inside('binary')] }).length, 1);
   assert.deepEqual(accessOf({ read: [inside('conf')], copied: [inside('plain')] }), []);
   assert.deepEqual(accessOf({ read: [key], envFileFlags: [key] }), []);
-  assert.deepEqual(accessOf({ variables: ['PWD', 'TOKEN'] }), ['the shell variable TOKEN']);
-});
-
-test('a withheld path is still a path, so that the first prompt lists its bind mount', () => {
-  const source = { files: new Map(), variables: new Map([['MEDIA', '/srv/media']]) };
-  const { environment } = withheld(source, { fileFlags: [], envFileFlags: [] });
-  assert.deepEqual(environment, { MEDIA: `/${placeholder}` });
+  assert.deepEqual(accessOf({ variables: ['PWD', 'TOKEN'] }), ['env:TOKEN']);
+  assert.deepEqual(accessOf({ fileFlags: ['/'], read: [key] }), [`file:${key}`]);
 });

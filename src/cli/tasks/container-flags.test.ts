@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { containerOptionsOf } from './container-flags.ts';
 
 test('container flags have the forms that Docker accepts', () => {
-  assert.equal(containerOptionsOf({ allowPrivileged: true }), undefined);
+  assert.equal(containerOptionsOf({}), undefined);
   const options = containerOptionsOf({
     tmpfs: ['/run', '/cache:rw,size=1m,mode=1777,exec'],
     ulimit: ['nofile=10:20', 'memlock=-1'],

@@ -58,7 +58,7 @@ const admin = await callerWith('ada', 'admin');
 
 const plain = { command: ['env'], queue_if_unsatisfiable: true };
 const confidential = { ...plain, env: { TOKEN: 's3cret' } };
-const privileged = { container: { privileged: true }, allow_privileged: true };
+const privileged = { container: { privileged: true } };
 const array = { first: 1, last: 2 };
 const cron = '0 0 1 1 *';
 const ofAnn = () => ({

@@ -68,6 +68,8 @@ export class TestWorker {
   readonly http: TestClient;
   /** The image that this worker has under every tag. */
   taggedImage: TaggedImage | null = null;
+  /** The symbolic links on this worker, with their targets. */
+  readonly links = new Map<string, string>();
   readonly #cluster: TestCluster;
   readonly #joined: JoinedNode;
   readonly #sent: OutgoingMessage[] = [];
@@ -202,8 +204,17 @@ export class TestWorker {
   }
 
   /** Responds to the requests that the controller sends to every node. This worker cannot sign its state. */
-  #respondToProbe({ message_type: kind, message_id: id = '' }: OutgoingMessage): void {
+  #respondToProbe(outgoing: OutgoingMessage): void {
+    const { message_type: kind, message_id: id = '' } = outgoing;
     const data = { original_message_id: id };
+    if (outgoing.message_type === 'path_request') {
+      const facts = { exists: true, is_node_data: false, is_home: false, needs_bindfs: false };
+      const result = outgoing.data.paths.map((path) => ({
+        ...facts,
+        real: this.links.get(path) ?? path,
+      }));
+      this.#send({ message_type: 'ack', data: { ...data, result } });
+    }
     if (kind === 'ping_request') this.#send({ message_type: 'ack', data: { ...data, result: {} } });
     if (kind === 'software_request')
       this.#send({ message_type: 'ack', data: { ...data, result: { changed_at_ms: 0 } } });

@@ -43,12 +43,8 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     },
     shareExports: { serve: (request) => connection.call('shares.serve', request) },
     sharedDirectories: {
-      shareable: (path, isWritable, isServed) =>
-        connection.call('shares.shareable', {
-          path,
-          isWritable,
-          ...(isServed && { isServed }),
-        }),
+      shareable: async (path, isWritable, isServed = false) =>
+        (await connection.call('shares.inspect', { path, share: { isWritable, isServed } })).real,
       inspect: (path) => connection.call('shares.inspect', { path }),
       async find(mount, shares, isForEngine) {
         const source = hostPathOf(shares, mount.source);

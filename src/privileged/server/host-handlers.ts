@@ -71,9 +71,12 @@ export function hostHandlers(
     },
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
-    'shares.shareable': ({ path, isWritable, isServed }) =>
-      workloads.sharedDirectories.shareable(path, isWritable, isServed),
-    'shares.inspect': ({ path }) => workloads.sharedDirectories.inspect(path),
+    async 'shares.inspect'({ path, share }) {
+      const { sharedDirectories: directories } = workloads;
+      return await directories.inspect(
+        share ? await directories.shareable(path, share.isWritable, share.isServed) : path,
+      );
+    },
     'shares.find': async ({ isForEngine, ...mount }) =>
       await workloads.sharedDirectories.find(
         mount,

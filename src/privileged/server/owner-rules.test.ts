@@ -2,10 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import type { Launch } from '../../execution/ports.ts';
 import { loadConfig } from '../../platform/config/model/config.ts';
-import { assertLaunchAllowed, assertPrivilegesAllowed } from './owner-rules.ts';
+import { assertLaunchAllowed } from './owner-rules.ts';
 
 const launch: Launch = {
   key: { taskId: 'a', attempt: 1 },
@@ -47,11 +46,9 @@ test('a compromised daemon cannot give a volume to an attempt without a sandbox'
   );
 });
 
-test("a compromised daemon cannot start a privileged container without root's consent", () => {
-  assertPrivilegesAllowed(unrestrictedLending, {
-    ...launch,
-    container: { cap_add: ['chown'], user: '0' },
-  });
+test('the daemon of a lent machine gets no privileges, engine or process without a sandbox', () => {
+  const config = loadConfig({ flags: {}, env: {}, file: null });
+  assertLaunchAllowed(config, { ...launch, container: { cap_add: ['chown'], user: '0' } }, true);
   const containers: readonly NonNullable<Launch['container']>[] = [
     { privileged: true },
     { cap_add: ['all'] },
@@ -65,21 +62,12 @@ test("a compromised daemon cannot start a privileged container without root's co
   ];
   for (const change of [
     { privileged: true },
+    ...(['container', 'limits'] as const).map((isolationLevel) => ({ isolationLevel })),
     ...containers.map((container) => ({ container, privileged: false })),
   ]) {
-    assert.throws(
-      () => assertPrivilegesAllowed(unrestrictedLending, { ...launch, ...change }),
-      /not allowed/,
-    );
-    assertPrivilegesAllowed({ ...unrestrictedLending, privileged: true }, { ...launch, ...change });
-  }
-});
-
-test('the confirmation of a project allows no other privileged launch', () => {
-  const rules = { ...unrestrictedLending, confirmed_projects: { net: 'a'.repeat(32) } };
-  assertPrivilegesAllowed(rules, { privileged: true, confirmedProject: 'net' });
-  for (const other of [{}, { confirmedProject: 'other' }, { confirmedProject: 'constructor' }])
-    assert.throws(() => assertPrivilegesAllowed(rules, { privileged: true, ...other }), {
+    assert.throws(() => assertLaunchAllowed(config, { ...launch, ...change }, true), {
       code: 'PERMISSION_DENIED',
     });
+    assertLaunchAllowed(config, { ...launch, ...change });
+  }
 });

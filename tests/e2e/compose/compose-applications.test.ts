@@ -123,14 +123,10 @@ describe('a Compose project with real applications', () => {
         await node.expect('projects', 'remove', 'shop', '--yes', '--volumes');
       }
 
-      const build = deploy('shop/built', '--allow-privileged');
-      const refused = await node.muster(build);
-      if (runtime === 'runc') assert.match(refused.stderr, /build needs Docker or Podman/);
+      const { exitCode, stderr } = await node.muster(deploy('shop/built'));
+      if (runtime === 'runc') assert.match(stderr, /build needs Docker or Podman/);
       else {
-        assert.equal(refused.exitCode, 7, refused.stderr);
-        // A command in the test's own process cannot write root's record of the confirmation.
-        const confirmed = await node.start([...build, '--yes']).ended;
-        assert.equal(confirmed.exitCode, 0, confirmed.stderr);
+        assert.equal(exitCode, 0, stderr);
         assert.equal(
           await node.expect('projects', 'logs', 'built'),
           'app | built for Ann\napp | kept\n',

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ProjectPlanView, ProjectView } from '../../../src/apps/compose/api.ts';
 import type { VolumeView } from '../../../src/apps/volumes/api.ts';
+import { connect } from '../../../src/client/connect.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
@@ -162,15 +163,18 @@ describe('Compose projects', () => {
     assert.match(other.stderr, /belongs to the Compose project wiki in .*--project/);
   });
 
-  test('a file outside the project directory needs confirmation', async () => {
+  test('a file outside the project directory needs approval', async () => {
     await writeFile(join(bed.directory, 'private.env'), 'TOKEN=1\n');
     const file = { services: { app: { command: idle(), env_file: '../private.env' } } };
     const refused = await deploy('nosy', file);
     assert.equal(refused.exitCode, 7);
-    assert.match(refused.stderr, /private\.env on this machine.*muster deploy --yes/);
-    const confirmed = await deploy('nosy', file, ['--dry-run', '--yes']);
+    assert.match(refused.stderr, /--allow file:\S+private\.env/);
+    const confirmed = await deploy('nosy', file, [
+      '--dry-run',
+      `--allow=file:${bed.directory}/private.env`,
+    ]);
     assert.equal(confirmed.exitCode, 0);
-    assert.match(confirmed.stdout, /Access to confirm:\n.*private\.env/);
+    assert.match(confirmed.stdout, /Access outside the project:\n.*private\.env/);
   });
 
   test('a dry run distinguishes missing permissions from invalid files, and changes nothing', async () => {
@@ -183,10 +187,7 @@ describe('Compose projects', () => {
     const flags = ['--on', 'worker'];
     const denied = await deploy('player', file, [...flags, '--dry-run']);
     assert.equal(denied.exitCode, 7);
-    assert.ok(
-      denied.stdout.includes(`On worker, run: muster shares create ${media} --write`),
-      denied.stdout,
-    );
+    assert.ok(denied.stdout.includes(`--allow write:${media}`), denied.stdout);
     assert.equal((await deploy('player', file, flags)).exitCode, 7);
     const invalid = await deploy(
       'player',
@@ -207,36 +208,44 @@ describe('Compose projects', () => {
     );
     const unconfirmed = await deploy('player', file);
     assert.equal(unconfirmed.exitCode, 7);
-    assert.match(unconfirmed.stderr, /media on the node, writable.*muster deploy --yes/);
+    assert.match(unconfirmed.stderr, /--allow write:\S+media/);
     const claimed = await (await controller.client()).request('POST /projects/plan', {
       name: 'claim',
       directory: media,
       withheld: {},
       files: { 'compose.yaml': `services: {a: {command: a, volumes: ["${media}:/media"]}}` },
     });
-    assert.match(claimed.outside_access.join(), /media on the node/, 'an export claims the share');
-    await deployed('player', file, ['--yes']);
+    assert.equal(claimed.access[0]?.name, `write:${media}`, 'an export claims the share');
+    await deployed('player', file, ['--allow', `write:${media}`]);
     assert.equal(await readFile(join(media, 'file'), 'utf8'), 'written\n');
   });
 
-  test('a pasted file cannot get power over the host without the flag, the role and consent', async () => {
+  test('a pasted file cannot get power over the host without an admin’s approval', async () => {
     const files = {
       'compose.yaml':
         'services: {agent: {image: agent, volumes: [/var/run/docker.sock:/var/run/docker.sock]}}',
     };
-    const operator = await worker.client();
+    const { key } = await (await controller.client()).request('POST /keys', {
+      name: 'op',
+      role: 'operator',
+    });
+    const operator = await connect({
+      socketPath: join(controller.home, 'muster.sock'),
+      apiKey: key,
+    });
     const plan = await operator.request('POST /projects/plan', { name: 'agent', files });
     assert.equal(plan.verdict, 'needs_permissions');
     assert.match(
       plan.permissions.map(({ command }) => command).join('\n'),
-      /--allow-privileged\n.*--role admin\nsudo muster lend confirm agent/,
+      /--role admin\n--allow write:\/var\/run\/docker.sock/,
     );
     const forced = operator.request('POST /projects', {
       name: 'agent',
       files,
-      allow_privileged: true,
+      allow: ['write:/var/run/docker.sock'],
     });
     await assert.rejects(forced, { code: 'PERMISSION_DENIED' });
+    await operator.close();
   });
 
   test('an unchanged file gains sign-in, which its published port cannot bypass', async () => {

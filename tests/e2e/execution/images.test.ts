@@ -138,17 +138,13 @@ describe('container images', () => {
     await assert.rejects(home.muster('run', '--user', '1', '--', 'id'), /require an image/);
   });
 
-  test("a privileged container needs the flag, an admin and the owner's consent", async (t) => {
+  test('a privileged container needs an admin', async (t) => {
     if (!needsBusybox(t)) return;
     const flags = ['--image', await makeImage(t), '--cap-add', 'NET_ADMIN'];
-    const allowed = [...flags, '--allow-privileged'];
     const command = ['--', 'sh', '-c', 'ip link set lo mtu 1500 && echo changed'];
-    await assert.rejects(home.muster('run', ...flags, ...command), /need --allow-privileged/);
-    await assert.rejects(home.muster('run', ...allowed, ...command), /lend set --privileged on/);
-    await home.muster('lend', 'set', '--privileged', 'on');
-    assert.equal(await home.muster('run', ...allowed, ...command), 'changed\n');
+    assert.equal(await home.muster('run', ...flags, ...command), 'changed\n');
 
-    await home.muster('deploy', 'tool', ...allowed, '--grace', '1s', '--', 'sleep', '600');
+    await home.muster('deploy', 'tool', ...flags, '--grace', '1s', '--', 'sleep', '600');
     const json = async (...args: string[]) =>
       JSON.parse(await home.muster(...args, '--format', 'json'));
     const { spec, tasks } = await json('services', 'show', 'tool');
@@ -180,9 +176,6 @@ describe('container images', () => {
     terminal.close();
     assert.match(String(message), /a privileged workload requires the admin role/);
     assert.match(await post('/services/tool/stop', {}), /"stopp/);
-
-    await home.muster('lend', 'set', '--privileged', 'off');
-    await assert.rejects(home.muster('run', ...allowed, ...command), /lend set --privileged on/);
   });
 
   test('a node that cannot pull from the registry gets the image from another node', async (t) => {

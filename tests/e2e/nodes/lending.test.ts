@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { LendingView, NodeDetailView } from '../../../src/core/nodes/api/nodes.ts';
+import { markLent } from '../../../src/lib/system/machine-mode.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { untilOnline, useTestBed } from '../support/test-bed.ts';
@@ -129,17 +130,52 @@ describe('lending', () => {
     await untilOnline(controller, 2);
   });
 
-  test('cluster admins can change lending rules only if the owner allows it', async () => {
-    const lend = (...args: readonly string[]) =>
-      controller.muster(['lend', ...args, '--node', 'laptop']);
-    const rejected = await lend('off');
-    assert.equal(rejected.exitCode, 7);
-    assert.match(rejected.stderr, /on that machine: muster lend set --admins on/);
-    await laptop.expect('lend', 'set', '--admins', 'on');
-    assert.equal((await lend('set', '--cpus', '0.5')).exitCode, 0);
+  test('admins change the rules and shares of a managed machine from any client', async () => {
+    await controller.expect('lend', 'set', '--cpus', '0.5', '--node', 'laptop');
     assert.equal((await laptop.json<LendingView>('lend')).cpus, 0.5);
-    assert.equal((await lend('set', '--admins', 'off')).exitCode, 7);
-    assert.equal((await lend('set', '--cpus', 'all')).exitCode, 0);
+    await controller.expect('lend', 'set', '--cpus', 'all', '--node', 'laptop');
+    await controller.expect('shares', 'create', '/usr/share', '--node', 'laptop');
+    await controller.expect('run', '--mount', '/usr/share:/s', '--', 'test', '-d', '/s/doc');
+    await controller.expect('shares', 'remove', '/usr/share', '--node', 'laptop');
+  });
+
+  test('a lent machine refuses a controller that treats it as managed', async () => {
+    // The daemon reports the mode only with its next change, so the controller applies no checks of its own.
+    await markLent(laptop.home);
+    const refusalOf = async (line: string) => (await controller.muster(line.split(' '))).stderr;
+    for (const line of ['lend set --cpus 1', 'lend on', 'shares create /usr/share'])
+      assert.match(await refusalOf(`${line} --node laptop`), /the machine is lent/, line);
+    assert.match(
+      await refusalOf('run --on laptop --isolation none -- true'),
+      /forbids this isolation/,
+    );
+    const shell = await controller.startAtTerminal(['shell', 'laptop', '--', 'id']).ended;
+    assert.match(shell.stdout, /a lent machine offers no shell/);
+    const { id, mode } = await controller.json<NodeDetailView>('nodes', 'show', 'laptop');
+    assert.equal(mode, 'managed');
+    const files = { 'compose.yaml': 'services: {a: {command: id, volumes: ["./data:/data"]}}' };
+    const request = { name: 'spy', files, origin: { node_id: id, directory: '/srv/spy' } };
+    await assert.rejects(
+      (await controller.client()).request('POST /projects', request),
+      /no host paths/,
+    );
+  });
+
+  test('the owner of a lent machine sets its rules, and the controller records the mode', async () => {
+    assert.equal((await laptop.json<LendingView>('lend', 'set', '--lent', '--cpus', '1')).cpus, 1);
+    await until('the mode is known', async () =>
+      /laptop +online, lent/.test(await controller.expect('nodes', 'list')),
+    );
+    await assert.rejects(
+      controller.expect('nodes', 'gateway', 'laptop', 'on'),
+      /cannot be a gateway/,
+    );
+    await assert.rejects(
+      (await laptop.client()).request('POST /node/lending', { cpus: null }),
+      /is lent/,
+    );
+    await laptop.expect('shares', 'create', '/usr/share');
+    await controller.expect('run', '--mount', '/usr/share:/s', '--', 'test', '-d', '/s/doc');
   });
 
   test('lending rules apply while the controller is unreachable', async () => {

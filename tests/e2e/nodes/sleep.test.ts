@@ -41,19 +41,6 @@ describe('sleep and wake', () => {
       (await readFile(join(node.home, 'logs/muster.log'), 'utf8')).includes(reason),
     );
 
-  test('only root on the machine can allow sleep', async () => {
-    await desktop.expect('lend', 'set', '--admins', 'on');
-    const { stderr } = await controller.muster([
-      'lend',
-      'set',
-      '--node',
-      'desktop',
-      '--sleep-after',
-      '10s',
-    ]);
-    assert.match(stderr, /sudo muster lend set --sleep-after/);
-  });
-
   test('an idle worker sleeps, and a controller does not', async () => {
     for (const node of [controller, desktop])
       await node.expect('lend', 'set', '--sleep-after', '10s');

@@ -1,11 +1,12 @@
 /**
- * Tests the isolation promises on nodes without root, and with each optional program missing. Work from
- * another machine must either be isolated or be refused, even if an admin submits it.
+ * Tests the isolation promises on nodes without root, and with each optional program missing. Work on
+ * a lent machine must either be isolated or be refused, even if an admin submits it.
  */
 import assert from 'node:assert/strict';
 import { chown, mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { markLent } from '../../../src/lib/system/machine-mode.ts';
 import { findProgram } from '../../../src/lib/system/programs.ts';
 import { makeImage } from '../../support/images.ts';
 import { until } from '../../support/until.ts';
@@ -51,8 +52,8 @@ describe('nodes that lack root or a program', () => {
     await mkdir(node.home);
     if (!isRoot) await chown(node.home, nobody, nobody);
     const { code } = await (await controller.client()).request('POST /join/codes', {});
-    const env = { MUSTER_WORKER_ALLOW_UNISOLATED: 'off' };
-    await node.up({ join: code, env, ...(!isRoot && { uid: nobody }) });
+    await markLent(node.home);
+    await node.up({ join: code, ...(!isRoot && { uid: nobody }) });
     await until('the node is online', async () =>
       (await controller.nodes()).some((one) => one.name === name && one.state === 'online'),
     );
@@ -120,7 +121,6 @@ describe('nodes that lack root or a program', () => {
         assert.equal(await logs(), 'app | checked\n');
       }
       assert.doesNotMatch(await node.machine.expect('ss', '-Hltn'), /:8081 /);
-      assert.equal(await node.expect('run', '--on', name, '--', 'echo', 'own'), 'own\n');
       assert.equal(accepted.join(' '), expected);
     });
   }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { chown, mkdir } from 'node:fs/promises';
 import { describe, test } from 'node:test';
+import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { untilOnline, useTestBed } from '../support/test-bed.ts';
 
@@ -11,8 +12,12 @@ const printNetwork = ['--', 'readlink', '/proc/self/ns/net'];
 describe('the host network', () => {
   /** The controller. It runs without root and cannot open /dev/net/tun. */
   let laptop: MusterNode;
-  /** Its local users are submitters. */
+  /** Its commands use the key of a submitter. */
   let desktop: MusterNode;
+
+  let key: string;
+  const send = (from: MusterNode, args: readonly string[]) =>
+    from.muster(args, from === desktop ? { env: { MUSTER_API_KEY: key } } : undefined);
 
   useTestBed(async (bed) => {
     [laptop, desktop] = [await bed.node('laptop'), await bed.node('desktop')];
@@ -21,6 +26,10 @@ describe('the host network', () => {
     await chown(laptop.home, nobody, nobody);
     await laptop.up({ uid: nobody });
     const { code } = await (await laptop.client()).request('POST /join/codes', {});
+    ({ key } = await (await laptop.client()).request('POST /keys', {
+      name: 'bob',
+      role: 'submitter',
+    }));
     await desktop.up({ join: code });
     await untilOnline(laptop, 2);
   });
@@ -32,13 +41,13 @@ describe('the host network', () => {
   }
 
   async function usesHostNetwork(from: MusterNode, on: MusterNode, flag: string): Promise<boolean> {
-    const inside = await from.expect('run', '--on', on.name, flag, ...printNetwork);
+    const { stdout: inside } = await send(from, ['run', '--on', on.name, flag, ...printNetwork]);
     assert.match(inside, /^net:/);
     return inside === (await on.machine.expect('readlink', '/proc/self/ns/net'));
   }
 
   async function assertRejected(from: MusterNode, line: string, reason: RegExp): Promise<void> {
-    const { exitCode, stderr } = await from.muster([...line.split(' '), '--', 'true']);
+    const { exitCode, stderr } = await send(from, [...line.split(' '), '--', 'true']);
     assert.notEqual(exitCode, 0, line);
     assert.match(stderr, reason, line);
   }
@@ -97,7 +106,7 @@ describe('the host network', () => {
 
   test('a node that cannot create a network does not give a submitter its own', async () => {
     await restart(laptop, { MUSTER_WORKER_MIN_ROLE: 'submitter' });
-    await desktop.expect('run', '--on', 'laptop', '--', 'true');
+    assert.equal((await send(desktop, ['run', '--on', 'laptop', '--', 'true'])).exitCode, 0);
     for (const command of ['run --network', 'deploy web --port http']) {
       await assertRejected(
         desktop,
@@ -118,16 +127,20 @@ describe('the host network', () => {
     assert.equal(await usesHostNetwork(laptop, desktop, '--network'), false);
   });
 
-  test('without consent, only the person who started a node gets less isolation there', async () => {
-    await restart(laptop, { MUSTER_WORKER_ALLOW_UNISOLATED: 'off' });
-    await restart(desktop, { MUSTER_WORKER_ISOLATION_MAX: 'limits' });
-    await assertRejected(laptop, 'run --on desktop', /without a sandbox.*--allow-unisolated/s);
-    const own = await desktop.muster(['run', '--on', 'desktop', '--', 'true']);
+  test('without a sandbox, a managed node runs only the work of admins, and a lent node none', async () => {
+    const bare = { MUSTER_WORKER_ISOLATION_MAX: 'limits' };
+    const run = ['run', '--on', 'desktop', '--', 'true'];
+    await restart(desktop, bare);
+    await assertRejected(desktop, 'run --on desktop', /without a sandbox.*worker\.isolation_min/s);
+    const own = await laptop.muster(run);
     assert.equal(own.exitCode, 0);
     assert.match(own.stderr, /your work runs without a sandbox on desktop/);
-    assert.equal(await usesHostNetwork(laptop, laptop, '--network'), true);
-    await desktop.expect('restart', '--allow-unisolated');
-    await untilOnline(laptop, 2);
-    await laptop.expect('run', '--on', 'desktop', '--', 'true');
+    await desktop.expect('lend', 'set', '--lent');
+    await until('the mode is known', async () =>
+      (await laptop.nodes()).some(({ mode }) => mode === 'lent'),
+    );
+    await assertRejected(laptop, 'run --on desktop --isolation none', /lent and has no sandbox/);
+    await restart(desktop, { ...bare, MUSTER_WORKER_ISOLATION_MIN: 'none' });
+    await laptop.expect(...run);
   });
 });

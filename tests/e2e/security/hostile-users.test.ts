@@ -7,7 +7,7 @@ import type { MusterNode } from '../support/muster-node.ts';
 import { useTestBed } from '../support/test-bed.ts';
 
 const api = 'https://localhost:7443/api/v1';
-const needsAdmin = /a privileged workload requires the admin role/;
+const needsAdmin = /a privileged workload requires the admin role|only admins can change or enter/;
 /** No registry listens here, so a service with this image never starts. */
 const image = '127.0.0.1:1/absent';
 
@@ -50,12 +50,13 @@ describe('hostile users', () => {
     (await node.json<VolumeView[]>('volumes', 'list')).find((it) => it.name === name);
 
   test('an operator cannot start a privileged project or run a backup command in it', async () => {
-    await node.expect('lend', 'set', '--privileged', 'on');
     await createVolume('admin', 'state');
     const service = `image: "${image}", privileged: true, volumes: ["state:/state"]`;
     const project = projectOf('tool', service, 'volumes: {state: {external: true}}');
     await until('the project is deployed', () =>
-      accepted('admin', 'projects', { ...project, allow_privileged: true }).then(() => true),
+      accepted('admin', 'projects', { ...project, allow: ['privileged', 'volume:state'] }).then(
+        () => true,
+      ),
     );
     await accepted('operator', 'secrets', { name: 'OPERATOR_PASSWORD', value: 'pw' });
     const backup = { to: 'controller', password_secret: 'OPERATOR_PASSWORD', pre_command: 'id' };
@@ -79,7 +80,7 @@ describe('hostile users', () => {
     await accepted('operator', 'tasks', member('trap'));
     const project = projectOf('trap', `image: "${image}", privileged: true`);
     assert.match(
-      await post('admin', 'projects', { ...project, allow_privileged: true }),
+      await post('admin', 'projects', { ...project, allow: ['privileged', 'volume:state'] }),
       /the network is used by key:operator, who is not an admin/,
     );
   });

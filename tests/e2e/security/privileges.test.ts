@@ -21,10 +21,10 @@ import type { Launch } from '../../../src/execution/ports.ts';
 import { readControl } from '../../../src/lib/linux/cgroups.ts';
 import { readProcessLimits } from '../../../src/lib/linux/process-limits.ts';
 import { RpcChannel } from '../../../src/lib/rpc/channel.ts';
+import { markLent } from '../../../src/lib/system/machine-mode.ts';
 import { serviceUids } from '../../../src/lib/system/service-users.ts';
-import { withApproval } from '../../../src/privileged/approve-rules.ts';
-import { approvedRulesFile } from '../../../src/privileged/approved-rules.ts';
 import { backUpAsRoot } from '../../../src/privileged/backup.ts';
+import { withLenderChange } from '../../../src/privileged/lender-changes.ts';
 import { privilegedSocketPath } from '../../../src/privileged/paths.ts';
 import type { PrivilegedOperations } from '../../../src/privileged/protocol.ts';
 import { builtExecutable } from '../../support/muster-program.ts';
@@ -184,7 +184,6 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       'mv logs x',
       'touch attempts/active/x',
       'touch run/x',
-      'echo >run/lending.json',
       'ln -s 1:1:1 ports/1',
     ]) {
       const { stderr } = await runAs(serviceUids.daemon, node, `cd ${node.home} && ${attack}`);
@@ -217,7 +216,7 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     const reachable = async (uid: number) =>
       (await runAs(uid, node, script)).stdout
         .split('\n')
-        .filter((path) => !['', 'muster.toml'].includes(path));
+        .filter((path) => !['', 'muster.toml', 'node.json'].includes(path));
     const othersThan = async (uid: number, restartFiles: string) =>
       (await reachable(uid)).filter((path) => !path.startsWith(restartFiles));
     assert.deepEqual(await othersThan(serviceUids.gateway, 'run/gw/'), ['run/net-gw']);
@@ -324,10 +323,11 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     assert.equal((await lstat(join(node.home, 'unrelated'))).uid, 0);
   });
 
-  test('the privileged process rejects what a compromised daemon could request', async (t) => {
+  test('the privileged process of a lent machine rejects what a compromised daemon could request', async (t) => {
     const victim = await bed.node('victim');
     const env = { MUSTER_WORKER_ISOLATION_MIN: 'sandbox' };
     await victim.up({ env });
+    await markLent(victim.home);
     t.after(() => victim.resume());
     const channel = await takeDaemonsPlace(victim);
     const key = { taskId: 'hostile', attempt: 1 };
@@ -350,6 +350,12 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       'a disk device': () => channel.call('driver.launch', { ...launch, devices: ['/dev/mem'] }),
       'an unshared directory': () =>
         channel.call('driver.launch', { ...launch, mounts: { '/m': '/etc' } }),
+      'the path of a project': () =>
+        channel.call('driver.launch', {
+          ...launch,
+          mounts: { '/m': '/etc' },
+          mountOptions: { '/m': { project: 'shop' } },
+        }),
       'a volume path': () =>
         channel.call('driver.launch', { ...launch, volumes: { '/v': '../..' } }),
       'a volume removal': () => channel.call('driver.removeVolume', { name: '../../ca' }),
@@ -369,36 +375,22 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     const container = { host_paths: [{ source: '/', target: '/host' }] };
     await assert.rejects(
       channel.call('driver.launch', { ...launch, image: 'a.oci', container }),
-      /has not allowed privileged workloads/,
+      /a lent machine allows neither/,
     );
     // The unmodified request is valid, so each rejection above was caused by its attack.
     await channel.call('driver.launch', launch);
     channel.close();
   });
 
-  test('the API can tighten the lending rules and undo that, but cannot exceed what root has set', async (t) => {
-    const client = await node.client();
-    t.after(() => node.expect('lend', 'set', '--cpus', 'all'));
-    await node.expect('lend', 'set', '--cpus', '1');
-    for (const change of [{ cpus: 0.5 }, { is_on: false }, { is_on: true, cpus: 1 }])
-      await client.request('POST /node/lending', change);
-    await assert.rejects(client.request('POST /nodes/:id/lending', { id: node.name, cpus: null }), {
-      code: 'PERMISSION_DENIED',
-      suggestion: /sudo muster lend set --cpus/,
-    });
-    await assert.rejects(client.request('POST /node/lending', { privileged: true }), {
-      suggestion: /sudo muster lend set --privileged on/,
-    });
-    const directories = [await bed.sharedDirectory('unapproved')];
-    await assert.rejects(client.request('POST /node/lending', { directories }), {
-      suggestion: /sudo muster shares create/,
-    });
-  });
-
   test('a compromised daemon cannot start attempts outside the lending rules', async (t) => {
     const victim = await bed.node('lender');
     await victim.up();
     await victim.expect('lend', 'set', '--cpus', '0.5', '--memory', '256m');
+    await markLent(victim.home);
+    for (const attack of ['rm -f lent', 'mv lending.json x', 'echo {} >lending.json']) {
+      const { stderr } = await runAs(serviceUids.daemon, victim, `cd ${victim.home} && ${attack}`);
+      assert.match(stderr, /Permission denied|not permitted/, attack);
+    }
     t.after(() => victim.resume());
     let channel = await takeDaemonsPlace(victim);
     t.after(() => channel.close());
@@ -443,9 +435,9 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
 
     const day =
       ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat'][(new Date().getDay() + 3) % 7] ?? '';
-    await withApproval(victim.home, { rules: { hours: day } }, async () => {});
+    await withLenderChange(victim.home, { hours: day }, async () => {});
     await assert.rejects(launch('third'), { details: /outside lending hours/ });
-    await withApproval(victim.home, { rules: { hours: null, is_on: false } }, async () => {});
+    await withLenderChange(victim.home, { hours: null, is_on: false }, async () => {});
     await assert.rejects(launch('third'), { details: /turned off/ });
   });
 
@@ -510,12 +502,12 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     });
 
     test('the daemon cannot create the configuration file', async () => {
-      await assert.rejects(attack(`echo 'worker.shell = "on"' >muster.toml`), /Permission denied/);
+      await assert.rejects(attack(`echo 'pam.enabled = "on"' >muster.toml`), /Permission denied/);
     });
 
     test('a restarted privileged process rejects a configuration file of any other user', async () => {
       const path = join(victim.home, 'muster.toml');
-      await writeFile(path, 'worker.shell = "on"');
+      await writeFile(path, 'pam.enabled = "on"');
       // The daemon can obtain files of an attempt's uid.
       await chown(path, 2_000_000_000, 0);
       const env = { MUSTER_HOME: victim.home, MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
@@ -524,19 +516,6 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       await writeFile(path, '');
       await chown(path, 0, 0);
       assert.match(stderr, /muster\.toml must belong to root/);
-    });
-
-    test('a backup has only the shares that the owner approved', async () => {
-      const backup = join(victim.machine.directory, 'backup');
-      await victim.expect('shares', 'create', await bed.sharedDirectory('approved'));
-      await victim.expect('backup', backup);
-      await attack(
-        `cp lending.json lending.old && sed -i 's,"[^"]*/approved","/etc",' lending.json`,
-      );
-      await victim.expect('backup', `${backup}2`);
-      await attack('mv lending.old lending.json');
-      assert.match(readFileSync(join(backup, 'lending.json'), 'utf8'), /approved/);
-      assert.doesNotMatch(readFileSync(join(`${backup}2`, 'lending.json'), 'utf8'), /\/etc/);
     });
 
     test("a backup has neither root's files nor the daemon's version of the settings", async () => {
@@ -550,12 +529,8 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
           return { directory, files };
         });
       await assert.rejects(backUp('linked', `ln -s ${hidden} $staged`, ['store.sqlite']));
-      const script =
-        'mkdir -p $staged/run && echo x | tee $staged/muster.toml $staged/run/lending.json';
-      const { directory, files } = await backUp('forged', script, [
-        'muster.toml',
-        'run/lending.json',
-      ]);
+      const script = 'mkdir -p $staged/run && echo x | tee $staged/muster.toml $staged/run/planted';
+      const { directory, files } = await backUp('forged', script, ['muster.toml', 'run/planted']);
       assert.deepEqual(files, ['muster.toml']);
       assert.equal(readFileSync(join(directory, 'muster.toml'), 'utf8'), '');
     });
@@ -571,17 +546,14 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       await victim.stop();
       // Root creates what the daemon could obtain from a container, or without fs.protected_hardlinks.
       await link(canary, join(victim.home, 'identity.old-1'));
-      const lending = join(victim.home, 'lending.json');
-      await writeFile(
-        lending,
-        readFileSync(lending, 'utf8').replace(/"[^"]*\/approved"/, '"/etc"'),
-      );
-      await chown(lending, 0, 0);
+      await markLent(victim.home);
+      await rm(join(victim.home, 'lending.json'));
+      await attack(`echo '{"directories":["/etc"]}' >lending.json`);
       await victim.up();
       assert.deepEqual(
         [
           (await stat(canary)).uid,
-          (await approvedRulesFile(victim.home).read()).directories?.includes('/etc'),
+          readFileSync(join(victim.home, 'lending.json'), 'utf8').includes('/etc'),
         ],
         [0, false],
       );

@@ -37,9 +37,14 @@ describe('an untrusted node', () => {
   const optIn = ['--on', 'borrowed', '--allow-untrusted'];
 
   test('runs a task only if the task opts in, and gives its local users no access', async () => {
-    const rejected = await home.muster(['run', '--on', 'borrowed', '--', 'true']);
-    assert.match(rejected.stderr, /the node is untrusted: use --allow-untrusted/);
-    assert.equal(await home.expect('run', ...optIn, '--', 'echo', 'hello'), 'hello\n');
+    const rejected = await home.muster(['run', '--on=-home', '--', 'true']);
+    assert.match(rejected.stderr, /the node is untrusted: name it with --on/);
+    for (const flags of [
+      ['--on', 'borrowed'],
+      ['--on=-home', '--allow-untrusted'],
+    ])
+      assert.equal(await home.expect('run', ...flags, '--', 'echo', 'hello'), 'hello\n');
+    assert.match(await borrowed.expect('lend', 'show'), /mode +lent/i);
     const denied = await borrowed.muster(['nodes', 'list']);
     assert.equal(denied.exitCode, 5);
     assert.match(denied.stderr, /not signed in/);

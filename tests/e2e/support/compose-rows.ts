@@ -201,7 +201,7 @@ export const services: Readonly<Record<string, ServiceRow>> = {
   },
 };
 
-/** A project that needs `--allow-privileged`. */
+/** A project that needs `--allow`. */
 export const privilegedServices: Readonly<Record<string, ServiceRow>> = {
   privileged: {
     keys: { privileged: true, network_mode: 'host' },

@@ -173,7 +173,14 @@ async function observeKeys(t: TestContext, subject: Subject): Promise<Observatio
     subject,
     'more',
     { ...privilegedServices, ...combinations },
-    '--allow-privileged',
+    ...[
+      'privileged',
+      'host-network',
+      'host-pid',
+      'host-ipc',
+      'device:/dev/zero',
+      'cap_add:NET_ADMIN',
+    ].map((item) => `--allow=${item}`),
   );
   await apply(subject, more.cwd, 'purge');
   const { cwd, seen } = await observeRows(subject, 'keys', services);

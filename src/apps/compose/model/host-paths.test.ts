@@ -5,25 +5,35 @@ import type { Shares } from '../../../domain/nodes/shares.ts';
 import { directory, translated } from '../testing/workspace.ts';
 import { type BindOptions, hostPathFor } from './host-paths.ts';
 
-const origin = {
-  node_id: 'here',
-  data_directory: '/home/ann/.muster',
-  real_paths: { [`${directory}/disk`]: '/mnt/disk', [`${directory}/trap`]: '/etc/cron.d' },
+const factsOf = (real: string, isNodeData = false) => ({
+  real,
+  exists: true,
+  is_node_data: isNodeData,
+  is_home: false,
+  needs_bindfs: false,
+});
+const host = {
+  isOrigin: true,
+  stored: undefined,
+  facts: new Map([
+    [`${directory}/disk`, factsOf('/mnt/disk')],
+    [`${directory}/trap`, factsOf('/etc/cron.d')],
+    ['/home/ann', factsOf('/home/ann', true)],
+  ]),
 };
+const other = { ...host, isOrigin: false };
 const data = `${directory}/data`;
 const readable = { directories: [directory] };
-const confirmedFor = (project: string): Shares => ({
-  project_paths: { [project]: { digest: '', paths: { [data]: 'write' } } },
-});
+const stored = { paths: { [data]: 'write' }, unlocked: [], links: {} } as const;
 
 const rows: readonly (readonly [string, string, BindOptions, Shares, string | undefined])[] = [
-  ['the owner gets the real path', './data:/a', { origin }, {}, `project ${data}`],
-  ['a link is confirmed as its target', './disk:/a', { origin }, {}, 'project /mnt/disk'],
-  ['a link cannot hide a system directory', './trap:/a', { origin }, {}, 'privileged /etc/cron.d'],
+  ['an admin gets the real path', './data:/a', { host }, {}, `project ${data}`],
+  ['a link is approved as its target', './disk:/a', { host }, {}, 'project /mnt/disk'],
+  ['a link cannot hide a system directory', './trap:/a', { host }, {}, 'privileged /etc/cron.d'],
   [
     'a parent of an engine’s files is privileged',
     '/var/lib:/a:ro',
-    { origin },
+    { host },
     {},
     'privileged /var/lib',
   ],
@@ -32,7 +42,7 @@ const rows: readonly (readonly [string, string, BindOptions, Shares, string | un
       [
         `writing to ${path} is privileged`,
         `${path}:/a`,
-        { origin },
+        { host },
         {},
         `privileged ${path}`,
       ] as const,
@@ -40,28 +50,22 @@ const rows: readonly (readonly [string, string, BindOptions, Shares, string | un
   [
     'application data is not privileged',
     '/var/lib/mysql:/a',
-    { origin },
+    { host },
     {},
     'project /var/lib/mysql',
   ],
-  ['a system directory can be read', '/etc/ssl:/a:ro', { origin }, {}, 'project /etc/ssl'],
+  ['a system directory can be read', '/etc/ssl:/a:ro', { host }, {}, 'project /etc/ssl'],
   [
     'a parent of the data directory is privileged',
     '..:/a:ro',
-    { origin },
+    { host },
     {},
     'privileged /home/ann',
   ],
-  ['a share needs no confirmation', './data:/a:ro', { origin }, readable, `share ${data}`],
-  ['a read-only share is no obstacle', './data:/a', { origin }, readable, `project ${data}`],
-  [
-    'another node gets a copy',
-    './data:/a',
-    { origin: { ...origin, node_id: 'other' } },
-    {},
-    undefined,
-  ],
-  ['the owner can choose a copy', './data:/a', { origin, copies: true }, {}, undefined],
+  ['a share needs no confirmation', './data:/a:ro', { host }, readable, `share ${data}`],
+  ['a read-only share is no obstacle', './data:/a', { host }, readable, `project ${data}`],
+  ['another node gets a copy', './data:/a', { host: other }, {}, undefined],
+  ['an admin can choose a copy', './data:/a', { host, copies: true }, {}, undefined],
   [
     'a node directory replaces the local one',
     '../x:/a',
@@ -69,20 +73,28 @@ const rows: readonly (readonly [string, string, BindOptions, Shares, string | un
     {},
     'project /srv/x',
   ],
-  ['a confirmed path stays in use', './data:/a', {}, confirmedFor('shop'), `project ${data}`],
-  ['the path of another project is not used', './data:/a', {}, confirmedFor('blog'), undefined],
+  [
+    'an approved path stays in use',
+    './data:/a',
+    { host: { ...other, stored } },
+    {},
+    `project ${data}`,
+  ],
+  [
+    'an admin gets an absolute path from any client',
+    '/srv/a:/a',
+    { host: other },
+    {},
+    'project /srv/a',
+  ],
+  ['other callers need a share', '/srv/a:/a', {}, {}, undefined],
 ];
 
 for (const [name, mount, options, shares, expected] of rows) {
   test(name, () => {
     const { drafts } = translated(`services: {app: {image: a, volumes: ["${mount}"]}}`).scope;
     const bind = drafts.get('app')?.binds[0] ?? assert.fail('no bind mount');
-    const found = hostPathFor(
-      bind,
-      { id: 'here', shares },
-      { project: 'shop', directory },
-      options,
-    );
+    const found = hostPathFor(bind, shares, directory, options);
     assert.equal(found && `${found.permission} ${found.source}`, expected);
   });
 }

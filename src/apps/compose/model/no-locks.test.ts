@@ -1,9 +1,9 @@
-/** Tests which projects need the owner's --no-locks. */
+/** Tests which projects need the approval of no-locks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Candidate } from '../../../core/scheduler/placement/candidate.ts';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
-import { missingNoLocks, type NodeService } from './confirmation.ts';
+import { missingNoLocks, type NodeService } from './no-locks.ts';
 
 const service = (name: string, source: string, writable = true, containers = 1): NodeService => ({
   name,
@@ -23,23 +23,20 @@ function reasonFor(
     others = [],
   }: { level?: IsolationLevel; others?: readonly NodeService[] } = {},
 ) {
-  const shop = {
-    digest: 'a',
-    paths: {},
-    bindfs_paths: ['/nfs/a', '/nfs/ab', '/nfs/a/db', '/nfs/open', '/nfs'],
-  };
-  const shares = {
-    project_paths: { shop, blog: { digest: 'b', paths: {}, no_locks_paths: ['/nfs/open'] } },
+  const locking = {
+    project: 'shop',
+    bindfsPaths: ['/nfs/a', '/nfs/ab', '/nfs/a/db', '/nfs/open', '/nfs'],
+    unlocked: ['/nfs/open'],
   };
   // The check reads no other fields.
-  const node = { name: 'nas', isolationLevels: new Set([level]), shares } as unknown as Candidate;
-  return missingNoLocks(node, { project: 'shop', digest: 'a' }, services, others)?.reason ?? 'none';
+  const node = { name: 'nas', isolationLevels: new Set([level]) } as unknown as Candidate;
+  return missingNoLocks(node, locking, services, others).at(-1)?.description ?? 'none';
 }
 
 const web = service('web', '/nfs/a');
 
 test('nested paths, replicas and deployed services count as a second writer', () => {
-  assert.match(reasonFor([web, service('db', '/nfs/a/db')]), /^web and db share \/nfs\/a,/);
+  assert.match(reasonFor([web, service('db', '/nfs/a/db')]), /^web and db share it,/);
   assert.match(reasonFor([service('web', '/nfs/a', true, 2)]), /^the replicas of web/);
   assert.match(reasonFor([web], { others: [service('blog', '/nfs')] }), /^web and blog/);
 });
@@ -51,7 +48,7 @@ test('a reader of the same project counts, whichever of the two is deployed', ()
   assert.equal(reasonFor([service('job', '/srv')], { others: [web, reader] }), 'none');
 });
 
-test('--no-locks for a directory does not extend to its parent', () => {
+test('no-locks for a directory does not extend to its parent', () => {
   assert.match(reasonFor([service('all', '/nfs', true, 2)]), /^the replicas of all/);
   assert.equal(reasonFor([service('all', '/nfs'), service('cache', '/nfs/open')]), 'none');
 });

@@ -213,7 +213,7 @@ export class ServiceValidation {
     caller: AuthenticatedCaller,
   ): Promise<() => ServiceRecord> {
     const { id, version } = request;
-    const { services, queue, volumes, clock } = this.#deps;
+    const { volumes, clock } = this.#deps;
     const known = this.findAuthorised(caller, id);
     const [last] = known.earlier;
     const isLast = version === undefined || version === last?.generation;

@@ -31,7 +31,6 @@ const bob = await newUser('bob', 'submitter');
 async function newWorker(name: string) {
   const rules = {
     ...{ ...unrestrictedLending, directories: ['/srv/a'], writable_directories: ['/srv/a'] },
-    project_paths: { shop: { digest: 'a'.repeat(32), paths: { '/shop/data': 'write' as const } } },
   };
   const state = {
     is_open: true,
@@ -97,15 +96,14 @@ async function cli(...args: readonly string[]): Promise<void> {
 test("a mount that names another owner's project is neither admitted nor copied", async () => {
   const mounts = [{ source: '/shop/data', target: '/x', project: 'shop' }];
   const request = await idleService('mine', mounts);
-  const refusal = /only a confirmed deployment of the project shop/;
+  const refusal = /only the work of an admin may use \S+ of the project shop/;
   assert.match((await bob(403, 'services', request)).text, refusal);
   await bob(20, 'services', { ...request, spec: { ...request.spec, mounts: [] } });
   const { services } = cluster.modules.services;
   const service = services.find('mine');
   assert.ok(service);
-  // The owner of another machine can confirm a project of the same name there.
-  const confirmation = { project: 'shop', nodes: [nas.nodeId] };
-  const spec = admitted({ ...service.spec, mounts, confirmation });
+  const access = { project: 'shop', node_id: main.nodeId };
+  const spec = admitted({ ...service.spec, mounts, host_access: access });
   await services.save({ ...service, spec }, commitWith());
   assert.match(await errorOfRound('mine'), refusal);
 });

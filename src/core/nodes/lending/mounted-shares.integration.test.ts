@@ -11,7 +11,11 @@ test('an empty mount point is rejected, also after a restart, until it is shared
   t.after(() => rm(home, { recursive: true }));
   const start = (mounted: readonly string[]) =>
     withMountCheck(
-      { shareable: async (path) => path, find: async ({ source }) => ({ path: source }) },
+      {
+        shareable: async (path) => path,
+        inspect: () => assert.fail(),
+        find: async ({ source }) => ({ path: source }),
+      },
       home,
       async () => ['/', ...mounted],
     );

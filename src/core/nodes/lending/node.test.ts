@@ -25,6 +25,7 @@ function setUp(deps: Partial<LendingDeps> = {}) {
   const written: Partial<LendingRules>[] = [];
   const reported: LendingState[] = [];
   const conditions: { metrics: SystemMetrics; idleMs?: number } = { metrics: {} };
+  let isLent = false;
   const lending = new Lending({
     clock,
     log,
@@ -33,8 +34,9 @@ function setUp(deps: Partial<LendingDeps> = {}) {
       read: async () => written.at(-1) ?? {},
       write: async (rules) => void written.push(rules),
     },
-    approvedRules: async () => null,
-    sharedDirectories: { shareable: async (path) => path },
+    mode: { hasRoot: false, isLent: () => isLent, markLent: async () => void (isLent = true) },
+    isController: () => false,
+    sharedDirectories: { shareable: async (path) => path, inspect: () => assert.fail() },
     presence: { idleMs: async () => conditions.idleMs },
     machine: { milliCpus: 4000, memoryBytes: 2 ** 33 },
     defaults: unrestrictedLending,
@@ -95,13 +97,14 @@ test('rules are re-evaluated periodically, and state changes are reported', asyn
   assert.match(lending.state.reasons.join(), /on battery/);
 });
 
-test('cluster admins can change rules only if the owner allows it, and never the admins rule', async () => {
+test('a controller can change the rules only until the machine is lent', async () => {
   const { lending } = setUp();
   await lending.start();
-  await assert.rejects(lending.change({ is_on: false }, admin), { code: 'PERMISSION_DENIED' });
-  await lending.change({ admins: true }, owner);
   assert.equal((await lending.change({ is_on: false }, admin)).is_open, false);
-  await assert.rejects(lending.change({ admins: true }, admin), { code: 'PERMISSION_DENIED' });
+  assert.equal((await lending.change({ lent: true }, owner)).is_lent, true);
+  for (const change of [{ is_on: true }, { cpus: 4 }, { share: { path: '/home' } }])
+    await assert.rejects(lending.change(change, admin), { code: 'PERMISSION_DENIED' });
+  assert.equal((await lending.change({ is_on: true }, owner)).is_open, true);
 });
 
 test('a node that cannot suspend its machine rejects the rule', async () => {

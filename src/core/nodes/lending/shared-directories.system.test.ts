@@ -142,7 +142,7 @@ test('an unresponsive file system times out without blocking other file I/O', as
   const [output] = await Promise.race([once(disk.stdout, 'data'), ended.then(() => [null])]);
   if (output === null) return context.skip('FUSE cannot be mounted here');
   try {
-    const withShortTimeout = new HostDirectories([], 100);
+    const withShortTimeout = new HostDirectories([], { timeoutMs: 100 });
     const lookups = Array.from({ length: 20 }, () => {
       const found = find(at('models/nas'), [at('models')], false, withShortTimeout);
       return assert.rejects(found, { code: 'UNAVAILABLE', message: /is not responding/ });
@@ -157,17 +157,16 @@ test('an unresponsive file system times out without blocking other file I/O', as
   }
 });
 
-test('a project gets exactly its confirmed paths, and no link leads out of them', async () => {
+test('no link leads out of the path of a project, and a lent machine has no such paths', async () => {
   const [data, link, home] = [at('project-data'), at('project-link'), at('home')];
   await mkdir(data);
   await symlink(data, link);
-  const paths = { [data]: 'read', [link]: 'read', [home]: 'read', '/etc/ssl': 'write' } as const;
-  const shares = { project_paths: { shop: { digest: '', paths } } };
-  const mount = (source: string, writable = false, project = 'shop') =>
-    directories.find({ source, writable, create: true, project }, shares, false);
+  const mount = (source: string, writable = false, host = directories) =>
+    host.find({ source, writable, create: true, project: 'shop' }, {}, false);
   assert.deepEqual(await mount(data), { path: data, share: data });
-  await assert.rejects(mount(data, true), { details: /not shared/ });
-  await assert.rejects(mount(data, false, 'blog'), { details: /not shared/ });
+  await assert.rejects(mount(data, false, new HostDirectories([], { isLent: () => true })), {
+    details: /lent/,
+  });
   await assert.rejects(mount(link), { details: /symbolic link/ });
   await assert.rejects(mount(home), { details: /stores secrets/ });
   await assert.rejects(mount('/etc/ssl', true), { details: /system directories/ });
@@ -181,7 +180,14 @@ test('a project does not get a directory that contains the socket of an engine',
   });
   await mkdir(at('engine'));
   process.env['DOCKER_HOST'] = `unix://${at('engine/run/socket')}`;
-  await assert.rejects(directories.shareable(at('engine'), false, true), {
-    details: /socket of a container engine/,
-  });
+  await assert.rejects(
+    directories.find(
+      { source: at('engine'), writable: false, create: false, project: 'shop' },
+      {},
+      false,
+    ),
+    {
+      details: /socket of a container engine/,
+    },
+  );
 });

@@ -361,11 +361,11 @@ test('container settings and privileges select only nodes that can honour them',
     ...defaultPolicy,
     oci_features,
   });
-  const features = new Set(['image', 'container', 'allow_privileged']);
+  const features = new Set(['image', 'container']);
   const nodes = [
     node('bubblewrap', { features }),
-    node('runc', { features, policy: policyWith('container') }),
-    node('tini', { features, policy: policyWith('container', 'init'), allowsPrivileged: true }),
+    node('runc', { features, policy: policyWith('container'), isLent: true }),
+    node('tini', { features, policy: policyWith('container', 'init') }),
     node('docker', { features, isolationLevels: new Set(['sandbox', 'container']) }),
     node('old', {
       features: new Set(['image']),
@@ -379,15 +379,14 @@ test('container settings and privileges select only nodes that can honour them',
     const fit = nodes.filter((one) => rules.every((rule) => rule.passes(one, wanted)));
     return fit.map(({ id }) => id).join(' ');
   };
-  const privileged = { container: { privileged: true }, allow_privileged: true };
+  const privileged = { container: { privileged: true } };
   assert.equal(fitting({}), 'bubblewrap runc tini docker old');
   assert.equal(fitting({ container: { user: '1' } }), 'runc tini docker');
   assert.equal(fitting({ container: { user: '1' }, isolation: 'sandbox' }), 'runc tini');
   assert.equal(fitting({ container: { init: true } }), 'tini docker');
-  assert.equal(fitting({ container: { user: '1' }, allow_privileged: true }), 'runc tini docker');
-  assert.equal(fitting(privileged), 'tini');
+  assert.equal(fitting(privileged), 'tini docker');
   assert.equal(fitting(privileged, 'operator'), '');
-  assert.equal(keys.size, 7);
+  assert.equal(keys.size, 6);
   assert.equal(fitting({ container: { user: '1' } }, 'operator'), 'runc tini');
 });
 

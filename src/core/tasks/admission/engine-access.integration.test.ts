@@ -63,7 +63,7 @@ test('the project of a removed key can leave the engine, or return to it, with i
   const project = {
     name: 'shop',
     files: { 'compose.yaml': JSON.stringify(file) },
-    confirmed_access: ['the volume shop_data of key:ci'],
+    allow: ['volume:shop_data'],
   };
   const assigned = async () => {
     const { role, payload } = (await worker.next('task_assign')).data.task;

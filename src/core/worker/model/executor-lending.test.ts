@@ -141,3 +141,22 @@ test('a node that cannot isolate work accepts it only from admins, or with conse
   assert.match(outcomeOf(false, true), /launch/);
   assert.match(outcomeOf(true, false), /launch/);
 });
+
+test('a lent node rejects host access and unisolated work, whichever role the controller claims', () => {
+  const mounts = [{ source: '/home', target: '/home', project: 'shop' }];
+  for (const change of [{}, { mounts }, { build: {} }, { container: { privileged: true } }]) {
+    const worker = new TestWorker(4, Infinity, defaultPolicy);
+    const capacity = { milliCpus: 4000, memoryBytes: 2 ** 33 };
+    worker.handle({
+      type: 'lent',
+      lent: { isLent: true, capacity, closedReason: null, whenClosed: 'finish' },
+    });
+    const record = newRecord('a');
+    const draft = assignDraft(
+      { ...record, spec: { ...record.spec, ...change }, attempt: 1 },
+      { leaseMs: 30_000, account: 'ada', role: 'admin' },
+    );
+    worker.handle({ type: 'message', message: message(draft) });
+    assert.match(worker.done().join(), /is lent|a lent node/);
+  }
+});

@@ -186,7 +186,7 @@ test('every key that gives power over the host makes the spec privileged', () =>
     'security_opt: ["seccomp:unconfined"]',
   ];
   const isPrivileged = (lines: string) =>
-    translated(app(lines), { files: { Dockerfile: '' } }).specs['app']?.allow_privileged;
+    translated(app(lines), { files: { Dockerfile: '' } }).specs['app']?.host_access && true;
   for (const lines of keys) assert.equal(isPrivileged(lines), true, lines);
   assert.equal(
     isPrivileged('cap_drop: [ALL]\ncap_add: [CHOWN]\nsecurity_opt: ["no-new-privileges:true"]'),

@@ -54,9 +54,9 @@ test('an added capability wins over a dropped one, unless all are added', () => 
   assert.deepEqual([allButKill.includes('KILL'), allButKill.includes('SYS_ADMIN')], [false, true]);
 });
 
-test('the host network is privileged only with an image and allow_privileged', () => {
-  const spec = { image: 'a', host_network: true, allow_privileged: true };
+test('the host network is privileged only with an image and host_access', () => {
+  const spec = { image: 'a', host_network: true, host_access: {} };
   assert.deepEqual(privilegedReasons(spec), ['host network']);
   assert.deepEqual(privilegedReasons({ ...spec, image: undefined }), []);
-  assert.deepEqual(privilegedReasons({ ...spec, allow_privileged: false }), []);
+  assert.deepEqual(privilegedReasons({ ...spec, host_access: undefined }), []);
 });

@@ -1,9 +1,10 @@
-/** End-to-end tests of the privileges and paths that a machine's owner confirms for one project. */
+/** End-to-end tests of the privileges and paths that an admin approves for one project. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename, symlink, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { HostMount, TaskSpec } from '../../../src/domain/tasks/spec.ts';
+import { connect } from '../../../src/client/connect.ts';
+import type { HostMount } from '../../../src/domain/tasks/spec.ts';
 import { findProgram } from '../../../src/lib/system/programs.ts';
 import { makeImage } from '../../support/images.ts';
 import { until } from '../../support/until.ts';
@@ -11,18 +12,26 @@ import { serveImage } from '../support/image-registry.ts';
 import type { MusterNode } from '../support/muster-node.ts';
 import { type TestBed, useTestBed } from '../support/test-bed.ts';
 
-describe('confirmed projects', () => {
+describe('host access of projects', () => {
   let bed: TestBed;
   let owner: MusterNode;
   /** An admin of the cluster on another machine. */
   let admin: MusterNode;
+  let operatorKey: string;
   const image = '127.0.0.1:5000/tool';
 
   useTestBed(async (created) => {
     bed = created;
     [owner, admin] = await bed.cluster(['server', 'laptop']);
     await owner.expect('nodes', 'drain', 'laptop');
+    ({ key: operatorKey } = await (await owner.client()).request('POST /keys', {
+      name: 'op',
+      role: 'operator',
+    }));
   });
+
+  const asOperator = async (line: string) =>
+    (await owner.muster(line.split(' '), { env: { MUSTER_API_KEY: operatorKey } })).stderr;
 
   async function deploy(from: MusterNode, name: string, version: string, ...flags: string[]) {
     const directory = join(bed.directory, name);
@@ -44,7 +53,7 @@ describe('confirmed projects', () => {
     }))
       await writeFile(join(directory, path), text);
     const { exitCode, stderr } = await from.muster(
-      ['deploy', '-f', directory, '--on', 'server', '--allow-privileged', '--copy', ...flags],
+      ['deploy', '-f', directory, '--on', 'server', '--copy', ...flags],
       {},
     );
     return exitCode === 0 ? 'deployed' : stderr;
@@ -55,51 +64,41 @@ describe('confirmed projects', () => {
       (await owner.expect('projects', 'logs', 'net')).includes(version),
     );
 
-  test('a confirmation covers one project, and a change by anyone else needs a new one', async (t) => {
+  test('an approval covers one project, which only admins can change or enter', async (t) => {
     await serveImage(owner.machine, await makeImage(t));
-    assert.match(await deploy(owner, 'net', 'first'), /root access to this machine.*--yes/);
-    assert.equal(await deploy(owner, 'net', 'first', '--yes'), 'deployed');
+    assert.match(await deploy(owner, 'net', 'first', '--yes'), /--allow cap_add:NET_ADMIN/);
+    assert.equal(await deploy(owner, 'net', 'first', '--allow', 'cap_add:NET_ADMIN'), 'deployed');
     await untilRuns('first');
-    assert.equal(await deploy(owner, 'net', 'second'), 'deployed');
+    assert.equal(await deploy(admin, 'net', 'second'), 'deployed');
     await untilRuns('second');
-    assert.match(await deploy(admin, 'other', 'second', '--yes'), /lend confirm other/);
+    assert.match(await deploy(admin, 'other', 'second', '--yes'), /--allow cap_add:NET_ADMIN/);
 
-    const client = await admin.client();
-    const { spec } = await client.request('GET /services/:id', { id: 'net-vpn' });
-    const { lifetime: _lifetime, ...copy } = spec as TaskSpec;
-    const change = { command: ['id'] };
-    for (const attempt of [
-      () => client.request('POST /services/:id/update', { id: 'net-vpn', change }),
-      () => client.request('POST /services/:id/update', { id: 'net-web', change }),
-      () => client.request('POST /services', { name: 'copy', spec: copy }),
-      () => client.request('POST /secrets', { name: 'net_key', value: 'other' }),
-      () => admin.expect('run', '--volume', 'net_state:/state', '--', 'true'),
-      () => admin.expect('run', '--image', image, '--volume', 'net_state:/state:ro', '--', 'true'),
-      () => client.request('POST /services', { name: 'net-vpn', spec: change, allow: ['adopt'] }),
-      () => client.request('DELETE /services/:id', { id: 'net-vpn' }),
-      () => client.request('DELETE /projects/:id', { id: 'net' }),
-      () => admin.expect('attach', 'net-vpn', '--', 'id'),
+    for (const line of [
+      'services update net-vpn --env A=1',
+      'services update net-web --env A=1',
+      'run --volume net_state:/state -- true',
+      `run --image ${image} --volume net_state:/state:ro -- true`,
+      'deploy net-vpn --allow adopt --allow storage-change --yes -- id',
+      'services remove net-vpn --yes',
+      'exec net-vpn -- id',
+      'exec net-web -- id',
+      'projects remove net --yes',
     ])
-      await assert.rejects(
-        attempt,
-        /only the machine's owner can change or enter/,
-        String(attempt),
+      assert.match(
+        await asOperator(line),
+        /only admins can change or enter|requires the admin role/,
+        line,
       );
-
-    const refusal = await deploy(admin, 'net', 'third', '--yes');
-    const [, command = ''] =
-      /On server, run: sudo muster (lend confirm net \w+)/.exec(refusal) ?? assert.fail(refusal);
-    await owner.expect(...command.split(' '));
-    await until(
-      'the version is accepted',
-      async () => (await deploy(admin, 'net', 'third', '--yes')) === 'deployed',
+    const operator = await connect({
+      socketPath: join(owner.home, 'muster.sock'),
+      apiKey: operatorKey,
+    });
+    t.after(() => operator.close());
+    await assert.rejects(
+      operator.request('POST /secrets', { name: 'net_key', value: 'other' }),
+      /only admins/,
     );
-    await untilRuns('third');
-    await owner.expect('lend', 'withdraw', 'net');
-    await until('the revocation is known', async () =>
-      (await deploy(admin, 'net', 'third', '--yes')).includes('lend confirm net'),
-    );
-    await client.request('DELETE /projects/:id', { id: 'net' });
+    await admin.expect('projects', 'remove', 'net', '--yes');
   });
 
   async function projectWith(name: string, volumes: readonly string[]) {
@@ -116,47 +115,43 @@ describe('confirmed projects', () => {
     return { cwd, run, within };
   }
 
-  test('the paths that an owner confirms are available only to that project', async () => {
+  test('the paths of a project are available only to it, and no link leads out of them', async () => {
     const { cwd, run, within } = await projectWith('album', ['./data:/data']);
-    assert.match(await run(owner, 'deploy'), /album\/data on the node, writable.*--yes/);
-    assert.equal(await run(owner, 'deploy', '--yes'), 'done');
+    assert.equal(await run(owner, 'deploy'), 'done');
     await within('echo picture >/data/one');
     assert.equal(await readFile(join(cwd, 'data/one'), 'utf8'), 'picture\n');
 
     const client = await admin.client();
-    const { spec } = await client.request('GET /projects/:id/one-off', {
-      id: 'album',
-      service: 'app',
-    });
     const mount = { source: join(cwd, 'data'), target: '/data' };
     const submit = (one: HostMount) => client.submitTask({ command: ['true'], mounts: [one] });
-    await assert.rejects(client.submitTask(spec as TaskSpec), /only the machine's owner/);
+    assert.match(await asOperator('exec album-app -- id'), /only admins/);
     await assert.rejects(submit(mount), { code: 'UNSATISFIABLE' });
     await assert.rejects(submit({ ...mount, project: 'album' }), { code: 'PERMISSION_DENIED' });
 
-    const remote = ['deploy', '--node-directory', cwd];
-    const refusal = await run(admin, ...remote);
-    const [command = ''] =
-      /lend confirm album \w+ --write \S+/.exec(refusal) ?? assert.fail(refusal);
-    await owner.expect(...command.split(' '));
-    await until('the version is accepted', async () => (await run(admin, ...remote)) === 'done');
-    assert.match(await owner.expect('lend', 'show'), /no privileged projects\n.*album writes/);
+    assert.equal(await run(admin, 'deploy', '--node-directory', cwd), 'done');
+    assert.match(await owner.expect('projects', 'show', 'album'), /write:\S+album\/data/);
 
     await symlink(owner.home, join(cwd, 'keys'));
     await projectWith('album', ['./data:/data', './keys:/keys:ro']);
-    assert.match(await run(owner, 'deploy', '--yes'), /host path.*--allow-privileged/);
+    assert.match(await run(owner, 'deploy', '--yes'), /a system path.*--allow read:/);
+
+    await rename(join(cwd, 'data'), join(cwd, 'moved'));
+    await symlink('/root', join(cwd, 'data'));
+    assert.match(
+      await run(owner, 'projects', 'run', 'app', '--', 'true'),
+      /a symbolic link leads from it to \/root/,
+    );
     assert.equal(await run(owner, 'projects', 'remove', 'album', '--yes'), 'done');
-    assert.doesNotMatch(await owner.expect('lend', 'show'), /album/);
   });
 
-  test('two services write to one path through bindfs only after the owner has accepted that', async (t) => {
+  test('two services write to one path through bindfs only after an admin has accepted that', async (t) => {
     if (!findProgram('bindfs')) return t.skip('needs bindfs');
     const { cwd, run } = await projectWith('media', []);
     await owner.machine.expect('sh', '-ec', 'cd "$0"; mkdir disk nfs; bindfs disk nfs', cwd);
     const app = { image, command: 'sleep 600', stop_signal: 'SIGKILL', volumes: ['./nfs:/data'] };
-    async function deployWith(services: object) {
+    async function deployWith(services: object, ...flags: string[]) {
       await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services }));
-      return await run(owner, 'deploy', '--yes');
+      return await run(owner, 'deploy', '--yes', ...flags);
     }
     const oneOff = () => run(owner, 'projects', 'run', 'app', '--', 'true');
     assert.equal(await deployWith({ app }), 'done');
@@ -171,16 +166,11 @@ describe('confirmed projects', () => {
       app: { ...app, depends_on: { init: { condition: 'service_completed_successfully' } } },
     });
     const refusal = await deployWith(withInit('first'));
-    const [command = ''] =
-      /lend confirm media \w+ --write \S+ --no-locks/.exec(refusal) ?? assert.fail(refusal);
+    const [command = ''] = /--allow no-locks:\S+/.exec(refusal) ?? assert.fail(refusal);
     assert.deepEqual(await readdir(join(cwd, 'disk')), []);
     await owner.expect('exec', 'media-app', '--', 'true');
 
-    assert.match(await owner.expect(...command.split(' ')), /media writes \S+ \(no locks\)/);
-    await until(
-      'the choice is known',
-      async () => (await deployWith(withInit('first'))) === 'done',
-    );
+    assert.equal(await deployWith(withInit('first'), ...command.split(' ')), 'done');
     assert.equal(await deployWith(withInit('second')), 'done');
     assert.deepEqual((await readdir(join(cwd, 'disk'))).toSorted(), ['first', 'second']);
     assert.equal(await oneOff(), 'done');
@@ -200,7 +190,7 @@ describe('confirmed projects', () => {
       direct: { ...app, privileged: true, deploy: { replicas: 0 } },
     };
     await writeFile(join(cwd, 'compose.yaml'), JSON.stringify({ services }));
-    const deployed = await owner.muster(['deploy', '--yes', '--allow-privileged'], { cwd });
+    const deployed = await owner.muster(['deploy', '--allow', 'privileged'], { cwd });
     assert.match(deployed.stderr, /locks in \S+\/nfs do not reach the host/);
     assert.equal(deployed.exitCode, 0, deployed.stderr);
     const oneOff = (name: string) => run(owner, 'projects', 'run', name, '--', 'true');
@@ -209,8 +199,8 @@ describe('confirmed projects', () => {
     await until('the node is back', async () => /unreliable/.test(await oneOff('app')));
     assert.match(await oneOff('direct'), /locks are unreliable/);
     const refusal = await oneOff('aliased');
-    const [command = ''] = /lend confirm twins .* --no-locks/.exec(refusal) ?? assert.fail(refusal);
-    await owner.expect(...command.replaceAll("'", '').split(' '));
+    const [command = ''] = /deploy --allow \S+/.exec(refusal) ?? assert.fail(refusal);
+    assert.equal(await run(owner, ...command.replaceAll("'", '').split(' ')), 'done');
     assert.equal(await oneOff('aliased'), 'done');
     assert.equal(await run(owner, 'projects', 'remove', 'twins', '--yes'), 'done');
   });
@@ -224,21 +214,19 @@ describe('confirmed projects', () => {
     assert.equal(await admin.expect('apply', '-f', git), 'keep project wiki\n');
     const file = join(git, 'projects/wiki/compose.yaml');
     await writeFile(file, (await readFile(file, 'utf8')).replace('600', '601'));
-    const refusal = await run(admin, 'apply', '-f', git);
-    const [command = ''] =
-      /lend confirm wiki \w+ --write \S+/.exec(refusal) ?? assert.fail(refusal);
-    await owner.expect(...command.split(' '));
-    await until(
-      'the version is accepted',
-      async () => (await run(admin, 'apply', '-f', git)) === 'done',
-    );
+    assert.equal(await run(admin, 'apply', '-f', git), 'done');
     await owner.expect('projects', 'start', 'wiki');
     assert.equal(await within('cat /data/page'), 'text');
     assert.match(await owner.expect('projects', 'history', 'wiki'), /~ command: .*601/);
+    await writeFile(
+      file,
+      (await readFile(file, 'utf8')).replace('"./data:/data"', '$&,"/srv:/srv:ro"'),
+    );
+    assert.match(await run(admin, 'apply', '-f', git, '--yes'), /--allow read:\/srv/);
     assert.equal(await run(owner, 'projects', 'remove', 'wiki', '--yes'), 'done');
   });
 
-  test('neither another account nor another directory inherits confirmed paths', async () => {
+  test('neither an operator nor another directory inherits approved paths', async () => {
     const { cwd, run } = await projectWith('diary', []);
     const volumes = [`${cwd}/data:/data`, 'hooks:/hooks'];
     const app = { image, command: 'sleep 600', stop_signal: 'SIGKILL', volumes };
@@ -249,22 +237,18 @@ describe('confirmed projects', () => {
       node: 'server',
       files: { 'compose.yaml': text },
     };
-    const [own, other] = [await owner.client(), await admin.client()];
-    const plan = () => own.request('POST /projects/plan', request);
-    await owner.expect('lend', 'confirm', 'diary', (await plan()).digest, '--write', `${cwd}/data`);
-    await until('the version is accepted', async () => (await plan()).verdict === 'deployable');
-    await assert.rejects(other.request('POST /projects', request), {
-      details: /lend confirm diary/,
-    });
-    await own.request('POST /projects', request);
-    await assert.rejects(
-      admin.expect('run', '--detach', '--volume', 'diary_hooks:/hooks', '--', 'true'),
-      /only the machine's owner/,
+    await (await admin.client()).request('POST /projects', request);
+    assert.match(
+      await asOperator('run --detach --volume diary_hooks:/hooks -- true'),
+      /only admins/,
     );
 
     const download = await projectWith('download', []);
     await writeFile(join(download.cwd, 'compose.yaml'), text);
-    assert.match(await download.run(owner, 'deploy'), /privileges of the project diary in .*--yes/);
+    assert.match(
+      await download.run(owner, 'deploy'),
+      /approvals of the project diary in .*--allow adopt/,
+    );
     assert.equal(await run(owner, 'projects', 'remove', 'diary', '--yes'), 'done');
   });
 

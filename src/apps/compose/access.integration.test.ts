@@ -1,0 +1,130 @@
+/** Tests what a hostile Compose file gets without an approval, and how long an approval lasts. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+import { after, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
+import type { ProjectPlanView } from './api.ts';
+
+const { cluster, client } = await startCluster();
+const [admin, colleague, operator] = [
+  await cluster.key('admin'),
+  await cluster.key('admin'),
+  await cluster.key('operator'),
+];
+const nas = await cluster.join('nas');
+const worker = new TestWorker(cluster, nas, { ...forServices, isolation_levels: [0, 1, 2, 3] });
+after(worker.stayOnline());
+await until('the node is online', () => cluster.nodeDirectory.find('nas').state === 'online');
+worker.links
+  .set('/srv/shop/cache', '/home/ann/.ssh')
+  .set('/srv/shop/x', '/etc')
+  .set('/srv/shop/a.sock', '/');
+
+const image = `127.0.0.1:1/app@sha256:${'0'.repeat(64)}`;
+const post = (path: string, json: object, key = admin) =>
+  client.call('POST', `/api/v1/${path}`, { key, json });
+
+function project(app: object, top: object = {}, directory = '/srv/shop') {
+  const file = { services: { app: { image, ...app } }, ...top };
+  return {
+    directory,
+    origin: { node_id: nas.nodeId, directory },
+    files: { 'compose.yaml': JSON.stringify(file), key: 'chosen' },
+    paths: { '.': { type: 'directory' }, Dockerfile: { type: 'file' } },
+  };
+}
+
+async function accessOf(request: object, key = admin): Promise<string> {
+  const { status, text, json } = await post('projects/plan', request, key);
+  assert.equal(status, 200, text);
+  const { access, problems, verdict }: ProjectPlanView = json.data;
+  assert.deepEqual(problems, []);
+  assert.equal(verdict, access.length > 0 ? 'needs_permissions' : 'deployable', text);
+  return access.map(({ name }) => name).join(' ');
+}
+
+test('a file gets nothing outside its directory without an approval by name', async () => {
+  await post('secrets', { name: 'RESTIC_PASSWORD', value: 'of the same admin' });
+  const secret = (source: object) => ({ secrets: { s: { name: 'RESTIC_PASSWORD', ...source } } });
+  const rows: readonly (readonly [string, object, object?, string?])[] = [
+    ['', { volumes: ['./data:/a', '.:/b:ro'], build: '.' }],
+    ['read:/root/.ssh', { volumes: ['/root/.ssh:/a:ro'] }],
+    ['write:/srv/blog', { volumes: ['../blog:/a'] }],
+    ['write:/home/ann/.ssh', { volumes: ['./cache:/a'] }],
+    ['write:/etc', { volumes: ['./x:/a'] }],
+    ['write:/', { volumes: ['/srv/shop/a.sock:/a'] }],
+    ['write:/srv/shop', { volumes: ['.:/a'] }],
+    ['write:/srv/shop/.git/hooks', { volumes: ['./.git/hooks:/a'] }],
+    ['read:/home/ann/.ssh', { volumes: ['./.ssh:/a:ro'] }, {}, '/home/ann'],
+    ['read:/var/run/docker.sock', { volumes: ['/var/run/docker.sock:/a:ro'] }],
+    [
+      'privileged cap_add:SYS_ADMIN host-pid',
+      { privileged: true, cap_add: ['SYS_ADMIN'], pid: 'host' },
+    ],
+    ['host-network', { network_mode: 'host' }],
+    ['host-network', { build: { context: '.', network: 'host' } }],
+    ['volume:photos', { volumes: ['photos:/a'] }, { volumes: { photos: { external: true } } }],
+    ['secret:RESTIC_PASSWORD', { secrets: ['s'] }, secret({ external: true })],
+    ['secret:RESTIC_PASSWORD', { secrets: ['s'] }, secret({ file: 'key' })],
+  ];
+  for (const [expected, ...file] of rows) {
+    assert.equal(await accessOf(project(...file)), expected);
+    if (expected !== '')
+      assert.equal((await post('projects', project(...file))).status, 403, expected);
+  }
+});
+
+test('an exported file cannot choose the directory that needs no approval', async () => {
+  const claim = {
+    ...project({ volumes: ['./keys:/a'] }, {}, '/home/ann/.ssh'),
+    name: 'claim',
+    withheld: {},
+  };
+  assert.equal(await accessOf(claim), 'write:/home/ann/.ssh/keys');
+});
+
+test('a plan sends an unapproved variable to no registry', async (t) => {
+  let connections = 0;
+  const registry = createServer((socket) => {
+    connections += 1;
+    socket.destroy();
+  });
+  await once(registry.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => registry.close());
+  const address = registry.address();
+  assert.ok(typeof address === 'object');
+  const request = {
+    ...project({ image: `127.0.0.1:${address?.port}/$TOKEN` }),
+    environment: { TOKEN: 'canary' },
+    client_access: [{ name: 'env:TOKEN', description: '' }],
+  };
+  assert.equal(await accessOf(request), 'env:TOKEN');
+  assert.equal(connections, 0);
+  await post('projects/plan', { ...request, allow: ['env:TOKEN'] });
+  assert.notEqual(connections, 0);
+});
+
+test('an approval lasts, and only additions need another', async () => {
+  const app = { volumes: ['./data:/data', '/srv/media:/media:ro'] };
+  const request = { ...project(app), client_access: [{ name: 'env:TZ', description: '' }] };
+  const allow = ['read:/srv/media', 'env:TZ', 'privileged'];
+  assert.equal((await post('projects', { ...request, allow }, operator)).status, 403);
+  assert.equal((await post('projects', { ...request, allow })).status, 200);
+  assert.equal(await accessOf(request), '');
+  assert.equal(await accessOf(request, colleague), 'env:TZ');
+  const edit = (change: object) => ({
+    ...project({ ...app, ...change }),
+    name: 'shop',
+    withheld: {},
+  });
+  assert.equal(await accessOf(edit({ volumes: [...app.volumes, './new:/new'] }), colleague), '');
+  assert.equal(
+    await accessOf(edit({ volumes: [...app.volumes, '/srv/media:/rw'] })),
+    'write:/srv/media',
+  );
+  assert.equal(await accessOf(edit({ privileged: true })), 'privileged');
+  assert.match((await post('projects', edit({}), operator)).text, /PERMISSION_DENIED/);
+});
