@@ -48,7 +48,7 @@ for (const block of blocks) {
 }
 
 test('the commands have had the effects that the README describes', async () => {
-  for (const expected of [/Linux \S+ \d/, /\[pam\]/, /^hello$/m])
+  for (const expected of [/Linux \S+ \d/, /\[pam\]/, /signin\?token=\S{43}/, /^hello$/m])
     assert.match(transcript, expected);
   assert.match(await onMini.run('muster whoami; muster run --on mini -- true'), /anna/);
   assert.match(await ben.run('muster whoami'), /ben/);

@@ -137,9 +137,12 @@ const linkView = viewOf<SigninLinkView>('url', {
 
 export async function openConsole(cli: Cli): Promise<void> {
   const link = await cli.request('POST /signin-links');
-  await cli.showOne(linkView, link);
-  if (canPrompt(cli) && cli.out.isTty && !cli.quiet && cli.format === 'table')
-    await openInBrowser(cli, link.url);
+  if (!cli.out.isTty || cli.quiet || cli.format !== 'table')
+    return await cli.showOne(linkView, link);
+  // A table would wrap the link, which could then be neither clicked nor copied.
+  await cli.out.write(`${printable(link.url)}\n`);
+  await cli.note(`the link works once, and expires ${fromNow(link.expires_at)}`);
+  if (canPrompt(cli)) await openInBrowser(cli, link.url);
 }
 
 /** Passes the link in a private file, because all users of the machine can read a browser's arguments. */
