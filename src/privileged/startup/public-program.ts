@@ -19,7 +19,7 @@ import {
 } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { MusterError } from '../../lib/errors.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
 import { executableCopiesDirectory, type Platform } from '../../lib/executable.ts';
 import { isSingleExecutable, programArguments, subprocessArguments } from '../../lib/subprocess.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
@@ -99,12 +99,11 @@ async function createCopy(path: string): Promise<void> {
     // Another node may have created the same copy in the meantime, and may already be running it.
     await link(temporary, path).catch(() => stat(path));
   } catch (error) {
-    const output = error instanceof ProgramError ? error.output.stdout : '';
     throw new MusterError(
       'UNAVAILABLE',
       `cannot create a copy of Muster in ${executableCopiesDirectory}`,
       {
-        details: `only root can read this installation; ${output || describeFailure(error)}`,
+        details: `only root can read this installation; ${errorText(error)}`,
         suggestion:
           'free 400 MB of disk space, or move Muster to a directory that all users can read',
         cause: error,
@@ -119,7 +118,16 @@ async function createCopy(path: string): Promise<void> {
 export async function writeOwnExecutable(path: string): Promise<void> {
   if (isSingleExecutable(import.meta.url)) return await copyFile('/proc/self/exe', path);
   const args = [...subprocessArguments('__program', import.meta.url), ownPlatform(), path];
-  await runProgram(process.execPath, args, { env: userEnvironment(), timeoutMs: null });
+  await runProgram(process.execPath, args, { env: userEnvironment(), timeoutMs: null }).catch(
+    (error: unknown) => {
+      const output = error instanceof ProgramError ? error.output.stdout : '';
+      throw new MusterError('UNAVAILABLE', 'cannot build the Muster executable', {
+        details: output || describeFailure(error),
+        suggestion: `check that the sources are complete, and that ${dirname(path)} has 400 MB of free space`,
+        cause: error,
+      });
+    },
+  );
 }
 
 /** npm installs the runtime in a directory that is named after its platform. */
