@@ -475,7 +475,11 @@ export class ServiceValidation {
     checkSingleWriter(service, this.#deps.queue.dispatcher);
     if (!service.isStopped && service.replicas > 0) {
       for (const spec of replicaSpecs(service))
-        this.#deps.admission.check(['restart'], spec, { caller, work: service });
+        this.#deps.admission.check(['restart'], spec, {
+          caller,
+          work: service,
+          project: batch?.project.name,
+        });
     }
     if (service.spec.volumes !== undefined && !service.isStopped) {
       const isGrantee = !this.#deps.access.may(caller, 'service.manage', service);
