@@ -4,6 +4,7 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import type { NodeLogQuery } from '../../client/follow.ts';
+import { findLocalNode } from '../../client/local-node.ts';
 import type { LogQuery } from '../../client/muster-client.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -318,8 +319,23 @@ async function showNodeLog(cli: Cli, options: NodeLogOptions): Promise<void> {
     ...(since !== undefined && { sinceMs: Math.max(0, Date.now() - since.getTime()) }),
   };
   if (follow) return await followNodeLog(cli, query);
-  const read = async () => (await cli.client()).nodeLog(query);
+  const read = async () => {
+    const source = await nodeLogSource(cli, query);
+    return await source.client.nodeLog(source.query);
+  };
   await showLines(cli, await read().catch((error: unknown) => readLogFile(cli, query, error)));
+}
+
+/** Without a node, the log is that of this machine. Its owner needs neither a login nor a controller. */
+async function nodeLogSource(cli: Cli, query: NodeLogQuery) {
+  if (query.node !== undefined) return { client: await cli.client(), query };
+  if (await cli.isLocal()) return { client: await cli.localClient(), query };
+  const local = cli.remoteCaller === null ? findLocalNode(cli.env, process.getuid?.()) : null;
+  const isMember = local && (await cli.request('GET /cluster')).id === local.cluster.id;
+  return {
+    client: await cli.client(),
+    query: isMember ? { ...query, node: local.node_id } : query,
+  };
 }
 
 async function followNodeLog(cli: Cli, query: NodeLogQuery): Promise<void> {
@@ -338,7 +354,8 @@ async function followNodeLog(cli: Cli, query: NodeLogQuery): Promise<void> {
     if (!isDisconnected) void cli.note('connection lost; reconnecting …').catch(() => {});
     isDisconnected = true;
   };
-  for await (const line of (await cli.client()).followNodeLog(query, { onDisconnect })) {
+  const source = await nodeLogSource(cli, query);
+  for await (const line of source.client.followNodeLog(source.query, { onDisconnect })) {
     isDisconnected = false;
     await cli.out.write(lineText(cli, line));
   }
