@@ -59,6 +59,19 @@ describe('guides for other systems', () => {
     return stdout;
   }
 
+  /** Returns the guide's settings, with the file of a new key. */
+  async function hypercoreSettings(name: string): Promise<string> {
+    const path = join(bed.directory, name);
+    const flags = ['--role=submitter', '--scope=services', '--quiet'];
+    await writeFile(path, await controller.expect('keys', 'create', '--name', name, ...flags), {
+      mode: 0o600,
+    });
+    return (await blocksOf('migrating/hypercore.md', 'toml')).replace(
+      '/etc/muster/hypercore',
+      path,
+    );
+  }
+
   /** Serves an image with two HTTP ports on both machines, and returns its name. */
   async function serveSite(t: TestContext): Promise<string> {
     const Cmd = ['sh', '-c', 'httpd -p 9090 -h /second; exec httpd -f -p 8080 -h /first'];
@@ -76,7 +89,7 @@ describe('guides for other systems', () => {
     await succeed(worker, first);
     // The redirect starts when the node has received its routes.
     const output = await until('the console opens', () => succeed(worker, others.join('\n')));
-    assert.match(output, /^https:\/\/worker\.local:7443\/signin$/m);
+    assert.match(output, /^https:\/\/[\d.]+:7443\/signin$/m);
     assert.equal(await worker.pid(), pid);
     assert.equal(worker.log(1000).match(/the node is up/g)?.length, 2);
     await untilOnline(controller, 2);
@@ -98,8 +111,8 @@ describe('guides for other systems', () => {
     assert.equal(worker.log(1000).match(/the node has stopped/g)?.length, 1);
   });
 
-  test('the commands for Retire-Cluster work through a worker', async () => {
-    const output = await succeed(worker, await blocksOf('migrating/retire-cluster.md', 'sh'));
+  test('the commands for Retire-Cluster work', async () => {
+    const output = await succeed(controller, await blocksOf('migrating/retire-cluster.md', 'sh'));
     for (const expected of [
       /^worker\|online\|/m,
       /"data":\{"devices":\[\{"id":"controller","status":"online"/,
@@ -120,7 +133,7 @@ describe('guides for other systems', () => {
   }, async (t) => {
     if (!needsBusybox(t)) return;
     const page = 'migrating/hypercore.md';
-    await writeFile(join(worker.home, 'muster.toml'), await blocksOf(page, 'toml'));
+    await writeFile(join(worker.home, 'muster.toml'), await hypercoreSettings('hypercore-cli'));
     await succeed(worker, 'muster restart');
     await untilOnline(controller, 2);
     await controller.expect('nodes', 'gateway', worker.name, 'on');
@@ -200,7 +213,10 @@ describe('guides for other systems', () => {
   // This test is the last one, because it leaves the worker stopped.
   test('a restart fails if the last step of the start fails', async () => {
     // Gossip uses port 7946.
-    await writeFile(join(worker.home, 'muster.toml'), '[ports]\nhypercore = 7946\n');
+    await writeFile(
+      join(worker.home, 'muster.toml'),
+      (await hypercoreSettings('unused')).replace('8000', '7946'),
+    );
     assert.match((await worker.start(['restart']).ended).stderr, /failed to start/);
   });
 });
