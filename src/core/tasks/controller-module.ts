@@ -9,6 +9,7 @@ import type { Identities } from '../../cluster/accounts/controller/identities.ts
 import type { Users } from '../../cluster/accounts/controller/users.ts';
 import type { Events } from '../../cluster/events/controller.ts';
 import type { ClusterEvent } from '../../cluster/events/model/event-log.ts';
+import type { Enrolment } from '../../cluster/membership/enrolment/controller/enrolment.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import type { ProcessMonitor } from '../../lib/ports/process.ts';
@@ -103,6 +104,7 @@ interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted' | 'findService'
   readonly links: Links;
   readonly queue: Queue;
   readonly events: Events;
+  readonly enrolment: Enrolment;
   readonly identities: Identities;
   readonly admission: Admission;
   readonly taskCreators: {

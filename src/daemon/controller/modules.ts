@@ -285,6 +285,7 @@ export function createControllerModules(
     queue,
     events,
     enrolment,
+    enrolment,
     identities,
     taskCreators,
     isGranted: (caller, task) => granted.coversReplica(caller, task),
