@@ -213,7 +213,8 @@ export async function requestLogin(
 ): Promise<LoginView> {
   const { fingerprintOf } = await import('./trust.ts');
   const body = { ...fields, node_id: nodeId };
-  return (await postForLogin(controllers, fingerprintOf(ca), apiPath('login'), body)).login;
+  return (await postForLogin(controllers, fingerprintOf(ca), apiPath('login'), body, proxyUrl))
+    .login;
 }
 
 /** Exchanges an invitation for its login. `server` is the controller that this machine has reached. */
@@ -230,11 +231,16 @@ async function postForLogin(
   fingerprint: Uint8Array,
   path: string,
   body: object,
+  proxyUrl?: string,
 ): Promise<{ readonly login: LoginView; readonly server: string }> {
   const { fetchClusterCa } = await import('./trust.ts');
   const endpoint = await firstToRespond(first, others, async (origin, signal) => ({
     origin,
-    tls: { ...(await fetchClusterCa(origin, fingerprint, signal)), skipHostnameCheck: true },
+    proxyUrl,
+    tls: {
+      ...(await fetchClusterCa(origin, fingerprint, signal, proxyUrl)),
+      skipHostnameCheck: true,
+    },
   }));
   const transport = new Transport(endpoint);
   try {

@@ -107,8 +107,8 @@ test('login enables remote use of a cluster and stores the key with mode 0600', 
   const signedIn = await run(`login ${server} --cluster home`, { stdin });
   assert.match(signedIn.stderr, /^signed in to home as key:of-alice \(admin\)/);
   assert.equal((await stat(join(directory, '.config/muster/clusters.json'))).mode & 0o777, 0o600);
-  assert.equal((await run('users list -q')).stdout, 'alice\n');
-  assert.equal((await run('users list -q --cluster home')).stdout, 'alice\n');
+  assert.equal((await run('users list -q')).stdout, 'alice\nowner\n');
+  assert.equal((await run('users list -q --cluster home')).stdout, 'alice\nowner\n');
   assert.match((await run('users list --cluster hme')).stderr, /did you mean home\?/);
   assert.equal((await run('clusters -q')).stdout, 'home\n');
   const laptop = { ...alice, MUSTER_HOME: join(directory, 'none') };

@@ -278,13 +278,14 @@ test('clients reject the certificate of an untrusted node, and it cannot forward
   });
   await assert.rejects(once(socket, 'secureConnect'), /purpose/i);
 
-  const withKey = await careless.call('GET', '/api/v1/nodes', { key: admin });
-  const signIn = await careless.call('POST', '/api/v1/sessions', {
+  assert.equal((await careless.call('GET', '/api/v1/nodes', { key: admin })).status, 403);
+  const withKey = await local.call('GET', '/api/v1/nodes', { key: admin });
+  const signIn = await local.call('POST', '/api/v1/sessions', {
     json: { user: 'ada', password: 'x' },
   });
   for (const { text } of [withKey, signIn])
     assert.match(text, /untrusted and cannot forward credentials/);
-  assert.equal((await local.call('GET', '/api/v1/nodes')).status, 403);
+  assert.equal((await local.call('GET', '/api/v1/nodes')).status, 401);
   for (const probe of [{ key: admin }, { key: admin, name: 'x' }])
     assert.equal(await borrowed.request('auth_request', probe), 'PERMISSION_DENIED');
 });

@@ -262,6 +262,9 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/text/alerts', 'viewer'],
   ['POST', '/api/v1/signin-links', 'user', {}],
   ['POST', '/api/v1/logins', 'admin', { user: 'none' }],
+  ['POST', '/api/v1/user-invitations', 'admin or self', { name: 'invited' }],
+  ['GET', '/api/v1/user-invitations', 'viewer'],
+  ['DELETE', '/api/v1/user-invitations/none', 'viewer'],
   ['DELETE', '/api/v1/login', 'guest'],
   ['POST', '/api/v1/backup', 'local', { directory: '/b' }],
   ['POST', '/api/v1/node/shutdown', 'local', {}],
@@ -376,7 +379,7 @@ function mayCall(needs: string, { name, counts }: CallerKind): boolean {
   if (needs === 'authenticated') return true;
   if (counts === 'node') return needs === 'node' || needs.endsWith('+node');
   if (counts === 'local') return needs !== 'node';
-  const needed = apiRoles.findIndex((role) => role === needs.replace('+node', ''));
+  const needed = apiRoles.findIndex((role) => role === needs.replace(/\+node| or self/, ''));
   return needed >= 0 && apiRoles.findIndex((role) => role === counts) >= needed;
 }
 
@@ -406,6 +409,7 @@ test('every route admits exactly the callers with the required role', async () =
 
 /** How the OpenAPI document describes each requirement. */
 const documented: Readonly<Record<string, RegExp>> = {
+  'admin or self': /^Requires the `viewer` role/,
   user: /^Requires any role/,
   guest: /^Requires any role, including `guest`\./,
   viewer: /^Requires the `viewer` role\./,

@@ -138,7 +138,10 @@ describe('guides for other systems', () => {
     await untilOnline(controller, 2);
     await controller.expect('nodes', 'gateway', worker.name, 'on');
     const image = await serveSite(t);
-    const output = await succeed(worker, await blocksOf(page, 'sh'), { IMAGE: image });
+    const output = await succeed(worker, await blocksOf(page, 'sh'), {
+      IMAGE: image,
+      CONTROLLER: bed.lan.addressOf(controller.machine),
+    });
     assert.match(output, /rpc Spawn \( \.cluster\.services\.api\.VmSpawnRequest \)/);
     assert.match(output, /"ports": \{\s+"443": 8080,\s+"9443": 9090/);
     assert.match(output, /^cluster\.services\.api\.ClusterService$/m);
@@ -172,7 +175,7 @@ describe('guides for other systems', () => {
     assert.notEqual(browser.exitCode, 0);
     const otherApi = await succeed(worker, `${curl.join(' ')} -i -d '' 127.0.0.1:8000/api/v1/keys`);
     assert.match(otherApi, /^grpc-status: 12/m);
-    const anonymous = await shell(worker.machine, 'grpcurl -insecure localhost:7443 list', {});
+    const anonymous = await shell(controller.machine, 'grpcurl -insecure localhost:7443 list', {});
     assert.match(anonymous.stderr, /Unauthenticated/);
   });
 

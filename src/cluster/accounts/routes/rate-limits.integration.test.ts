@@ -78,7 +78,7 @@ test('an account limit covers its keys and sessions, and its admin can still lif
 test('changing a password does not refill the allowance of the account', async () => {
   const password = 'correct horse battery';
   await local.call('POST', '/api/v1/users', { json: { name: 'bob', password, role: 'viewer' } });
-  const key = await muster('keys create --name of-bob --role viewer --user bob -q');
+  const key = await cluster.login('bob');
   await muster('users limit bob --rate-limit 1');
   const json = { password, current_password: password };
   assert.equal(
