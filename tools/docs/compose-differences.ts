@@ -29,7 +29,7 @@ export const composeDifferences: readonly Difference[] = [
   },
   {
     description:
-      'Under runc, two containers may share a writable path on NFS or FUSE only after the node’s owner has run `muster lend confirm --no-locks`.',
+      'Under runc, two containers may share a writable path on NFS or FUSE only with `--allow no-locks:PATH`.',
     reason:
       'Each container has its own page cache and POSIX locks there, so SQLite would lose rows.',
     only: 'runc',

@@ -8,7 +8,7 @@ const sections = [
   [
     'privileged',
     'Privileged',
-    'These keys need `--allow-privileged`, the admin role and the consent of the node’s owner.',
+    'These keys need an admin and a managed node. Except for a build, each also needs an approval.',
   ],
   ['mapped', 'Mapped', 'These keys are accepted, and the plan prints what Muster does instead.'],
   ['no', 'Rejected', 'Muster reports these keys with their line, and deploys nothing.'],

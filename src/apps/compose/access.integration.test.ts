@@ -1,14 +1,18 @@
 /** Tests what a hostile Compose file gets without an approval, and how long an approval lasts. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:net';
 import { after, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, TestWorker } from '../../daemon/testing/worker.ts';
 import type { ProjectPlanView } from './api.ts';
 
-const { cluster, client } = await startCluster();
+const lookups: string[] = [];
+const { cluster, client } = await startCluster({
+  imageByDigest: async (name) => {
+    lookups.push(name);
+    return null;
+  },
+});
 const [admin, colleague, operator] = [
   await cluster.key('admin'),
   await cluster.key('admin'),
@@ -86,25 +90,16 @@ test('an exported file cannot choose the directory that needs no approval', asyn
   assert.equal(await accessOf(claim), 'write:/home/ann/.ssh/keys');
 });
 
-test('a plan sends an unapproved variable to no registry', async (t) => {
-  let connections = 0;
-  const registry = createServer((socket) => {
-    connections += 1;
-    socket.destroy();
-  });
-  await once(registry.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => registry.close());
-  const address = registry.address();
-  assert.ok(typeof address === 'object');
+test('a plan sends an unapproved variable to no registry', async () => {
   const request = {
-    ...project({ image: `127.0.0.1:${address?.port}/$TOKEN` }),
+    ...project({ image: 'registry.example/$TOKEN' }),
     environment: { TOKEN: 'canary' },
     client_access: [{ name: 'env:TOKEN', description: '' }],
   };
   assert.equal(await accessOf(request), 'env:TOKEN');
-  assert.equal(connections, 0);
+  assert.doesNotMatch(lookups.join(), /canary/);
   await post('projects/plan', { ...request, allow: ['env:TOKEN'] });
-  assert.notEqual(connections, 0);
+  assert.match(lookups.join(), /canary/);
 });
 
 test('an approval lasts, and only additions need another', async () => {

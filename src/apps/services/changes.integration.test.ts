@@ -72,7 +72,7 @@ test('a project has the same diff, confirmation and plan id', async () => {
     JSON.stringify({ services: { app: { command: 'serve', scale: 0, ...app } }, secrets });
   const deploy = `deploy -d -f ${directory}`;
   writeFileSync(join(directory, 'compose.yaml'), text({ secrets: ['PW'] }));
-  await muster(`${deploy} --yes`);
+  await muster(`${deploy} --allow secret:PW`);
   writeFileSync(join(directory, 'compose.yaml'), text({ restart: 'always' }));
   assert.match(await muster(deploy, 7), /drops the secret PW of shop-app.*--yes/);
   const plan = await muster(`${deploy} --dry-run --yes`);

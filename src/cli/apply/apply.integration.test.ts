@@ -116,7 +116,8 @@ test('a new cluster names what is missing, and then gets the same configuration'
   const exported = filesIn('git');
   write('git/projects/shop/.env', 'DB=new');
   write('git/services/web.env', 'TOKEN=new');
-  await fresh.muster(apply);
+  await fresh.muster(`${apply} --yes`, 7);
+  await fresh.muster(`${apply} --allow secret:shop_pw`);
   for (const path of ['git/projects/shop/.env', 'git/services/web.env']) rmSync(at(path));
   assert.deepEqual(fresh.cluster.services.find('shop-app')?.gateway?.auth, {});
   await fresh.muster(`export --into ${at('copy')} --with-uploads`);
@@ -191,11 +192,11 @@ test('a document cannot read its neighbours, or take the secrets and data of oth
   await fresh.post('secrets', { name: 'THEIRS', value: 'a' }, await fresh.cluster.key('submitter'));
   assert.match(
     await attempt('kind: service\nname: p\nspec: {command: [a], secrets: {THEIRS: A}}', 7),
-    /the secret THEIRS of key:/,
+    /--allow secret:THEIRS/,
   );
   assert.match(
     await attempt('kind: backup\nname: data\nto: rest:https://example.org/\nkeep: 1', 7),
-    /all but 1 snapshots.*the repository rest:/,
+    /all but 1 snapshots[^]*--allow repository:rest:/,
   );
 });
 

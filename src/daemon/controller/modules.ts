@@ -361,17 +361,18 @@ export function createControllerModules(
     auditRejection: (address, reason) =>
       void accounts.signin.recordRejectedClient(address, 'link', reason),
   });
-  /** The managed Linux workers on other machines, longest-standing first. Outbound-only nodes come last. */
+  /** The trusted Linux workers on other machines, longest-standing first. Outbound-only nodes come last. */
   const trustedWorkers = () =>
     enrolment
       .listNodes()
-      .filter((node) => node.state === 'active' && !node.isLent && !node.isEphemeral)
+      .filter((node) => node.state === 'active' && !node.isUntrusted && !node.isEphemeral)
       .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
       .filter(({ id }) => !isPortableSystem(nodeDirectory.live(id)?.platform ?? ''))
       .toSorted((a, b) => Number(!b.outbound) - Number(!a.outbound) || a.joinedAt - b.joinedAt);
+  const managedWorkers = () => trustedWorkers().filter((node) => !node.isLent);
   const backups = backupsModule(context, {
     links,
-    trustedWorkers,
+    managedWorkers,
     neededFiles: tasks.neededFiles,
     caFingerprint: () => ca.fingerprint,
   });
@@ -447,7 +448,7 @@ export function createControllerModules(
     }),
     accounts,
     // `watchers` comes before `nodes`, which closes the link of a removed node.
-    watchers: watchersModule(context, { links, trustedWorkers, alerts: alerts.alerts }),
+    watchers: watchersModule(context, { links, managedWorkers, alerts: alerts.alerts }),
     // The order of the next modules matters: a node that registers receives its initial messages
     // from `nodes`, then `gateway`, then `services`.
     nodes,

@@ -80,7 +80,7 @@ export function alertsModule(
 interface WatchersDeps {
   readonly links: Links;
   readonly alerts: Alerts;
-  trustedWorkers(): readonly NodeRecord[];
+  managedWorkers(): readonly NodeRecord[];
 }
 
 /** The module that has a worker report the controller's own failure. */
@@ -89,6 +89,6 @@ export function watchersModule(
   deps: WatchersDeps,
 ): ControllerModule {
   const candidates = () =>
-    deps.trustedWorkers().filter(({ name }) => name === (alertWatcher ?? name));
+    deps.managedWorkers().filter(({ name }) => name === (alertWatcher ?? name));
   return appointWatchers({ ...deps, clock, channels, candidates });
 }

@@ -83,7 +83,7 @@ describe('a single controller that is lost', () => {
   });
 
   test('a cluster of one machine gets a hint instead of an alert', async () => {
-    assert.match(await old.expect('status'), /no automatic backups; add a trusted worker/);
+    assert.match(await old.expect('status'), /no automatic backups; add a managed worker/);
     assert.doesNotMatch(await old.expect('alerts', 'list'), /backup_stale/);
     assert.match((await old.muster(['auto-backup', 'run'])).stderr, /has no automatic backups/);
   });

@@ -11,7 +11,7 @@ import { servicesToReconnect, shareNetworks } from './shared-networks.ts';
 
 function deploy(name: string, file: string, stored: ServiceRecord[] = [], owner = 'ann') {
   const { scope } = translated(file, { name });
-  const access = shareNetworks(scope, owner, stored);
+  const access = shareNetworks(scope, owner, stored).map(({ name }) => name);
   const role = { dependsOn: [], isColocated: true, isStopFirst: true, isOneOff: false };
   const services = [...scope.drafts.values()].map(({ key, spec, networks = [] }) =>
     serviceRecord({
@@ -33,7 +33,7 @@ const wiki = `{services: {app: {image: a, networks: [edge, default]}, db: ${at('
 test('an external network connects the projects of one owner, and their own names come first', () => {
   const first = deploy('proxy', edge).services;
   const { services, access } = deploy('wiki', wiki, first);
-  assert.deepEqual(access, ['the network edge of other projects']);
+  assert.deepEqual(access, ['network:edge']);
   assert.deepEqual(deploy('wiki', wiki, [...first, ...services]).access, []);
   assert.deepEqual(deploy('wiki', wiki, first, 'eve').access, []);
   const locals = [...first, ...services].flatMap(({ spec: { project_network: network } }) =>
@@ -52,14 +52,14 @@ test('a project can join the default network of another, in either order', () =>
   const [proxy, file] = ['services: {a: {image: a}}', wiki.replaceAll('edge', 'proxy_default')];
   const { services } = deploy('proxy', proxy);
   const joiner = deploy('wiki', file, services);
-  assert.deepEqual(joiner.access, ['a network of the project proxy, whose services restart once']);
+  assert.deepEqual(joiner.access, ['network-of:proxy']);
   const moved = (owner: string) =>
     servicesToReconnect(translated(file, { name: 'wiki' }).scope, owner, services).map(
       (it) => it.network,
     );
   assert.deepEqual(moved('eve'), []);
   const later = deploy('proxy', proxy, joiner.services);
-  assert.deepEqual(later.access, ['the network proxy_default of other projects']);
+  assert.deepEqual(later.access, ['network:proxy_default']);
   assert.deepEqual(moved('ann'), [later.services[0]?.spec.project_network]);
 });
 

@@ -134,7 +134,7 @@ function notShared(
   const access = need === 'write' ? write : need === 'named' ? ` [${write.trim()}]` : '';
   const command = (directory: string, as: string) =>
     canServe
-      ? `sudo muster shares create ${directory} --as ${as} --serve${access}${user}`
+      ? `muster shares create ${directory} --as ${as} --serve${access}${user}`
       : `muster shares create ${directory}${access}`;
   if (need === 'named')
     return new MusterError('UNSATISFIABLE', `the job uses ${path}, which is not shared`, {

@@ -73,7 +73,7 @@ async function setUp(context: TestContext) {
     backupSettings: { isEnabled: true, intervalMs, node: null, directory },
     secretBox: await openSecretBox(join(home, 'secrets')),
     links: new Links({ protocol: linkProtocol, clock, boot: 'ab', peerOf: () => undefined }),
-    trustedWorkers: () => [],
+    managedWorkers: () => [],
     neededFiles: () => new Set(blobs),
     caFingerprint: () => caFingerprint,
   });

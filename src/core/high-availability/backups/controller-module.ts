@@ -11,7 +11,7 @@ export interface BackupsAdapters
 
 export function backupsModule(
   context: ControllerContext & BackupsAdapters,
-  deps: Pick<BackupsDeps, 'links' | 'trustedWorkers' | 'neededFiles' | 'caFingerprint'>,
+  deps: Pick<BackupsDeps, 'links' | 'managedWorkers' | 'neededFiles' | 'caFingerprint'>,
 ) {
   const { store } = context;
   const backups = new Backups({

@@ -52,8 +52,8 @@ export interface BackupsDeps
   readonly backupSettings: BackupSettings;
   readonly secretBox: SecretBox;
   readonly links: Links;
-  /** The other trusted workers, whether or not they are connected, longest-standing first. */
-  trustedWorkers(): readonly NodeRecord[];
+  /** The other managed workers, whether or not they are connected, longest-standing first. */
+  managedWorkers(): readonly NodeRecord[];
   neededFiles(): ReadonlySet<string>;
   caFingerprint(): string;
 }
@@ -239,7 +239,7 @@ export class Backups {
   #workers(): readonly NodeRecord[] {
     const { directory, node } = this.#deps.backupSettings;
     if (directory) return [];
-    return this.#deps.trustedWorkers().filter(({ name }) => node === null || name === node);
+    return this.#deps.managedWorkers().filter(({ name }) => node === null || name === node);
   }
 
   /** The newest backup, unless its location is no longer a valid destination. */
@@ -401,8 +401,8 @@ function noWorker(name: string | null): MusterError {
   return new MusterError(
     'UNAVAILABLE',
     name === null
-      ? 'no trusted worker is online'
-      : `node ${name} (backups.node) is not a trusted worker that is online`,
+      ? 'no managed worker is online'
+      : `node ${name} (backups.node) is not a managed worker that is online`,
   );
 }
 

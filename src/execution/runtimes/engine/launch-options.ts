@@ -5,7 +5,7 @@ import type { Launch } from '../../ports.ts';
 import { checkContainerOptions, hostGateway } from './model/check-options.ts';
 import { privilegedReasons } from './model/privileges.ts';
 
-/** Whether the launch needs the consent of the machine's owner, and runs as root on the host. */
+/** Whether the launch needs a managed machine, and runs as root on the host. */
 export function isPrivileged(launch: Pick<Launch, 'container' | 'privileged'>): boolean {
   return launch.privileged === true || privilegedReasons(launch).length > 0;
 }

@@ -174,7 +174,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
   },
   controller_unreachable: {
     about:
-      'the watcher, a trusted worker, cannot reach the controller; that worker sends the alert',
+      'the watcher, a managed worker, cannot reach the controller; that worker sends the alert',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

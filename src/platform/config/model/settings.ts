@@ -297,7 +297,7 @@ const table = [
     key: 'backups.node',
     kind: 'name',
     description:
-      'trusted worker that keeps the automatic backups; default: the longest-standing one that is online',
+      'managed worker that keeps the automatic backups; default: the longest-standing one that is online',
   },
   {
     key: 'backups.directory',
@@ -687,7 +687,7 @@ const table = [
     key: 'alerts.watcher',
     kind: 'name',
     description:
-      'trusted worker that reports when the controller is unreachable, and therefore receives the secrets of the alert channels; default: the longest-standing one that is online',
+      'managed worker that reports when the controller is unreachable, and therefore receives the secrets of the alert channels; default: the longest-standing one that is online',
   },
   {
     key: 'log.level',

@@ -5,7 +5,7 @@ export const BackupState = Type.Enum(
   ['ok', 'pending', 'stale', 'missing', 'no_destination', 'off'],
   {
     description:
-      'pending: the first backup is not due yet; no_destination: there is neither a trusted worker nor a configured directory',
+      'pending: the first backup is not due yet; no_destination: there is neither a managed worker nor a configured directory',
   },
 );
 export type BackupState = Wire<typeof BackupState>;
@@ -65,7 +65,7 @@ export function backupSummary({ state, problem, newest }: Described): string {
     pending: 'the first backup is about to be created',
     stale: `the newest backup is stale (${latest}): ${problem}`,
     missing: `there is no backup: ${problem}`,
-    no_destination: 'no automatic backups; add a trusted worker, or set backups.directory',
+    no_destination: 'no automatic backups; add a managed worker, or set backups.directory',
     off: 'automatic backups are turned off',
   };
   return summaries[state];
