@@ -90,15 +90,16 @@ test('an exported file cannot choose the directory that needs no approval', asyn
   assert.equal(await accessOf(claim), 'write:/home/ann/.ssh/keys');
 });
 
-test('a plan sends an unapproved variable to no registry', async () => {
+test('an unapproved variable reaches no registry', async () => {
   const request = {
-    ...project({ image: 'registry.example/$TOKEN' }),
+    ...project({ image: 'registry.example/$TOKEN', pull_policy: 'always' }, { name: 'leak' }),
     environment: { TOKEN: 'canary' },
     client_access: [{ name: 'env:TOKEN', description: '' }],
   };
   assert.equal(await accessOf(request), 'env:TOKEN');
+  assert.equal((await post('projects', request)).status, 403);
   assert.doesNotMatch(lookups.join(), /canary/);
-  await post('projects/plan', { ...request, allow: ['env:TOKEN'] });
+  await post('projects', { ...request, allow: ['env:TOKEN'] });
   assert.match(lookups.join(), /canary/);
 });
 

@@ -156,7 +156,11 @@ test('an untrusted node gets only work that opts in and has no secrets, volumes 
     spec: { command: ['db'], ports: { sql: {} }, queue_if_unsatisfiable: true },
   });
   const cases: [Partial<TaskSpec>, RegExp][] = [
-    [{}, /untrusted: use --allow-untrusted/],
+    [
+      { requirements: { node: borrowed.joined.nodeId, tags: ['trusted'] } },
+      /untrusted: use --allow-untrusted/,
+    ],
+    [{ secrets: { CANARY: 'CANARY' } }, /untrusted, and work with secrets/],
     [{ allow_untrusted: true, secrets: { CANARY: 'CANARY' } }, /untrusted, and work with secrets/],
     [{ allow_untrusted: true, volumes: { data: '/data' } }, /untrusted, and work with volumes/],
     [{ allow_untrusted: true, links: { db: 5432 } }, /untrusted, and work with links/],
@@ -174,6 +178,8 @@ test('an untrusted node gets only work that opts in and has no secrets, volumes 
     await call('POST', `tasks/${id}/cancel`, {});
   }
   assert.equal(borrowed.all('task_assign'), '[]');
+  const named = await submit({ requirements: { node: 'borrowed' } });
+  assert.equal(nodeOf(named), borrowed.joined.nodeId);
   assert.equal(nodeOf(await submit({ allow_untrusted: true })), borrowed.joined.nodeId);
 });
 

@@ -68,7 +68,13 @@ describe('projects with an external network', () => {
       for (const project of [proxy, wiki]) {
         const file = join(directory, 'compose.yaml');
         await writeFile(file, JSON.stringify(project));
-        await change('deploy', '-f', file);
+        await change(
+          'deploy',
+          '-f',
+          file,
+          '--allow',
+          project === proxy ? 'port:80' : 'network:edge',
+        );
       }
       const inside = async (service: string, script: string) =>
         (await node.expect('attach', service, '--', 'sh', '-ec', script)).trim().split(/\s+/);
@@ -93,7 +99,7 @@ describe('projects with an external network', () => {
         );
         for (const project of [holder, joiner]) {
           await writeFile(join(directory, 'compose.yaml'), JSON.stringify(project));
-          await change('deploy', '--copy');
+          await change('deploy', '--copy', '--allow', 'network-of:holder');
           if (project === holder)
             await inside('holder-web', 'echo kept >/www/note; chown 5:6 /www/note; rm /bin/yes');
         }

@@ -26,11 +26,10 @@ function callerOf(key: string) {
 
 const asAdmin = callerOf(admin);
 
-async function newKey(name: string, user?: string): Promise<string> {
+async function newKey(name: string): Promise<string> {
   const { key }: { key: string } = await asAdmin(201, 'POST keys', {
     name,
     role: 'submitter',
-    user,
   });
   return key;
 }
@@ -39,7 +38,7 @@ const newUser = (name: string) =>
   asAdmin(201, 'POST users', { name, role: 'submitter', password: 'a long password' });
 
 await newUser('bob');
-const [annKey, bobKey] = [await newKey('ann'), await newKey('bob-laptop', 'bob')];
+const [annKey, bobKey] = [await newKey('ann'), await cluster.login('bob')];
 const [ann, bob, eve] = [callerOf(annKey), callerOf(bobKey), callerOf(await newKey('eve'))];
 const base = { command: ['true'], queue_if_unsatisfiable: true };
 const withSecret = (name: string) => ({ ...base, secrets: { [name]: name } });
@@ -155,7 +154,7 @@ test('an operator cannot retry a task whose volume grant was revoked', async () 
 
 test('revocation stops the work of a submitter’s key whose user is an operator', async () => {
   await asAdmin(201, 'POST users', { name: 'olga', role: 'operator', password: 'a long password' });
-  const olga = callerOf(await newKey('olga-ci', 'olga'));
+  const olga = callerOf(await cluster.login('olga'));
   await ann(200, 'POST secrets', { name: 'F', value: 'x' });
   const grant = { kind: 'secret', name: 'F', grantee: 'user:olga' };
   await asAdmin(200, 'POST grants', grant);
@@ -286,7 +285,7 @@ test('a grant does not survive the re-creation of its grantee or resource', asyn
   await newUser('carl');
   const grant = { kind: 'secret', name: 'D', grantee: 'user:carl' };
   await asAdmin(200, 'POST grants', grant);
-  const task: { id: string } = await callerOf(await newKey('carl-1', 'carl'))(
+  const task: { id: string } = await callerOf(await cluster.login('carl'))(
     201,
     'POST tasks',
     withSecret('D'),
@@ -295,7 +294,7 @@ test('a grant does not survive the re-creation of its grantee or resource', asyn
   // The API rejects the name while the earlier user's task is active, so bypass it.
   const carl = { name: 'carl', role: 'submitter', password: 'a long password' } as const;
   await cluster.modules.accounts.users.create(carl, commitWith());
-  const successor = callerOf(await newKey('carl-2', 'carl'));
+  const successor = callerOf(await cluster.login('carl'));
   await successor(403, 'POST tasks', withSecret('D'));
   await successor(404, 'POST grants/accept', { kind: 'secret', name: 'D' });
   const [orphaned]: GrantView[] = await eve(200, 'GET grants?kind=secret&name=D');

@@ -21,11 +21,8 @@ const callerOf =
   };
 const admin = callerOf(await cluster.key('admin'));
 
-async function newUser(name: string, role: string) {
-  await admin(20, 'users', { name, role, password: 'a long password' });
-  const { key }: { key: string } = (await admin(20, 'keys', { name, role, user: name })).json.data;
-  return callerOf(key);
-}
+const newUser = async (name: string, role: 'submitter' | 'operator' | 'admin') =>
+  callerOf(await cluster.login(name, role));
 const bob = await newUser('bob', 'submitter');
 
 async function newWorker(name: string) {
