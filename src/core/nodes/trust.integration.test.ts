@@ -158,7 +158,7 @@ test('an untrusted node gets only work that opts in and has no secrets, volumes 
   const cases: [Partial<TaskSpec>, RegExp][] = [
     [
       { requirements: { node: borrowed.joined.nodeId, tags: ['trusted'] } },
-      /untrusted: use --allow-untrusted/,
+      /untrusted: name it with --on, use --allow-untrusted/,
     ],
     [{ secrets: { CANARY: 'CANARY' } }, /untrusted, and work with secrets/],
     [{ allow_untrusted: true, secrets: { CANARY: 'CANARY' } }, /untrusted, and work with secrets/],

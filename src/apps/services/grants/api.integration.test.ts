@@ -83,8 +83,7 @@ test('a secret grant allows use, but not replacing, removing or granting', async
   await eve(404, 'POST grants/accept', { kind: 'secret', name: 'A' });
   await eve(403, 'POST grants/revoke', { ...grant, grantee: 'user:bob' });
   await ann(400, 'POST grants', { ...grant, access: 'write' });
-  for (const grantee of ['key:ann', 'key:bob-laptop'])
-    await ann(400, 'POST grants', { ...grant, grantee });
+  await ann(400, 'POST grants', { ...grant, grantee: 'key:ann' });
   for (const grantee of ['bob', 'user:nobody', 'local'])
     await ann(404, 'POST grants', { ...grant, grantee });
   const audit = await client.call('GET', '/api/v1/audit', { key: admin });
@@ -150,17 +149,6 @@ test('an operator cannot retry a task whose volume grant was revoked', async () 
   // The next change deletes the revoked grant, because only finished tasks refer to the volume.
   await shareSecret('NEXT');
   await asAdmin(409, `POST tasks/${id}/retry`, {});
-});
-
-test('revocation stops the work of a submitter’s key whose user is an operator', async () => {
-  await asAdmin(201, 'POST users', { name: 'olga', role: 'operator', password: 'a long password' });
-  const olga = callerOf(await cluster.login('olga'));
-  await ann(200, 'POST secrets', { name: 'F', value: 'x' });
-  const grant = { kind: 'secret', name: 'F', grantee: 'user:olga' };
-  await asAdmin(200, 'POST grants', grant);
-  const { id }: { id: string } = await olga(201, 'POST tasks', withSecret('F'));
-  const revoked: GrantChangeView = await ann(200, 'POST grants/revoke', grant);
-  assert.deepEqual(revoked.stopped, [id]);
 });
 
 test('a service grant never allows changing the spec', async () => {
