@@ -142,7 +142,7 @@ describe('a lender', () => {
     const invitation = await annaOnNas.run('muster nodes invite spare --lent');
     assert.match(await dora.run(lineIn(invitation)), /sudo is not available/);
     assert.match(await dora.run('muster daemon status'), /STATE +active[^]*AT BOOT +enabled/);
-    await dora.run('muster uninstall --force --yes');
+    await dora.run('muster uninstall --yes');
     await annaOnNas.run(`${/muster nodes uninvite \w+/.exec(invitation)?.[0]} --yes`);
     assert.doesNotMatch(await annaOnNas.run('muster nodes list'), /spare/);
   });

@@ -48,11 +48,11 @@ export async function uninstall(
     });
   }
   const membership = await readLocalMembership(cli);
-  const node = await inspectLocalNode(cli, membership);
-  if (!force && membership) assertNotOneOfSeveralControllers(membership);
-  if (!force) assertSafeToRemove(node);
   const commands = await cli.daemonCode.commands();
   const attempts = [join(cli.home, 'attempts'), commands.externalAttemptsDirectory(cli.home)];
+  const node = await inspectLocalNode(cli, membership, attempts);
+  if (!force && membership) assertNotOneOfSeveralControllers(membership);
+  if (!force) assertSafeToRemove(node);
   if (!node.isUp) await assertNothingRuns(cli.home, attempts);
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation(await executableOf(cli));
@@ -115,10 +115,15 @@ interface LocalNode {
   readonly isController: boolean;
   /** Names of the other nodes, or null if the controller is unreachable. */
   readonly otherNodeNames: readonly string[] | null;
-  readonly tasks: readonly TaskView[];
+  /** Describes each running task. */
+  readonly tasks: readonly string[];
 }
 
-async function inspectLocalNode(cli: Cli, membership: Membership | null): Promise<LocalNode> {
+async function inspectLocalNode(
+  cli: Cli,
+  membership: Membership | null,
+  attempts: readonly string[],
+): Promise<LocalNode> {
   const isController = await succeeds(stat(join(cli.home, 'ca', 'ca.key')));
   const unknown = { isController, otherNodeNames: null, tasks: [] };
   const client = await cli.localClient();
@@ -134,8 +139,18 @@ async function inspectLocalNode(cli: Cli, membership: Membership | null): Promis
     const nodes = await client.all('GET /nodes');
     const tasks = await client.all('GET /tasks', { node: nodeId, state: 'assigned,running' });
     const others = nodes.filter(({ id, state }) => id !== nodeId && state !== 'left');
-    return { isUp: true, isController, otherNodeNames: others.map(({ name }) => name), tasks };
+    return {
+      isUp: true,
+      isController,
+      otherNodeNames: others.map(({ name }) => name),
+      tasks: tasks.map(taskLabel),
+    };
   } catch (error) {
+    // The owner of a worker needs no login to remove it.
+    if (toMusterError(error).code === 'UNAUTHENTICATED') {
+      const found = attempts.map((it) => readdir(join(it, 'active')).catch(() => []));
+      return { ...unknown, isUp: true, tasks: [...new Set((await Promise.all(found)).flat())] };
+    }
     // The controller is unreachable.
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
     return { ...unknown, isUp: true };
@@ -165,7 +180,7 @@ function assertSafeToRemove({ isController, otherNodeNames: others, tasks }: Loc
   }
   if (tasks.length > 0) {
     throw new MusterError('CONFLICT', 'tasks are running on this machine', {
-      details: abbreviate(tasks.map(taskLabel)),
+      details: abbreviate(tasks),
       suggestion: 'wait for the tasks to finish, or pass --force to stop and reschedule them',
     });
   }
@@ -212,7 +227,7 @@ function nodeRemovals(
   { data, force }: { readonly data: boolean; readonly force: boolean },
 ): readonly Removal[] {
   if (!isUp) return [];
-  const withTasks = tasks.length === 0 ? '' : `, with tasks: ${abbreviate(tasks.map(taskLabel))}`;
+  const withTasks = tasks.length === 0 ? '' : `, with tasks: ${abbreviate(tasks)}`;
   // With --data, a worker leaves the cluster first, because it could never reconnect once its keys
   // are deleted.
   return data && !isController

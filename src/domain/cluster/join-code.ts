@@ -7,7 +7,7 @@ import { concatBytes, copyOf, equalBytes, fromHex, uint32Bytes } from '../../lib
 import { type Parsed, parseFailure } from '../../lib/errors.ts';
 import { isServerAddress } from '../../lib/ip-address.ts';
 import type { NodeRole } from '../nodes/node-roles.ts';
-import type { Creator } from '../roles.ts';
+import type { ApiRole, Creator } from '../roles.ts';
 import { clusterLimits } from './limits.ts';
 
 /**
@@ -131,6 +131,8 @@ export interface PoolWorkerGrant {
 export interface LoginGrant {
   readonly user: string;
   readonly userCreatedAt: number;
+  /** The role that determined the invitation's lifetime. A promotion invalidates the invitation. */
+  readonly role: ApiRole;
   /** Whether the user was created for this invitation. */
   readonly isNewUser: boolean;
   /** Revoking this credential also revokes the login. */

@@ -100,12 +100,13 @@ test('an invitation works once, and uninvite revokes the node and the login that
   const { node } = await join(invitation);
   const { user, key } = await signIn(invitation);
   assert.equal(user, 'owner');
+  const device = await signIn(await inviteUser('owner', key));
   for (const use of [join, signIn])
     await assert.rejects(use(invitation), { details: /first used from 127\./ });
   await call(409, `DELETE join/codes/${invitation.id}`, owner);
   await call(200, 'GET session', key);
   await call(200, `DELETE join/codes/${invitation.id}?undo=true`, owner);
-  await call(401, 'GET session', key);
+  for (const revoked of [key, device.key]) await call(401, 'GET session', revoked);
   assert.ok(!(await call(200, 'GET nodes', owner)).text.includes(node.id));
 });
 
@@ -140,4 +141,10 @@ test('an invitation does not sign in a later user of the same name', async () =>
   await call(200, 'DELETE users/ben', owner);
   await inviteUser('ben');
   await assert.rejects(signIn(earlier), /was removed/);
+});
+
+test('an invitation does not sign in a user who has since been promoted', async () => {
+  const spare = await inviteUser('ben');
+  await call(200, 'POST users/ben/role', owner, { role: 'admin' });
+  await assert.rejects(signIn(spare), /higher role/);
 });

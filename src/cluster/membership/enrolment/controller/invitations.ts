@@ -112,13 +112,19 @@ export class Invitations {
       const user =
         known ?? (await accounts.createUser({ name, role: role ?? 'submitter' }, call.commit));
       // Otherwise, the thief of a login could keep access through a further device.
-      const maker = isAdmin(call) ? null : creatorOfCaller(call.caller);
+      const maker = actsAs(call, user) ? creatorOfCaller(call.caller) : null;
       const isPowerful = lesserRole(user.role, 'submitter') !== user.role;
       const options = {
         addresses,
         ttlMs: ttlMs ?? (isPowerful ? joinCodeMsDefault : clusterLimits.joinCodeMsMax),
         roles: [],
-        login: { user: name, userCreatedAt: user.createdAt, isNewUser: known === undefined, maker },
+        login: {
+          user: name,
+          userCreatedAt: user.createdAt,
+          role: user.role,
+          isNewUser: known === undefined,
+          maker,
+        },
       };
       return await this.#create(options, call);
     },
@@ -171,6 +177,15 @@ export class Invitations {
       const user = this.#userOf(grant);
       if (user === undefined || user.disabled)
         throw new MusterError('UNAUTHENTICATED', `the user ${grant.user} was removed or disabled`);
+      if (lesserRole(user.role, grant.role) !== user.role) {
+        throw new MusterError(
+          'UNAUTHENTICATED',
+          `${user.name} has a higher role than the invitation`,
+          {
+            suggestion: `ask an admin for a new one: muster users invite ${user.name}`,
+          },
+        );
+      }
       const login = {
         user: user.name,
         device: message.device,
@@ -190,7 +205,7 @@ export class Invitations {
   #ownLogin({ caller }: Call, isLent: boolean): LoginGrant {
     const user = this.#deps.accounts().users.find(userOfActor(caller.principal.actor) ?? '');
     if (user && !isLent)
-      return { user: user.name, userCreatedAt: user.createdAt, isNewUser: false };
+      return { user: user.name, userCreatedAt: user.createdAt, role: user.role, isNewUser: false };
     throw new MusterError(
       'INVALID_ARGUMENT',
       isLent
