@@ -266,7 +266,7 @@ function NodeActions({
   node,
   onChanged,
 }: {
-  readonly node: NodeView;
+  readonly node: NodeView & { readonly dependent_keys?: readonly string[] };
   readonly onChanged: () => void;
 }) {
   const { id, draining } = node;
@@ -310,6 +310,10 @@ function NodeActions({
         <p>
           The node’s certificate is revoked immediately and its tasks are rescheduled. To return, it
           must join the cluster again. This cannot be undone.
+        </p>
+        <p>
+          Logins and API keys that are revoked:{' '}
+          {sanitise(node.dependent_keys?.join(', ') || 'none')}
         </p>
       </ConfirmButton>
       <a class="button" href={`/terminal?node=${encodeURIComponent(node.name)}`}>

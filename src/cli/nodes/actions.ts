@@ -199,6 +199,10 @@ export async function removeNode(
   options: { yes?: boolean },
 ): Promise<number> {
   const node = await cli.request('GET /nodes/:id', { id: name });
+  if (node.dependent_keys?.length)
+    await cli.note(
+      `removing the node revokes these logins and API keys: ${printable(node.dependent_keys.join(', '))}`,
+    );
   const question = `Remove ${printable(node.name)} from the cluster? It will have to join again to return.`;
   if (!options.yes && !(await confirm(cli, question, true))) return 1;
   await cli.showOne(nodeView, await cli.request('DELETE /nodes/:id', { id: node.id }));

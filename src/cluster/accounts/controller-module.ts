@@ -176,7 +176,7 @@ export function accountsModule(
     addEndpoints: (endpoints) =>
       endpoints
         .add(auditEndpoints, auditOperations(store))
-        .add(loginEndpoints, loginOperations(logins, keys))
+        .add(loginEndpoints, loginOperations(logins, keys, sessions))
         .add(keyEndpoints, keyOperations({ work: later().work, keys, identities }))
         .add(
           sessionEndpoints,

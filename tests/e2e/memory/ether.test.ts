@@ -104,7 +104,7 @@ describe('programs written for Ether', () => {
     });
     assert.deepEqual(
       (await regions()).map(({ node, owner }) => `${node}: ${owner}`),
-      ['first: node:small/loopback', 'small: local client'],
+      [`first: anonymous:${small.localNode()?.node_id}`, 'small: local client'],
     );
     program.child.stdin?.end('x');
     await untilAllAreFreed();

@@ -42,7 +42,7 @@ export const logins = defineEndpoints('logins', {
   end: endpoint({
     route: 'DELETE /login',
     summary: 'Revoke the login that makes this request',
-    description: 'API keys that were created with it stay valid.',
+    description: 'Its console sessions end. API keys that were created with it stay valid.',
     role: 'guest',
     output: Type.Object({
       revoked: Type.Boolean({ description: 'false if the caller has no login' }),

@@ -13,7 +13,7 @@ import type {
   SessionIdentity,
 } from '../../../platform/http/ports.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
-import { principalOfKey } from '../model/api-key.ts';
+import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
@@ -82,9 +82,9 @@ export class Identities implements IdentitySource {
 
   /** Returns the users who have a login on each node, by node id. */
   loginsByNode(): ReadonlyMap<string | undefined, readonly { user: string; role: ApiRole }[]> {
-    const logins = this.#keys.list().flatMap(({ nodeId, user = '' }) => {
+    const logins = this.#keys.list().flatMap(({ id, nodeId, user = '' }) => {
       const role = nodeId === undefined ? undefined : this.roleOf({ user, role: 'admin' });
-      return role ? [{ nodeId, user, role }] : [];
+      return role && this.#keys.valid(id) ? [{ nodeId, user, role }] : [];
     });
     return Map.groupBy(logins, ({ nodeId }) => nodeId);
   }
@@ -105,7 +105,7 @@ export class Identities implements IdentitySource {
    * @param keyId The API key with which the principal got its ticket.
    */
   roleOfMemoryName(name: string, keyId?: string): ApiRole | null {
-    if (keyId !== undefined && !this.#keys.byId(keyId)) return null;
+    if (keyId !== undefined && !this.#keys.valid(keyId)) return null;
     const actor = /^(user|key):/.test(name) ? name.replace(/\/[\d.]+/, '') : name;
     return this.memoryNameOf(actor) === name ? this.roleOfAnyOwner(actor) : null;
   }
@@ -181,19 +181,28 @@ export class Identities implements IdentitySource {
    * and recursively everything that those keys created.
    */
   revokeCreatedBy(maker: Creator, exceptSession?: string): readonly Step[] {
-    const keys = this.#keys.list().filter((key) => isCreatedBy(key, maker));
     return [
       ...this.#sessions.revokeCreatedBy(maker, exceptSession),
-      ...keys.flatMap((key) => [
+      ...this.keysCreatedBy(maker).flatMap((key) => [
         ...this.#keys.end(key),
-        ...this.revokeCreatedBy({ kind: 'key', id: key.id }),
+        ...this.#sessions.revokeCreatedBy({ kind: 'key', id: key.id }),
       ]),
     ];
   }
 
+  /** Returns the keys and logins that removing `maker` would revoke. */
+  keysCreatedBy(maker: Creator): readonly ApiKeyRecord[] {
+    const all = this.#keys.list();
+    const found = new Set(all.filter((key) => isCreatedBy(key, maker)));
+    // The loop also visits the keys that it adds.
+    for (const { id } of found)
+      for (const key of all) if (isCreatedBy(key, { kind: 'key', id })) found.add(key);
+    return [...found];
+  }
+
   /** Whether the creator of a join code is still an admin, or is the user whose device it invites. */
   mayInvite({ kind, id }: Creator, invitedUser?: string): boolean {
-    const key = kind === 'key' ? this.#keys.byId(id) : undefined;
+    const key = kind === 'key' ? this.#keys.valid(id) : undefined;
     if (kind === 'key' && key === undefined) return false;
     const user = kind === 'user' ? id : (key?.user ?? null);
     if (user === invitedUser && (key === undefined || key.isLogin)) return true;

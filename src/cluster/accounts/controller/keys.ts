@@ -185,6 +185,18 @@ export class Keys {
     return record;
   }
 
+  /** Ends a key, but keeps its record, so that removing its node still finds the keys that it created. */
+  async expire(record: ApiKeyRecord, audit: AuditedCommit): Promise<void> {
+    const expired = { ...record, expiresAt: this.#deps.clock.wallNow() };
+    await audit.commit(this.#deps.store, [], [this.#records.put(record.id, expired)]);
+  }
+
+  /** Looks up a key by id, unless it has expired. */
+  valid(id: string): ApiKeyRecord | undefined {
+    const record = this.#records.get(id);
+    return record && !hasExpired(record, this.#deps.clock.wallNow()) ? record : undefined;
+  }
+
   /** Revokes a key, by id or name, with immediate effect. Rejects with NOT_FOUND. */
   async remove(idOrName: string, audit: AuditedCommit): Promise<ApiKeyRecord> {
     const record = this.get(idOrName);

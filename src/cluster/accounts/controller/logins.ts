@@ -1,6 +1,6 @@
 /** Issues and revokes logins. A login is an API key that acts as its user, with the user's current role. */
 import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
-import type { Creator } from '../../../domain/roles.ts';
+import { type Creator, isCreatedBy } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { creatorOfCaller } from '../../../platform/http/api/caller.ts';
@@ -10,6 +10,7 @@ import type { logins as endpoints, LoginView } from '../api/logins.ts';
 import { accountLimits } from '../limits.ts';
 import type { Identities } from './identities.ts';
 import type { Keys } from './keys.ts';
+import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';
 
 interface LoginsDeps {
@@ -78,14 +79,23 @@ export class Logins {
   }
 }
 
-export function loginOperations(logins: Logins, keys: Keys): Operations<typeof endpoints, Call> {
+export function loginOperations(
+  logins: Logins,
+  keys: Keys,
+  sessions: Sessions,
+): Operations<typeof endpoints, Call> {
   return {
     create: ({ user, device, node_id: nodeId }, { caller, commit }) =>
       logins.issue({ user, device, nodeId, maker: creatorOfCaller(caller) }, commit),
     async end(_input, { caller: { principal }, commit }) {
       const key = principal.kind === 'key' ? keys.byId(principal.keyId) : undefined;
       if (!key?.isLogin) return { revoked: false };
-      await keys.remove(key.id, commit.withAuditFields({ subject: key.name }));
+      const maker = { kind: 'key', id: key.id } as const;
+      const ending = commit
+        .withAuditFields({ subject: key.name })
+        .with(() => sessions.revokeCreatedBy(maker));
+      const hasKeys = keys.list().some((other) => isCreatedBy(other, maker));
+      await (hasKeys ? keys.expire(key, ending) : keys.remove(key.id, ending));
       return { revoked: true };
     },
   };

@@ -139,11 +139,16 @@ test('removing a node revokes its logins and the credentials that they created',
   assert.match((await local.call('GET', '/api/v1/nodes')).text, /"admin_logins":\["owner"\]/);
   const created = await makeKey(login);
   const code = await make<JoinCodeView>(login, '/api/v1/join/codes', {});
+  const device = await makeLogin(login);
+  const laundered = await makeLogin({ key: device.key });
+  await client.call('DELETE', '/api/v1/login', { key: device.key });
+  assert.ok(await isAccepted({ key: laundered.key }));
+  assert.ok((await local.call('GET', '/api/v1/nodes/nas')).text.includes(`"${created.name}"`));
   assert.ok(await isAccepted({ key: created.key }));
   assert.equal((await local.call('DELETE', '/api/v1/nodes/nas')).status, 200);
   assert.ok(!(await isAccepted({ key: created.key })));
   await assert.rejects(joinWith(code), { code: 'UNAUTHENTICATED' });
-  assert.ok(!(await isAccepted(login)));
+  for (const { key } of [login, laundered]) assert.ok(!cluster.modules.accounts.keys.find(key));
 });
 
 /** Creates keys, sessions, links and join codes, both directly and through the new credentials. */

@@ -180,6 +180,11 @@ export const NodeDetail = namedObject('NodeDetail', {
     }),
     state_verified_at: nullable(Time),
   }),
+  dependent_keys: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'logins and API keys that removing the node revokes; shown to admins',
+    }),
+  ),
   /** The node's last statement of its state, as JSON text, and its Ed25519 signature in base64. */
   signed_state: nullable(Type.Object({ statement: Type.String(), signature: Type.String() })),
 });

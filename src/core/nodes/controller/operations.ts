@@ -117,6 +117,11 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           reliability,
           state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
         },
+        ...(caller.principal.role === 'admin' && {
+          dependent_keys: identities
+            .keysCreatedBy({ kind: 'node', id: node.id })
+            .map(({ name }) => name),
+        }),
         signed_state: signedState
           ? { statement: signedState.statement, signature: signedState.signature }
           : null,
