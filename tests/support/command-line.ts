@@ -15,6 +15,7 @@ const machineCommands = [
   'config',
   'mem',
   'backup',
+  'uninstall',
   'share',
   'shares',
   'lend',
