@@ -134,7 +134,9 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
   const { rules, is_lent: isLent } = await updateLending(cli, { share: request }, node);
   await showShares(cli, rules);
   if (!isLent && !serving?.users && rules.open_directories?.includes(path))
-    await cli.note('every user who can run tasks may read this share, unless users.sharing is off');
+    await cli.note(
+      'every user who can run tasks may read this share, unless it contains a project or users.sharing is off',
+    );
   const kept = namingFlagsOf(rules, path);
   const dropped = namingFlagsOf(before, path).filter((flag) => !kept.includes(flag));
   if (dropped.length > 0)

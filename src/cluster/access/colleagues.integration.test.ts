@@ -1,4 +1,5 @@
 /** Tests what users share without a grant. */
+
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
@@ -6,6 +7,7 @@ import { withShareChange } from '../../core/nodes/lending/model/share-changes.ts
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import { commitWith } from '../../platform/store/controller/collection.ts';
 import { Authoriser } from './controller.ts';
 
 const { cluster, client } = await startCluster();
@@ -47,8 +49,13 @@ async function newWorker(name: string, isLent: boolean, paths: readonly string[]
   await until('the node has registered', () => cluster.nodeDirectory.find(name).lending);
   return created;
 }
-const worker = await newWorker('nas', false, ['/srv/models', '/tank', '/nfs/home/anna']);
-await newWorker('pc', true, ['/srv/games']);
+const worker = await newWorker('nas', false, [
+  '/srv/models',
+  '/srv/apps',
+  '/tank',
+  '/nfs/home/anna',
+]);
+await newWorker('pc', true, ['/srv']);
 const plain = { command: ['true'], env: { TOKEN: 'hunter2' }, queue_if_unsatisfiable: true };
 
 test("a colleague reads a task's output, but not its variables, and cannot manage it", async () => {
@@ -81,14 +88,46 @@ test('services, and tasks with --private, a secret or storage, stay private', as
   assert.match((await get(ben, 'services/web')).text, /"is_summary":true/);
 });
 
+const mount = async (key: string, source: string, writable = false) =>
+  (await post(key, 'tasks', { ...plain, mounts: [{ source, target: '/x', writable }] })).status;
+
 test("a colleague mounts an admin's share read-only, unless it contains a home", async () => {
-  const mount = async (key: string, source: string, writable = false) =>
-    (await post(key, 'tasks', { ...plain, mounts: [{ source, target: '/x', writable }] })).status;
   assert.equal(await mount(ben, '/srv/models/llama'), 201);
   assert.equal(await mount(ben, '/srv/models', true), 403);
   assert.equal(await mount(program, '/srv/models'), 403);
   for (const source of ['/tank/a', '/nfs/home/anna/data', '/srv/games', '/srv/later'])
     assert.equal(await mount(ben, source), 403, source);
+});
+
+test("a share that contains an admin's project is not open, and only admins write to it", async () => {
+  const hosts = {
+    [cluster.nodeDirectory.find('nas').id]: {
+      directory: '/srv/apps/shop',
+      paths: {},
+      unlocked: [],
+      links: {},
+    },
+  };
+  const owned = { owner: 'user:anna', ownerId: 'anna', createdAt: 0, deployedAt: 0, nodeId: null };
+  const project = {
+    ...owned,
+    name: 'shop',
+    secrets: [],
+    volumes: [],
+    copies: [],
+    source: '',
+    hosts,
+  };
+  const operator = await cluster.key('operator');
+  const statuses = () =>
+    Promise.all([
+      mount(ben, '/srv/apps/x'),
+      mount(operator, '/srv/apps/x', true),
+      mount(anna, '/srv/apps', true),
+    ]);
+  assert.deepEqual(await statuses(), [201, 201, 201]);
+  await commitWith().commit(cluster.store, [], [cluster.services.putProject(project)]);
+  assert.deepEqual(await statuses(), [403, 403, 201]);
 });
 
 test('with users.sharing off, a colleague reads no task', () => {

@@ -5,7 +5,7 @@ export interface Shares {
   readonly directories?: readonly string[];
   /** Those of `directories` that tasks may write to. */
   readonly writable_directories?: readonly string[];
-  /** Those of `directories` that contain no home directory. See `isOpenShare`. */
+  /** Those of `directories` that contain no home directory. Colleagues can read them by default. */
   readonly open_directories?: readonly string[];
   /** Those of `writable_directories` in which only one task at a time may write to a path. */
   readonly single_writer_directories?: readonly string[];
@@ -70,23 +70,6 @@ export function innermostShareOf({ directories = [] }: Shares, path: string): st
   return directories
     .filter((directory) => isInside(path, directory))
     .toSorted((a, b) => b.length - a.length)[0];
-}
-
-/**
- * Whether colleagues may read a source without a grant. Any node that offers it could get the task, so the
- * source must be an admin's share, and no home directory, on all of them.
- */
-export function isOpenShare(
-  nodes: readonly { readonly shares: Shares; readonly isLent: boolean }[],
-  source: string,
-): boolean {
-  const verdicts = nodes.flatMap(({ shares, isLent }) => {
-    const share = innermostShareOf(shares, hostPathOf(shares, source) ?? '');
-    return share === undefined
-      ? []
-      : [!isLent && shares.open_directories?.includes(share) === true];
-  });
-  return verdicts.length > 0 && verdicts.every(Boolean);
 }
 
 /** Returns the outermost directory around the path that is shared for writing. */

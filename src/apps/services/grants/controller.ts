@@ -9,7 +9,13 @@ import { type GrantKind, type Resource } from '../../../cluster/accounts/model/g
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { placementRole } from '../../../core/scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../../core/tasks/admission/admission.ts';
-import { isOpenShare, type MountRequest } from '../../../domain/nodes/shares.ts';
+import {
+  hostPathOf,
+  innermostShareOf,
+  isInside,
+  type MountRequest,
+  shareNameOf,
+} from '../../../domain/nodes/shares.ts';
 import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -31,7 +37,7 @@ interface GrantedAccessDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'allLive'>;
   readonly grants: Pick<Grants, 'all' | 'allows' | 'hasWithdrawn'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf'>;
-  readonly services: Pick<Services, 'find' | 'findProject'>;
+  readonly services: Pick<Services, 'find' | 'findProject' | 'projects'>;
   readonly volumes: Pick<ServiceVolumes, 'find'>;
   readonly secrets: Pick<ServiceSecrets, 'find'>;
 }
@@ -94,7 +100,8 @@ export class GrantedAccess {
     const { access, identities, services } = this.#deps;
     const { source, project } = mount;
     const role = placementRole(spec, identities.lastingRoleOf(work) ?? 'submitter');
-    if (project === undefined) return this.#shareRefusal(access.ownerOf(work, role), work, mount);
+    if (project === undefined)
+      return this.#shareRefusal(access.ownerOf(work, role), work, mount, nodeId);
     if (role !== 'admin')
       return new MusterError(
         'PERMISSION_DENIED',
@@ -125,13 +132,31 @@ export class GrantedAccess {
     if (refusal) throw refusal;
   }
 
-  #shareRefusal(actor: Actor, work: Owned, mount: MountRequest): MusterError | undefined {
+  #shareRefusal(
+    actor: Actor,
+    work: Owned,
+    mount: MountRequest,
+    nodeId?: string,
+  ): MusterError | undefined {
+    if (this.#deps.access.may(actor, 'workload.usePrivileges')) return undefined;
     const { name, access } = shareReferenceOf(mount);
+    const offers = this.#offersOf(name, nodeId);
+    const around = offers.find(({ project }) => project !== undefined);
+    if (around && access === 'write') {
+      return new MusterError(
+        'PERMISSION_DENIED',
+        `only admins may write to the share ${around.share}`,
+        {
+          details: `it contains the files of the project ${around.project}`,
+          suggestion: 'have an admin share a directory in it that contains no project',
+        },
+      );
+    }
     const isGranted = this.#coversMount(work, mount);
-    const may = (isShared: boolean) =>
-      this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted, isShared });
-    // The second check reads every node.
-    if (may(false) || may(access === 'read' && this.#isOpenTo(work, name))) return undefined;
+    const isOpen = offers.length > 0 && offers.every((offer) => offer.isOpen) && !around;
+    const isShared = access === 'read' && isOpen && this.#hasDefaultAccess(work, name);
+    if (this.#deps.access.may(actor, 'share.mount', { ...shareNamed(name), isGranted, isShared }))
+      return undefined;
     const grantee = work.owner;
     const command = /^(user|key):/.test(grantee)
       ? `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`
@@ -149,17 +174,33 @@ export class GrantedAccess {
     );
   }
 
+  /**
+   * The shares that a source can refer to. A whole share counts, because a symbolic link can lead anywhere
+   * in it. Lent nodes count only once work may use their files, so that they cannot block other work.
+   */
+  #offersOf(source: string, nodeId: string | undefined) {
+    const { nodeDirectory, services } = this.#deps;
+    return [...nodeDirectory.allLive()].flatMap(({ id, shares = {}, isLent, isUntrusted }) => {
+      const share = innermostShareOf(shares, hostPathOf(shares, source) ?? '');
+      const mayServe = shareNameOf(source) !== undefined && !isUntrusted;
+      const mayRun = nodeId === undefined ? !isLent : id === nodeId;
+      if (share === undefined || !(mayServe || mayRun)) return [];
+      const project = services.projects.find(({ hosts }) =>
+        isInside(hosts?.[id]?.directory ?? '', share),
+      );
+      return {
+        share,
+        project: project?.name,
+        isOpen: !isLent && shares.open_directories?.includes(share),
+      };
+    });
+  }
+
   /** A revoked grant also ends the access that its holder would have by default. */
-  #isOpenTo({ owner }: Owned, source: string): boolean {
-    const { access, grants, nodeDirectory } = this.#deps;
-    const nodes = [...nodeDirectory.allLive()].map(({ shares = {}, isLent }) => ({
-      shares,
-      isLent,
-    }));
-    const isRevoked = enclosingShareNames(source).some((name) =>
-      grants.hasWithdrawn(shareNamed(name), owner, 'read'),
-    );
-    return access.isSharingOn && !isRevoked && isOpenShare(nodes, source);
+  #hasDefaultAccess({ owner }: Owned, source: string): boolean {
+    const { access, grants } = this.#deps;
+    const isRevoked = (name: string) => grants.hasWithdrawn(shareNamed(name), owner, 'read');
+    return access.isSharingOn && !enclosingShareNames(source).some(isRevoked);
   }
 
   #coversMount(work: Owned, mount: MountRequest): boolean {
