@@ -73,7 +73,8 @@ test("a colleague reads a task's output, but not its variables, and cannot manag
 test('services, and tasks with --private, a secret or storage, stay private', async () => {
   await post(anna, 'secrets', { name: 'S', value: 'x' });
   for (const more of [
-    { private: true },
+    { private: true, name: 'first', outputs: ['out'] },
+    { task_inputs: [{ task: 'first', source: 'out', path: 'in' }] },
     { secrets: { S: 'S' } },
     { volumes: { data: '/data' } },
     { mounts: [{ source: '/tank', target: '/x' }] },

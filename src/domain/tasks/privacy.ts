@@ -11,6 +11,7 @@ export function isPrivateWork(spec: TaskSpec): boolean {
   const { lifetime, isolation, host_network: hasHostNetwork, nodes } = spec;
   return (
     lifetime === 'service' ||
+    spec.checkpoint?.resume_from !== undefined ||
     isolation === 'none' ||
     isolation === 'limits' ||
     // The ranks of a multi-node job use the host network only to reach each other.

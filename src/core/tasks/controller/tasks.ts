@@ -8,6 +8,7 @@ import type { Events } from '../../../cluster/events/controller.ts';
 import { taskEvent } from '../../../cluster/events/model/event-log.ts';
 import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import { isPrivateWork } from '../../../domain/tasks/privacy.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
@@ -203,6 +204,7 @@ export class TaskOperations {
     );
     const batch = new Map(specs.map((spec) => [spec.name, spec]));
     const ids = new Map<string, string>();
+    let readsPrivateWork = false;
     for (const text of new Set(specs.flatMap(({ after = {} }) => Object.keys(after)))) {
       // A single task or job array that reads from its own name means its predecessor.
       let spec = specs.length === 1 && inputs.has(text) ? undefined : batch.get(text);
@@ -214,8 +216,13 @@ export class TaskOperations {
         spec = found.spec;
       }
       for (const input of inputs.get(text) ?? []) checkProducer(spec, input);
+      readsPrivateWork ||= inputs.has(text) && isPrivateWork(spec);
     }
-    return specs.map((spec) => withDependencyIds(spec, (text) => ids.get(text)));
+    // One private producer makes every consumer in the batch private, including the indirect ones.
+    return specs.map((spec) => ({
+      ...withDependencyIds(spec, (text) => ids.get(text)),
+      ...(readsPrivateWork && spec.task_inputs && { private: true }),
+    }));
   }
 
   async #findDependency(caller: AuthenticatedCaller, text: string) {
