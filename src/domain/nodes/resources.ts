@@ -7,7 +7,7 @@ export interface LentGpu {
   readonly id: number;
   readonly uuid: string;
   readonly model: string;
-  readonly vendor?: string | null | undefined;
+  readonly vendor?: string | undefined;
   readonly memoryBytes: number;
   /** Free memory at the last measurement. */
   readonly freeBytes: number;

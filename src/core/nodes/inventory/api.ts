@@ -21,6 +21,7 @@ export type GpuUserView = Wire<typeof GpuUser>;
 
 const InventoryGpu = Type.Object({
   id: Gpu.properties.id,
+  vendor: Gpu.properties.vendor,
   model: Type.String(),
   uuid: nullable(Type.String()),
   state: Type.Enum(['ok', 'lost', 'no_driver']),
@@ -106,9 +107,10 @@ const memoryStepBytes = 16 << 20;
 
 /** @param holders The tasks that have reserved the GPU. */
 export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): InventoryGpuView {
-  const { id, model, uuid, state = 'ok', pcie } = gpu;
+  const { id, vendor, model, uuid, state = 'ok', pcie } = gpu;
   return {
     id,
+    ...(vendor && { vendor }),
     model,
     uuid: uuid ?? null,
     state,

@@ -36,6 +36,7 @@ export type ListedGpu = Facts<'model' | 'state', string> &
   Facts<'memory_total_bytes' | 'memory_used_bytes', number | null> &
   Facts<'utilization' | 'temperature' | 'power_watts', number | null> & {
     readonly id: number;
+    readonly vendor?: string;
     readonly used_by: readonly { readonly name: string; readonly owner: string | null }[];
   };
 
