@@ -55,6 +55,39 @@ describe('shared directories', () => {
     );
   });
 
+  test('a descriptor that a running task has kept is useless after its share is removed', async () => {
+    const [drafts, meeting] = [await privateDirectory('drafts'), await privateDirectory('meeting')];
+    for (const path of [drafts, meeting]) await first.expect('share', path, '--write');
+    await untilRuns(`${meeting}:/m:rw`, 'true');
+    const python = (code: string) => [
+      'python3',
+      '-c',
+      `import os, socket as s\nc = s.socket(s.AF_UNIX)\n${code}`,
+    ];
+    const flags = ['--cpus=0.1', `--mount=${meeting}:/m:rw`];
+    const keeper = await controller.submit(
+      flags,
+      ...python(`c.bind('/m/s'); c.listen()
+fds = s.recv_fds(c.accept()[0], 1, 1)[1]
+while True: s.send_fds(c.accept()[0], [b'x'], fds)`),
+    );
+    await until('the keeper listens', () => stat(join(meeting, 's')).catch(() => false));
+    const send = python("c.connect('/m/s'); s.send_fds(c, [b'x'], [os.open('/d', os.O_RDONLY)])");
+    await controller.expect('run', ...flags, `--mount=${drafts}:/d:rw`, '--', ...send);
+    const write = (name: string) =>
+      controller.muster([
+        'run',
+        ...flags,
+        '--',
+        ...python(`c.connect('/m/s'); os.mkdir('${name}', dir_fd=s.recv_fds(c, 1, 1)[1][0])`),
+      ]);
+    assert.equal((await write('before')).exitCode, 0);
+    await first.expect('shares', 'remove', drafts);
+    assert.match((await write('after')).stderr, /Errno.*'after'/);
+    await controller.expect('tasks', 'cancel', keeper);
+    await first.expect('shares', 'remove', meeting);
+  });
+
   test('sharing a directory again warns of the name that it loses', async () => {
     const music = await privateDirectory('music');
     await first.expect('share', music, '--as', 'music');
