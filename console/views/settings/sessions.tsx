@@ -14,7 +14,7 @@ const columns: readonly PlainColumn<SessionView>[] = [
     title: 'User',
     cell: (session) => (
       <>
-        <b>{sanitise(session.name)}</b>{' '}
+        <b>{sanitise(session.user)}</b>{' '}
         {session.is_current ? (
           <span class="ok">
             <CircleDot aria-hidden="true" /> this browser
@@ -51,10 +51,10 @@ export function Sessions() {
         columns={columns}
         rows={data.value}
         keyOf={({ id }) => id}
-        actions={({ id, name, agent, source, is_current: isCurrent }) => (
+        actions={({ id, user, agent, source, is_current: isCurrent }) => (
           <ConfirmButton
             label="Sign out…"
-            title={isCurrent ? 'Sign out of this browser?' : `Sign out ${sanitise(name)}?`}
+            title={isCurrent ? 'Sign out of this browser?' : `Sign out ${sanitise(user)}?`}
             action="Sign out"
             onClosed={refresh}
             onConfirm={async () => {
