@@ -9,7 +9,6 @@ import {
 } from '../../core/tasks/admission/admission.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { Services } from './controller/services.ts';
 import { type SpecUsersDeps, specUsers } from './controller/spec-references.ts';
 import type { GrantedAccess } from './grants/controller.ts';
 
@@ -57,13 +56,13 @@ export function checkLinksOfOwner(deps: LinkStepDeps): CheckStep {
 }
 
 /** Keeps the spec of a service from running as anyone else, even if the service was removed meanwhile. */
-export function checkCopyOwner({
-  services,
-}: {
-  readonly services: Pick<Services, 'find'>;
-}): CheckStep {
+export function checkCopyOwner({ services }: Pick<SpecUsersDeps, 'services'>): CheckStep {
   return ({ copy_of: name }, request) => {
-    if (name === undefined || services.find(name)?.ownerId === workOf(request).ownerId) return;
+    if (
+      name === undefined ||
+      services.all.find((it) => it.name === name)?.ownerId === workOf(request).ownerId
+    )
+      return;
     throw new MusterError(
       'CONFLICT',
       `a copy of the service ${name} can run only as the owner of that service`,

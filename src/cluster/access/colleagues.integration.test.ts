@@ -127,7 +127,7 @@ test("a share that contains an admin's project is not open, and only admins writ
       mount(anna, '/srv/apps', true),
     ]);
   assert.deepEqual(await statuses(), [201, 201, 201]);
-  await commitWith().commit(cluster.store, [], [cluster.services.putProject(project)]);
+  await cluster.services.saveProject('shop', project, {}, commitWith());
   assert.deepEqual(await statuses(), [403, 403, 201]);
 });
 

@@ -49,7 +49,7 @@ interface Entry<Task> extends Omit<Waiting, 'task'> {
 
 /** A task for which the last placement attempt found no node. */
 export interface Waiting extends UnplacedDemand {
-  readonly task: Pick<ReadyTask, 'priority'>;
+  readonly task: Pick<ReadyTask, 'priority' | 'demand'>;
   /**
    * When to try the task again, as returned by `Decisions.choose`. 0 means in every pass over the
    * queue.

@@ -285,7 +285,6 @@ export function createControllerModules(
     queue,
     events,
     enrolment,
-    enrolment,
     identities,
     taskCreators,
     isGranted: (caller, task) => granted.coversReplica(caller, task),

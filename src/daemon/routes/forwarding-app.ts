@@ -21,6 +21,7 @@ import { ownLogPath, ownLogSchema, sendOwnLog } from '../../observability/logs/r
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
+import { sessionOf } from '../../platform/http/controller/session-secret.ts';
 import { type EndpointDispatcher, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
@@ -33,7 +34,6 @@ import { nodeStreamPath } from '../../platform/http/live-stream.ts';
 import { controllersHeader } from '../../platform/http/model/failover.ts';
 import type { LiveListEvent } from '../../platform/http/model/live-table.ts';
 import { rateLimitedHeader } from '../../platform/http/model/rate-limit.ts';
-import { sessionOf } from '../../platform/http/model/session-secret.ts';
 import {
   type ClusterAuthorities,
   caCertificateRoutes,

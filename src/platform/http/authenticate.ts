@@ -13,8 +13,8 @@ import { tlsError } from '../../lib/tls-errors.ts';
 import { type Caller, type CredentialKind, type NamedPrincipal } from './api/caller.ts';
 import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
+import { sessionOf } from './controller/session-secret.ts';
 import { forwardedForHeader } from './forwarder.ts';
-import { sessionOf } from './model/session-secret.ts';
 import type { IdentitySource } from './ports.ts';
 import type { FailedSignins } from './signin-throttle.ts';
 

@@ -180,7 +180,7 @@ export class GrantedAccess {
    */
   #offersOf(source: string, nodeId: string | undefined) {
     const { nodeDirectory, services } = this.#deps;
-    return [...nodeDirectory.allLive()].flatMap(({ id, shares = {}, isLent, isUntrusted }) => {
+    return [...nodeDirectory.allLive()].flatMap(({ id, shares, isLent, isUntrusted }) => {
       const share = innermostShareOf(shares, hostPathOf(shares, source) ?? '');
       const mayServe = shareNameOf(source) !== undefined && !isUntrusted;
       const mayRun = nodeId === undefined ? !isLent : id === nodeId;
@@ -199,8 +199,8 @@ export class GrantedAccess {
   /** A revoked grant also ends the access that its holder would have by default. */
   #hasDefaultAccess({ owner }: Owned, source: string): boolean {
     const { access, grants } = this.#deps;
-    const isRevoked = (name: string) => grants.hasWithdrawn(shareNamed(name), owner, 'read');
-    return access.isSharingOn && !enclosingShareNames(source).some(isRevoked);
+    const isWithdrawn = (name: string) => grants.hasWithdrawn(shareNamed(name), owner, 'read');
+    return access.isSharingOn && !enclosingShareNames(source).some(isWithdrawn);
   }
 
   #coversMount(work: Owned, mount: MountRequest): boolean {

@@ -5,8 +5,8 @@ import { type ApiRole, type Creator, isCreatedBy } from '../../../domain/roles.t
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import type { Caller } from '../../../platform/http/api/caller.ts';
+import { boundSecret } from '../../../platform/http/controller/session-secret.ts';
 import { needsSessionProof } from '../../../platform/http/model/session-cookie.ts';
-import { boundSecret } from '../../../platform/http/model/session-secret.ts';
 import {
   type AuditedCommit,
   Collection,

@@ -1,6 +1,6 @@
 /** Binds a session's secret to its proof, and reads it from a request. See `session-cookie.ts`. */
 import { hash } from 'node:crypto';
-import { needsSessionProof, sessionCookieName, sessionProof } from './session-cookie.ts';
+import { needsSessionProof, sessionCookieName, sessionProof } from '../model/session-cookie.ts';
 
 /** Appends the proof's hash. The store knows only the whole secret, so a thief cannot remove that part. */
 export function boundSecret(secret: string, proof: string): string {
