@@ -55,7 +55,7 @@ describe('Slurm’s commands', () => {
     );
     assert.match(
       await shell('VIRTUAL_ENV=~/venv sbatch --wrap true'),
-      /shares create \S+\/venv --as venv --serve$/m,
+      /shares create \S+\/venv --as venv --serve --user root$/m,
     );
     assert.match(await shell('sbatch -o ~/logs/%j --wrap true'), /could not write to \S+\/logs/);
   });
