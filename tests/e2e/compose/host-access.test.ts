@@ -199,7 +199,7 @@ describe('host access of projects', () => {
     await until('the node is back', async () => /unreliable/.test(await oneOff('app')));
     assert.match(await oneOff('direct'), /locks are unreliable/);
     const refusal = await oneOff('aliased');
-    const [command = ''] = /deploy --allow \S+/.exec(refusal) ?? assert.fail(refusal);
+    const [command = ''] = /deploy --allow '[^']+'/.exec(refusal) ?? assert.fail(refusal);
     assert.equal(await run(owner, ...command.replaceAll("'", '').split(' ')), 'done');
     assert.equal(await oneOff('aliased'), 'done');
     assert.equal(await run(owner, 'projects', 'remove', 'twins', '--yes'), 'done');
