@@ -61,7 +61,7 @@ const badges: Readonly<Record<string, readonly [level: Level, icon: LucideIcon]>
   disabled: ['off', Circle],
 };
 
-/** A node's state, with a note if it is lent, untrusted, ephemeral, outbound-only, draining or not lending. */
+/** A node's state, and whether it is lent, untrusted, ephemeral, outbound-only, draining or not lending. */
 export function NodeState({ node }: { readonly node: NodeView }) {
   const isNotLending = node.state === 'online' && node.lending?.is_open === false;
   const notes = [

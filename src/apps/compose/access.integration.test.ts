@@ -68,6 +68,10 @@ test('a file gets nothing outside its directory without an approval by name', as
       'privileged cap_add:SYS_ADMIN host-pid',
       { privileged: true, cap_add: ['SYS_ADMIN'], pid: 'host' },
     ],
+    ['write:/srv/shop/.envrc', { volumes: ['./.envrc:/a'] }],
+    ['write:/srv/shop/key', { volumes: ['./key:/a'], env_file: 'key' }],
+    ['', { secrets: ['s'] }, { secrets: { s: { file: 'key' } } }],
+    ['secret:LATER', { secrets: ['s'] }, secret({ name: 'LATER', file: 'key' })],
     ['host-network', { network_mode: 'host' }],
     ['host-network', { build: { context: '.', network: 'host' } }],
     ['volume:photos', { volumes: ['photos:/a'] }, { volumes: { photos: { external: true } } }],
@@ -123,4 +127,11 @@ test('an approval lasts, and only additions need another', async () => {
   );
   assert.equal(await accessOf(edit({ privileged: true })), 'privileged');
   assert.match((await post('projects', edit({}), operator)).text, /PERMISSION_DENIED/);
+});
+
+test('a file in another directory does not get the volumes of a project by using its name', async () => {
+  const blog = (directory: string) =>
+    project({ volumes: ['db:/a'] }, { name: 'blog', volumes: { db: null } }, directory);
+  assert.equal((await post('projects', blog('/srv/blog'))).status, 200);
+  assert.equal(await accessOf(blog('/tmp/game')), 'adopt');
 });

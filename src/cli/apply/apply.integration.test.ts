@@ -116,8 +116,8 @@ test('a new cluster names what is missing, and then gets the same configuration'
   const exported = filesIn('git');
   write('git/projects/shop/.env', 'DB=new');
   write('git/services/web.env', 'TOKEN=new');
-  await fresh.muster(`${apply} --yes`, 7);
-  await fresh.muster(`${apply} --allow secret:shop_pw`);
+  assert.match(await fresh.muster(`${apply} --yes`, 7), /--allow secret:PW/);
+  await fresh.muster(`${apply} --allow secret:shop_pw --allow secret:PW`);
   for (const path of ['git/projects/shop/.env', 'git/services/web.env']) rmSync(at(path));
   assert.deepEqual(fresh.cluster.services.find('shop-app')?.gateway?.auth, {});
   await fresh.muster(`export --into ${at('copy')} --with-uploads`);

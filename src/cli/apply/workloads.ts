@@ -68,7 +68,9 @@ async function newAccess(
   };
   const context: AccessContext = {
     isOutside: (kind, name) =>
-      other(existing[kind].find((it) => it.name === name)?.owner) !== undefined,
+      existing[kind].some(
+        (it) => it.name === name && (kind !== 'service' || other(it.owner) !== undefined),
+      ),
   };
   const current = stored ? outsideAccessOf(asSpec(stored), context) : [];
   return unapproved(

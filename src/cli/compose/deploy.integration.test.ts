@@ -1,6 +1,5 @@
 /** Tests the arguments of `muster deploy`, and its approval of what the client reads. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';

@@ -87,6 +87,8 @@ interface CommandsModule {
 }
 
 interface ConfigModule {
+  isLentMachine(home: string): boolean;
+  markLent(home: string): Promise<void>;
   /** @param given `configPath` overrides the configuration file in the data directory. */
   readConfig(home: string, given: { readonly configPath: string | null }): Promise<Config>;
   /** Rejects with INVALID_CONFIG if the data directory is from an incompatible version. */

@@ -4,7 +4,6 @@ import type { DiscoveryView } from '../../cluster/membership/discovery/api.ts';
 import type { DiscoveredClusterView } from '../../cluster/membership/discovery/model/unknown-peers.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
-import { markLent } from '../../lib/system/machine-mode.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, confirm, promptLine } from '../prompt.ts';
 import { daemonArguments } from './launch.ts';
@@ -34,7 +33,8 @@ export async function join(
   // A member rejects the join, which must then change nothing.
   const isNew = isEphemeral || options['newIdentity'] === true || !(await readLocalMembership(cli));
   // Record this before the first contact, so that the cluster never controls the machine.
-  if (isNew && !isEphemeral && options['lent'] === true) await markLent(cli.home);
+  if (isNew && !isEphemeral && options['lent'] === true)
+    await (await cli.daemonCode.config()).markLent(cli.home);
   const plan = { args: ['--join', ...args], timeoutMs: joinTimeoutMs, join: target };
   if (!isEphemeral) return startNode(cli, options, plan);
   const { runEphemeralWorker } = await import('../pools/ephemeral.ts');

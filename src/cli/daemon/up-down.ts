@@ -17,7 +17,6 @@ import { membershipPath, rootHome } from '../../lib/data-directory.ts';
 import { errorText, MusterError, reworded, succeeds, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { runtimeFlags } from '../../lib/subprocess.ts';
-import { isLentMachine } from '../../lib/system/machine-mode.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { digitsText } from '../nodes/views.ts';
@@ -39,7 +38,10 @@ const lockName = 'muster.pid';
 
 export async function up(cli: Cli, _: Arguments, options: StartOptions): Promise<number> {
   // Never delete the record here: a compromised daemon can delete the membership, and then wait for a reboot.
-  if (isLentMachine(cli.home) && !existsSync(membershipPath(cli.home)))
+  if (
+    (await cli.daemonCode.config()).isLentMachine(cli.home) &&
+    !existsSync(membershipPath(cli.home))
+  )
     throw new MusterError('CONFLICT', 'this machine is lent, and has not joined a cluster', {
       suggestion: `run muster join; to create a cluster instead, delete ${joinPath(cli.home, 'lent')}`,
     });

@@ -7,7 +7,6 @@ import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
-import { isLentMachine } from '../../lib/system/machine-mode.ts';
 import type { Cli } from '../cli.ts';
 import { lentText, nextChangeText } from '../nodes/views.ts';
 import { columnsOf, columnsWithin, type View } from '../render/column.ts';
@@ -162,7 +161,7 @@ async function idForController(cli: Cli): Promise<string | undefined> {
   const node = findLocalNode(cli.env, uid);
   const isOwner = data !== undefined && (!uid || data.uid === uid);
   if (isOwner && node?.isOwn !== false) return undefined;
-  if (node && !isLentMachine(node.home)) return node.node_id;
+  if (node && !(await cli.daemonCode.config()).isLentMachine(node.home)) return node.node_id;
   if (node)
     throw new MusterError(
       'PERMISSION_DENIED',

@@ -10,7 +10,6 @@ import { parseDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { parseSize } from '../../lib/size.ts';
-import { markLent } from '../../lib/system/machine-mode.ts';
 import type { Cli } from '../cli.ts';
 import { readLog, startInBackground } from '../daemon/launch.ts';
 import { printVerificationCode } from '../daemon/up-down.ts';
@@ -80,7 +79,7 @@ export async function runEphemeralWorker(
     cli.note(`ephemeral worker ${printable(report.node)} is up${warning}`).catch(() => {});
   };
   try {
-    if (options['lent'] === true) await markLent(home);
+    if (options['lent'] === true) await (await cli.daemonCode.config()).markLent(home);
     const start = { home, args, timeoutMs, secrets, detached: false, onReport, onSpawn };
     const { logPath } = await startInBackground(cli, start);
     await exited;

@@ -8,6 +8,7 @@ import { type Config, type ConfigSources, loadConfig } from './model/config.ts';
 import { settings } from './model/settings.ts';
 
 export { assertDataFormat } from '../../lib/system/data-format.ts';
+export { isLentMachine, markLent } from '../../lib/system/machine-mode.ts';
 
 /** Returns the absolute path of the data directory (MUSTER_HOME). Throws INVALID_CONFIG. */
 export function ownHome(): string {

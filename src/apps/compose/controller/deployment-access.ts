@@ -8,6 +8,7 @@ import { syntaxProblem } from '../../../domain/tasks/mount-points.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { succeeds } from '../../../lib/errors.ts';
+import { resourceName } from '../../services/projects/model/names.ts';
 import {
   mayMount,
   type ProjectRecord,
@@ -15,7 +16,7 @@ import {
 } from '../../services/projects/model/project.ts';
 import { outsideAccessOf } from '../model/access.ts';
 import { type Host, nodePathOf } from '../model/host-paths.ts';
-import { resolvePath } from '../model/loader/paths.ts';
+import { pathWithin, resolvePath } from '../model/loader/paths.ts';
 import { missingNoLocks } from '../model/no-locks.ts';
 import { labelledDomainsOf } from '../model/translate/traefik.ts';
 import { obsoleteServices } from './deployment-diff.ts';
@@ -100,7 +101,11 @@ function isOutside(
   if (kind === 'secret') {
     if (deps.services.findProject(project.name)?.secrets.includes(name)) return false;
     const value = scope.secrets.get(name);
-    return value === undefined || (found !== undefined && !deps.secrets.holds(name, value));
+    // A file could otherwise claim a well-known name, and receive the value that someone sets later.
+    const keys = [...(scope.project.root.get('secrets')?.entries().keys() ?? [])];
+    if (value === undefined || !keys.some((key) => resourceName(project.name, key) === name))
+      return true;
+    return found !== undefined && !deps.secrets.holds(name, value);
   }
   if (kind === 'volume' && scope.externalVolumes.has(name)) return true;
   const isMember = deps[`${kind}s`].find(name)?.project?.name === project.name;
@@ -117,6 +122,9 @@ function accessOf(input: PlacedDeployment, spec: TaskSpec, node: Candidate, isBo
   const host = input.hosts?.get(node.id);
   return outsideAccessOf(spec, {
     directory: isBound ? boundDirectory(input, host) : undefined,
+    sourceFiles: [...input.scope.project.files.keys()].flatMap(
+      (path) => pathWithin(input.scope.source.directory, path) ?? [],
+    ),
     realPathOf: (path) => host?.facts.get(path)?.real ?? path,
     isOutside: (kind, name) => isOutside(input, kind, name),
   });
@@ -173,12 +181,16 @@ function inheritedAccess(
   const from = known?.deployedFrom ?? known?.directory;
   if (!known || request.name !== undefined || from === undefined || from === scope.source.directory)
     return [];
-  const { approved = [], approvedByClient = {}, hosts = {} } = known;
-  if ([...approved, ...Object.keys({ ...approvedByClient, ...hosts })].length === 0) return [];
+  const { approved = [], approvedByClient = {}, hosts = {}, secrets, volumes } = known;
+  if (
+    [...approved, ...secrets, ...volumes, ...Object.keys({ ...approvedByClient, ...hosts })]
+      .length === 0
+  )
+    return [];
   return [
     {
       name: 'adopt',
-      description: `the approvals of the project ${known.name} in ${from}, which it replaces`,
+      description: `the data and approvals of the project ${known.name} in ${from}, which it replaces`,
     },
   ];
 }

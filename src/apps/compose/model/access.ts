@@ -16,6 +16,8 @@ import { pathWithin } from './loader/paths.ts';
 export interface AccessContext {
   /** The directory whose content needs no approval, if there is one. */
   readonly directory?: string | undefined;
+  /** The files that define the project, relative to that directory. */
+  readonly sourceFiles?: readonly string[];
   realPathOf?(path: string): string;
   /** Whether a resource is not the project's own. */
   isOutside(kind: 'secret' | 'volume' | 'service', name: string): boolean;
@@ -29,10 +31,19 @@ const pathItem = ({ source, writable }: MountRequest, description = 'a path of t
 const resourceItem = (kind: string, name: string) =>
   item(`${kind}:${name}`, `a ${kind} from outside the project`);
 
-/** A container that writes to the directory itself or to `.git` can plant code that its user will run. */
-function isOwnPath({ source, writable }: MountRequest, directory: string | undefined): boolean {
+/** Files that Compose, Git, a shell or an editor reads without being named. */
+const implicitlyRead =
+  /(^|\/)\.git(\/|$)|^(\.(env|envrc|husky|vscode)|(docker-)?compose(\.override)?\.ya?ml)(\/|$)/i;
+
+/** A container that writes to the project's definition or hooks can plant code that its user will run. */
+function isOwnPath(
+  { source, writable }: MountRequest,
+  { directory, sourceFiles = [] }: AccessContext,
+): boolean {
   const inside = directory === undefined ? undefined : pathWithin(directory, source);
-  return inside !== undefined && !(writable && /^$|(^|\/)\.git(\/|$)/i.test(inside));
+  if (inside === undefined) return false;
+  const holdsSource = sourceFiles.some((file) => `${file}/`.startsWith(`${inside}/`));
+  return !writable || !(inside === '' || holdsSource || implicitlyRead.test(inside));
 }
 
 export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonly AccessItem[] {
@@ -47,7 +58,7 @@ export function outsideAccessOf(spec: TaskSpec, context: AccessContext): readonl
   return [
     ...hostMountsOf(spec)
       .map((mount) => ({ ...mount, source: context.realPathOf?.(mount.source) ?? mount.source }))
-      .flatMap((mount) => (isOwnPath(mount, context.directory) ? [] : pathItem(mount))),
+      .flatMap((mount) => (isOwnPath(mount, context) ? [] : pathItem(mount))),
     ...systemPaths.map(({ source, read_only }) =>
       pathItem({ source, writable: !read_only }, 'a system path, which can give root on the node'),
     ),
