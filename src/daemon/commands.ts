@@ -182,6 +182,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
 }
 
 export { readProvider, saveProvider } from '../core/pools/provider-files.ts';
+export { findPrivateDirectory } from '../lib/system/private-directory.ts';
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
 export { writeOwnExecutable } from '../privileged/startup/public-program.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';

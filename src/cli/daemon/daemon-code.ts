@@ -76,6 +76,8 @@ interface CommandsModule {
   /** Verifies an executable without running it. Rejects with INVALID_ARGUMENT. */
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;
   hashOfFile(path: string): Promise<string>;
+  /** Returns the part of a path that other users cannot traverse, if there is one. */
+  findPrivateDirectory(path: string): string | undefined;
   /** Copies the running executable, or builds one from the running sources. */
   writeOwnExecutable(path: string): Promise<void>;
   discover(

@@ -4,7 +4,6 @@ import { chmod, chown, mkdir, realpath, rename, rm, symlink } from 'node:fs/prom
 import { dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
-import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { findProgram, runProgram } from '../../lib/system/programs.ts';
 import { version } from '../../lib/version.ts';
 import type { Cli } from '../cli.ts';
@@ -23,7 +22,8 @@ export async function setupPath(): Promise<string> {
 }
 
 /** Whether root has installed the running program: by hand, as a package, or with `npm install --global`. */
-async function isInstalled(): Promise<boolean> {
+async function isInstalled(cli: Cli): Promise<boolean> {
+  const { findPrivateDirectory } = await cli.daemonCode.commands();
   const path = await realpath(process.execPath);
   const isPermanent = isSingleExecutable(import.meta.url)
     ? path.endsWith('/muster') && !/^(\/var)?\/tmp\//.test(path)
@@ -39,7 +39,7 @@ interface ProgramPlan {
 }
 
 export async function programChanges(cli: Cli): Promise<ProgramPlan> {
-  if (await isInstalled()) {
+  if (await isInstalled(cli)) {
     const links = isSingleExecutable(import.meta.url) ? linkChanges(cli, process.execPath) : [];
     return { command: runningCommand(), installs: [], links };
   }

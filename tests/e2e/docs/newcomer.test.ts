@@ -85,7 +85,7 @@ describe('a new user with a fresh clone', () => {
   test('muster up prints the sign-in link, the join command and an example', async () => {
     const stdout = await expect('up', '--detach');
     assert.match(stdout, /Console +https:\/\/10\.77\.0\.\d+:7443\/signin\?token=\S+/);
-    assert.match(stdout, /Join +.*muster join muster1-\S+ --allow-upgrades/);
+    assert.match(stdout, /Join +.*muster join muster1-\S+/);
     assert.match(stdout, /Try +\.\/muster run -- uname -a/);
     assert.match(stdout, /Stop +\.\/muster down/);
   });

@@ -21,7 +21,7 @@ interface Computer {
   readonly hasClone?: boolean;
 }
 
-/** The LAN has no registry, so the clone gets the host's dependencies. Its documentation site is not built. */
+/** The LAN has no registry, so the clone gets the host's dependencies. It has no documentation site. */
 const cloneScript = `
   tar -C "$node" -c ./usr | tar -C "$root" -x --skip-old-files --keep-directory-symlink
   mkdir -p "$root$clone"/{node_modules,dist} "$root.cache/muster"

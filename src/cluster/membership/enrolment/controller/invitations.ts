@@ -175,7 +175,7 @@ export class Invitations {
   signIn(message: LoginByCode, source: string): Promise<LoginView> {
     return this.#deps.enrolment.redeemLogin(message, source, (grant, nodeId, commit) => {
       const user = this.#userOf(grant);
-      if (user === undefined || user.disabled)
+      if (user?.disabled === true || user === undefined)
         throw new MusterError('UNAUTHENTICATED', `the user ${grant.user} was removed or disabled`);
       if (lesserRole(user.role, grant.role) !== user.role) {
         throw new MusterError(
@@ -254,7 +254,7 @@ export class Invitations {
     return (await this.#deps.enrolment.listJoinCodes()).filter((record) => {
       const user = invitationKind(record) === 'user' && record.login && this.#userOf(record.login);
       // Otherwise, the thief of a first invitation could delete the evidence.
-      return user && (isAdmin(call) || (actsAs(call, user) && !record.login?.isNewUser));
+      return user && (isAdmin(call) || (actsAs(call, user) && !record.login.isNewUser));
     });
   }
 

@@ -167,7 +167,8 @@ export class JoinCodes {
   /** Returns a code, and why it cannot be used. Rejects with UNAUTHENTICATED if the id is unknown. */
   async inspect(id: string): Promise<{ record: JoinCodeRecord; problem: MusterError | undefined }> {
     const record = await this.#get(id);
-    if (record === undefined || record.poolWorker) throw verdictError('unknown');
+    if (record === undefined) throw verdictError('unknown');
+    if (record.poolWorker) throw verdictError('unknown');
     return { record, problem: this.#problemOf(record) };
   }
 
@@ -322,9 +323,8 @@ export class JoinCodes {
   async #all(): Promise<readonly JoinCodeRecord[]> {
     const documents = await this.#deps.store.documents(collection);
     // Only `put` below writes this collection.
-    return documents
-      .map(({ body }) => body as JoinCodeRecord)
-      .toSorted((a, b) => b.createdAt - a.createdAt);
+    const records = documents.map(({ body }) => body as JoinCodeRecord);
+    return records.toSorted((a, b) => b.createdAt - a.createdAt);
   }
 }
 
