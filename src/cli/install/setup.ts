@@ -176,6 +176,12 @@ async function startChange(
       if (isActive && (hasChanged || (await isServiceOutdated()))) await restartService(cli);
       await removeOriginal(cli.home);
       if (user) await ensureOwnerLogin(cli);
+      // On a slow machine, `doctor` would report a node that is still busy starting as not running.
+      const client = await cli.localClient();
+      await Promise.allSettled([
+        client.request('GET /node/self-test'),
+        client.request('GET /network'),
+      ]);
     },
   };
 }
