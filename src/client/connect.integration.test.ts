@@ -4,9 +4,12 @@ import assert from 'node:assert/strict';
 import { createHash, webcrypto } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { createServer as createProxy } from 'node:http';
 import { createServer } from 'node:https';
+import { type AddressInfo, connect as connectTcp } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pipeline } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import * as x509 from '@peculiar/x509';
 import { formatApiKey } from '../cluster/accounts/model/api-key.ts';
@@ -126,6 +129,26 @@ test('the API key is never sent to a node that is not a controller', async (t) =
   await assert.rejects(client.request('GET /cluster'), /is not a controller/);
   await assert.rejects(once(await transport.webSocket('/', {}), 'open'));
   assert.deepEqual(authorizations, [undefined]);
+});
+
+test('a client verifies the controller through a proxy too', async (t) => {
+  let tunnels = 0;
+  const proxy = createProxy().on('connect', ({ url = '' }, socket) => {
+    tunnels += 1;
+    const target = connectTcp(Number(url.split(':')[1]), '127.0.0.1');
+    socket.write('HTTP/1.1 200 OK\r\n\r\n');
+    pipeline(socket, target, socket, () => {});
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => void proxy.close());
+  const proxyEnv = { HTTPS_PROXY: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` };
+  const requestFrom = async (mark: string) => {
+    const { server } = await startServer(t, clusterCa, clusterCa.pem, 'nas.lab', '', mark);
+    const client = await connect({ server, apiKey: clusterCa.apiKey, proxyEnv });
+    return await client.request('GET /cluster').finally(() => client.close());
+  };
+  assert.deepEqual([await requestFrom('O=controller'), tunnels], [{ id: 'c1' }, 2]);
+  await assert.rejects(requestFrom('OU=daemon'), /is not a controller/);
 });
 
 test('the API key is never sent to a server with a different CA', async (t) => {

@@ -13,6 +13,7 @@ import { MusterError, toMusterError } from '../lib/errors.ts';
 import { parseTraceContext } from '../lib/request-context.ts';
 import { notSignedIn } from '../platform/http/api/caller.ts';
 import { forLogin } from './errors.ts';
+import type { ProxyEnv } from './http-connections.ts';
 import {
   carriesCredentials,
   findLocalNode,
@@ -44,8 +45,7 @@ export type ConnectOptions = {
       readonly apiKey: string;
       /** PEM file to trust instead of the CA whose fingerprint is embedded in the API key. */
       readonly caFile?: string;
-      /** An HTTP proxy that is tried before a direct connection. */
-      readonly proxyUrl?: string | undefined;
+      readonly proxyEnv?: ProxyEnv | undefined;
       /** Addresses to try if `server` is down. Once connected, the client learns them by itself. */
       readonly controllers?: readonly string[];
       /** Called with the origins of the cluster's controllers, if it has several. */
@@ -85,7 +85,7 @@ function keyFingerprint(apiKey = ''): Uint8Array {
  */
 async function trust(
   origin: string,
-  options: { apiKey: string; caFile?: string; proxyUrl?: string | undefined },
+  options: { apiKey: string; caFile?: string; proxyEnv?: ProxyEnv | undefined },
   signal: AbortSignal,
 ): Promise<NonNullable<Endpoint['tls']> & { readonly controllers?: readonly string[] }> {
   // Imported lazily because local connections need no certificates.
@@ -93,7 +93,7 @@ async function trust(
   const fingerprint = keyFingerprint(options.apiKey);
   if (options.caFile === undefined) {
     return {
-      ...(await fetchClusterCa(origin, fingerprint, signal, options.proxyUrl)),
+      ...(await fetchClusterCa(origin, fingerprint, signal, options.proxyEnv)),
       skipHostnameCheck: true,
     };
   }
@@ -198,7 +198,7 @@ function implicitTarget(
       ...credential,
       server: node.controllers[0] ?? '',
       controllers: node.controllers,
-      proxyUrl: proxyOf(node, env),
+      proxyEnv: proxyOf(node, env),
     };
   }
   if (node && socketStateOf(node) === 'closed') throw notSignedIn();
@@ -209,11 +209,11 @@ function implicitTarget(
 export async function requestLogin(
   { controllers, ca_pem: ca, node_id: nodeId }: LocalNode,
   fields: { readonly user: string; readonly password: string; readonly device: string },
-  proxyUrl: string | undefined,
+  proxyEnv: ProxyEnv | undefined,
 ): Promise<LoginView> {
   const { fingerprintOf } = await import('./trust.ts');
   const body = { ...fields, node_id: nodeId };
-  return (await postForLogin(controllers, fingerprintOf(ca), apiPath('login'), body, proxyUrl))
+  return (await postForLogin(controllers, fingerprintOf(ca), apiPath('login'), body, proxyEnv))
     .login;
 }
 
@@ -231,14 +231,14 @@ async function postForLogin(
   fingerprint: Uint8Array,
   path: string,
   body: object,
-  proxyUrl?: string,
+  proxyEnv?: ProxyEnv,
 ): Promise<{ readonly login: LoginView; readonly server: string }> {
   const { fetchClusterCa } = await import('./trust.ts');
   const endpoint = await firstToRespond(first, others, async (origin, signal) => ({
     origin,
-    proxyUrl,
+    proxyEnv,
     tls: {
-      ...(await fetchClusterCa(origin, fingerprint, signal, proxyUrl)),
+      ...(await fetchClusterCa(origin, fingerprint, signal, proxyEnv)),
       skipHostnameCheck: true,
     },
   }));
@@ -282,7 +282,7 @@ export async function connect(
   const reach = ([preferred = '', ...others]: Iterable<string>) =>
     firstToRespond(preferred, others, async (origin, signal) => ({
       origin,
-      proxyUrl: options.proxyUrl,
+      proxyEnv: options.proxyEnv,
       tls: await trust(origin, options, signal),
     })).catch((error: unknown) => {
       throw forLogin(toMusterError(error), options.loginName);

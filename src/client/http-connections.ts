@@ -10,6 +10,9 @@ import type { ConnectionOptions } from 'node:tls';
 import { MusterError } from '../lib/errors.ts';
 import { isWindows } from '../lib/operating-system.ts';
 
+/** The variables `HTTPS_PROXY` and `NO_PROXY`, in either case. */
+export type ProxyEnv = Readonly<Record<string, string | undefined>>;
+
 export interface HttpTarget {
   /** For example `https://nas:7443`. Over a Unix socket, the host is only a label. */
   readonly origin: string;
@@ -17,8 +20,7 @@ export interface HttpTarget {
   /** Creates a custom connection. If omitted, the OS network stack is used. */
   readonly open?: () => Duplex;
   readonly tls?: ConnectionOptions;
-  /** An HTTP proxy that is tried before a direct connection. */
-  readonly proxyUrl?: string | undefined;
+  readonly proxyEnv?: ProxyEnv | undefined;
   /** Connect timeout, including the TLS handshake. Defaults to 10 s. */
   readonly connectMs?: number;
 }
@@ -198,7 +200,7 @@ export class HttpConnections {
     if (open === undefined) {
       exchange.setTimeout(this.#connectMs);
       exchange.once('socket', (socket) => {
-        if (exchange.reusedSocket || this.#target.proxyUrl) connected();
+        if (exchange.reusedSocket || this.#target.proxyEnv) connected();
         else socket.once(origin.startsWith('https:') ? 'secureConnect' : 'connect', connected);
       });
     }
@@ -221,17 +223,16 @@ export class HttpConnections {
   }
 
   async #connections(http: typeof Http): Promise<Agent> {
-    const { origin, tls, proxyUrl } = this.#target;
+    const { origin, tls, proxyEnv } = this.#target;
     if (this.#agent) return this.#agent;
     const options = { keepAlive: true, timeout: this.#connectMs };
     // Without `servername`, Node derives one by compiling large regular expressions, which takes 8
     // ms.
     const nameless = { ...options, servername: '' };
     if (!origin.startsWith('https:')) return (this.#agent = new http.Agent(nameless));
-    if (proxyUrl) return (this.#agent ??= await proxyAgent({ ...options, ...tls }, proxyUrl));
     // Imported lazily because most commands use only the local socket.
     const https = await import('node:https');
-    return (this.#agent ??= new https.Agent({ ...options, ...tls }));
+    return (this.#agent ??= new https.Agent({ ...options, ...tls, proxyEnv }));
   }
 }
 
@@ -295,9 +296,4 @@ function timeoutOf(isConnected: boolean, reply: object | undefined): HttpFailure
   return isConnected
     ? new HttpFailure('ANSWER_TIMEOUT', 'no response was received')
     : new HttpFailure('CONNECT_TIMEOUT', 'no connection was established in time');
-}
-
-export async function proxyAgent(options: ConnectionOptions, url: string): Promise<Agent> {
-  const { createAgent } = await import('../lib/net/dial-tls.ts');
-  return createAgent(options, { url, isPreferred: true });
 }

@@ -8,6 +8,7 @@ import {
   nodeSocketPath,
   rootHome,
 } from '../lib/data-directory.ts';
+import type { ProxyEnv } from './http-connections.ts';
 
 export interface LocalNode extends NodeFile {
   readonly home: string;
@@ -58,10 +59,7 @@ export function carriesCredentials(node: LocalNode): boolean {
   return state === 'open' && !existsSync(lentMarkerPath(node.home));
 }
 
-/** Returns the HTTP proxy through which a client on this machine reaches the controllers, if any. */
-export function proxyOf(
-  node: LocalNode,
-  env: Readonly<Record<string, string | undefined>>,
-): string | undefined {
-  return node.is_outbound ? env['https_proxy'] || env['HTTPS_PROXY'] : undefined;
+/** Returns the proxy settings with which a client on this machine reaches the controllers, if any. */
+export function proxyOf(node: LocalNode, env: ProxyEnv): ProxyEnv | undefined {
+  return node.is_outbound && (env['https_proxy'] || env['HTTPS_PROXY']) ? env : undefined;
 }

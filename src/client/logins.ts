@@ -14,6 +14,7 @@ import type { LoginView } from '../cluster/accounts/api/logins.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { isWindows } from '../lib/operating-system.ts';
 import { suggestionFor } from '../lib/suggestions.ts';
+import { runProgramSync } from '../lib/system/programs.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -44,21 +45,21 @@ function homeOf(env: Environment): string | undefined {
   const user = invokingUser(env);
   if (user === null) return env['HOME'];
   if (env['SUDO_HOME']) return env['SUDO_HOME'];
-  const homeIn = (passwd: string | null) =>
+  const homeIn = (passwd: string) =>
     passwd
-      ?.split('\n')
+      .split('\n')
       .map((line) => line.split(':'))
       .find((fields) => fields[2] === String(user.uid))?.[5];
-  // Accounts from LDAP are not in the file. On macOS, sudo keeps HOME.
-  return (
-    homeIn(readFileSync('/etc/passwd', 'utf8')) ??
-    homeIn(
-      process
-        .getBuiltinModule('node:child_process')
-        .spawnSync('getent', ['passwd', String(user.uid)], { encoding: 'utf8' }).stdout,
-    ) ??
-    env['HOME']
-  );
+  try {
+    // Accounts from LDAP are not in the file.
+    return (
+      homeIn(readFileSync('/etc/passwd', 'utf8')) ??
+      homeIn(runProgramSync('getent', ['passwd', String(user.uid)]))
+    );
+  } catch {
+    // macOS has no getent, and its sudo keeps HOME.
+    return env['HOME'];
+  }
 }
 
 /**
@@ -68,16 +69,18 @@ function homeOf(env: Environment): string | undefined {
 function asInvokingUser<Result>(env: Environment, work: () => Result): Result {
   const user = invokingUser(env);
   if (user === null) return work();
-  const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()];
+  // oxlint-disable-next-line eslint/no-restricted-properties -- these ids belong to the whole process
+  const { getegid, getgroups, setegid, seteuid, setgroups } = process;
+  const [gid = 0, groups = []] = [getegid?.(), getgroups?.()];
   try {
-    process.setgroups?.([user.gid]);
-    process.setegid?.(user.gid);
-    process.seteuid?.(user.uid);
+    setgroups?.([user.gid]);
+    setegid?.(user.gid);
+    seteuid?.(user.uid);
     return work();
   } finally {
-    process.seteuid?.(0);
-    process.setegid?.(gid);
-    process.setgroups?.(groups);
+    seteuid?.(0);
+    setegid?.(gid);
+    setgroups?.(groups);
   }
 }
 

@@ -34,7 +34,6 @@ import {
   type HttpCall,
   type HttpConnections,
   type HttpTarget,
-  proxyAgent,
   readBodyText,
 } from './http-connections.ts';
 import { retryDuringFailover } from './reconnecting.ts';
@@ -292,7 +291,7 @@ export class Transport {
   /** Starts opening a WebSocket and returns it before the handshake completes. */
   async webSocket(path: string, query: Query): Promise<WebSocket> {
     const ws = await import('ws');
-    const { socketPath, apiKey, proxyUrl } = this.#endpoint;
+    const { socketPath, apiKey, proxyEnv } = this.#endpoint;
     const { origin, sockets } = this.#servers.current;
     const target = requestPath(path, query);
     const url =
@@ -302,7 +301,7 @@ export class Transport {
     const socket = new ws.WebSocket(url, {
       ...(apiKey === undefined ? {} : { headers: { authorization: `Bearer ${apiKey}` } }),
       ...tlsOptions(this.#endpoint),
-      ...(proxyUrl && { agent: await proxyAgent(tlsOptions(this.#endpoint), proxyUrl) }),
+      ...(proxyEnv && { agent: new (await import('node:https')).Agent({ proxyEnv }) }),
       handshakeTimeout: answerMsDefault,
       maxPayload: limits.terminalMessageBytesMax,
       perMessageDeflate: false,
@@ -437,7 +436,7 @@ export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly responseTimeoutMs?: number;
   readonly tls?: {
     readonly ca: string;
-    /** Checks for a controller's certificate instead of the host name. Safe only if `ca` is the cluster's own CA. */
+    /** Checks for a controller's mark instead of the host name. Safe only with the cluster's own CA. */
     readonly skipHostnameCheck: boolean;
   };
 }

@@ -3,7 +3,7 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { MusterError } from '../lib/errors.ts';
 import { controllersHeader } from '../platform/http/model/failover.ts';
 import { networkFailure } from './errors.ts';
-import { HttpConnections, type HttpTarget } from './http-connections.ts';
+import { HttpConnections, type HttpTarget, type ProxyEnv } from './http-connections.ts';
 import { originsIn } from './servers.ts';
 
 const responseTimeoutMs = 10_000;
@@ -51,14 +51,14 @@ export async function fetchClusterCa(
   origin: string,
   fingerprint: Uint8Array,
   signal?: AbortSignal,
-  proxyUrl?: string,
+  proxyEnv?: ProxyEnv,
 ): Promise<{ readonly ca: string; readonly controllers: readonly string[] }> {
-  const { pem, controllers } = await fetchFile({ origin, proxyUrl }, '/ca.pem', signal);
+  const { pem, controllers } = await fetchFile({ origin, proxyEnv }, '/ca.pem', signal);
   const [current] = parseCertificates(pem, `${origin}/ca.pem`);
   if (current && hasFingerprint(current, fingerprint))
     return { ca: current.toString(), controllers };
   const history = certificatesIn(
-    (await fetchFile({ origin, proxyUrl }, '/ca-history.pem', signal)).pem,
+    (await fetchFile({ origin, proxyEnv }, '/ca-history.pem', signal)).pem,
   );
   const known = history.find((certificate) => hasFingerprint(certificate, fingerprint));
   if (current && known && leadsTo(known, current, history))
@@ -96,12 +96,12 @@ function leadsTo(
 }
 
 async function fetchFile(
-  { origin, proxyUrl }: HttpTarget,
+  { origin, proxyEnv }: HttpTarget,
   path: string,
   signal: AbortSignal | undefined,
 ): Promise<{ readonly pem: string; readonly controllers: readonly string[] }> {
   // TLS verification is off because the response is verified by its fingerprint.
-  const connections = new HttpConnections({ origin, proxyUrl, tls: { rejectUnauthorized: false } });
+  const connections = new HttpConnections({ origin, proxyEnv, tls: { rejectUnauthorized: false } });
   try {
     const wait = { responseTimeoutMs, bodyIdleTimeoutMs: responseTimeoutMs };
     const response = await connections.request({

@@ -128,7 +128,7 @@ export interface UserRecord {
   /** Absent if the user has set none, or signs in through single sign-on or PAM. */
   readonly password?: StoredPassword;
   readonly oidc?: OidcSubject;
-  /** The user signs in with the controller's Unix account of the same name, and gets its role from `pam.*`. */
+  /** The user signs in with the controller's Unix account of this name, and has its `pam.*` role. */
   readonly isHostAccount?: boolean;
   readonly createdAt: number;
   readonly passwordChangedAt: number;

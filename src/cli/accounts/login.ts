@@ -1,6 +1,5 @@
 /** Handlers for the `login`, `logout`, `whoami`, `console` and `clusters` commands. */
 
-import { spawn } from 'node:child_process';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { hostname, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -25,6 +24,7 @@ import type { IdentityView, SigninLinkView } from '../../cluster/accounts/api/se
 import { userNameFor, userOfActor } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, readSecret } from '../prompt.ts';
 import { columnsOf, fromNow, type View, viewOf } from '../render/column.ts';
@@ -158,7 +158,11 @@ async function openInBrowser({ env }: Cli, link: string): Promise<void> {
   await writeFile(path, page, { mode: 0o600 });
   const opener = platform === 'win32' ? 'explorer' : 'open';
   // Without an opener, the printed link remains.
-  spawn(platform === 'linux' ? 'xdg-open' : opener, [path], { stdio: 'ignore', detached: true })
+  startProgram(platform === 'linux' ? 'xdg-open' : opener, [path], {
+    env,
+    stdio: 'ignore',
+    detached: true,
+  })
     .on('error', () => {})
     .unref();
 }

@@ -17,7 +17,6 @@ import { membershipPath, rootHome } from '../../lib/data-directory.ts';
 import { errorText, MusterError, reworded, succeeds, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { runtimeFlags } from '../../lib/subprocess.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { digitsText } from '../nodes/views.ts';
 import { confirm } from '../prompt.ts';
@@ -113,8 +112,8 @@ export async function startNode(
     if ('ready' in report) ({ created, node, warning } = report);
   };
   const welcome = async (stop: string): Promise<void> => {
-    // A node that root started in the foreground has given up access to every home directory.
-    if (created && process.getuid?.() !== serviceUids.daemon) {
+    // A node that root started in the foreground has given up root, and with it any home directory.
+    if (created && cli.env['HOME'] !== '/') {
       const { ensureOwnerLogin } = await import('../accounts/login.ts');
       await ensureOwnerLogin(cli).catch((error: unknown) =>
         cli.note(`no login was saved, so commands use the node's socket: ${errorText(error)}`),

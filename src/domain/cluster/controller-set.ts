@@ -1,7 +1,7 @@
 /** The set of a cluster's controllers, and how a node's membership follows it. */
 
 import type { NodeRole } from '../nodes/node-roles.ts';
-import type { ControllerAddress, JoinAnswer } from './join-messages.ts';
+import { type ControllerAddress, type JoinAnswer } from './join-messages.ts';
 
 export interface ControllerSet {
   /**
@@ -65,4 +65,17 @@ export function promotedSet(
 
 export function majorityOf(count: number): number {
   return Math.floor(count / 2) + 1;
+}
+
+/** Lists every known address of a controller's HTTPS port, its main address first. */
+export function httpsAddressesOf(
+  { controllers, joined_through: joinedThrough }: JoinAnswer,
+  nodeId: string,
+): readonly string[] {
+  const listOfOne = ({ https, other_https: others = [] }: ControllerAddress) => [https, ...others];
+  const own = controllers.filter(({ node_id: id }) => id === nodeId).flatMap(listOfOne);
+  // Also try the address through which this node joined if no controller advertises it. Such an
+  // address, for example a forwarded port, may lead to any controller.
+  const isUnlisted = joinedThrough && !controllers.flatMap(listOfOne).includes(joinedThrough);
+  return isUnlisted ? own.toSpliced(1, 0, joinedThrough) : own;
 }

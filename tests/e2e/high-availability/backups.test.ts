@@ -99,7 +99,12 @@ describe('a single controller that is lost', () => {
     const key = await old.expect('recovery-key', 'show');
     assert.match(key, /^AGE-SECRET-KEY-1\w{58}\n$/);
     writeFileSync(keyFile, `# the recovery key\n${key}`);
-    assert.match((await keeper.muster(['recovery-key', 'show'])).stderr, /requires the admin role/);
+    const operator = await old.expect('keys', 'create', '--name=ops', '--role=operator', '-q');
+    const env = { MUSTER_API_KEY: operator.trim() };
+    assert.match(
+      (await keeper.muster(['recovery-key', 'show'], { env })).stderr,
+      /requires the admin role/,
+    );
     assert.match(await old.expect('audit'), /recovery_key\.show.*ok/);
     assert.ok(!old.log(1000).includes(key.trim()));
   });

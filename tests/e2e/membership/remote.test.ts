@@ -57,9 +57,8 @@ describe('machines outside the LAN', { skip }, () => {
   let office: MusterNode;
   let vpn: MusterNode;
 
-  const invite = async (untrusted = false) => {
-    return (await (await hub.client()).request('POST /join/codes', { untrusted })).code;
-  };
+  const invite = async (lent = false) =>
+    (await (await hub.client()).request('POST /join/codes', { lent })).code;
   const viewOf = async ({ name }: MusterNode) =>
     (await hub.nodes()).find((node) => node.name === name);
   const gossipKeyOf = ({ home }: MusterNode): string =>

@@ -1,3 +1,8 @@
+/**
+ * Resolves credentials and task owners to identities and roles. Also revokes the credentials that
+ * were created by a removed key, user or node.
+ */
+
 import {
   type ApiRole,
   type Creator,
@@ -205,7 +210,7 @@ export class Identities implements IdentitySource {
     const key = kind === 'key' ? this.#keys.valid(id) : undefined;
     if (kind === 'key' && key === undefined) return false;
     const user = kind === 'user' ? id : (key?.user ?? null);
-    if (user === invitedUser && (key === undefined || key.isLogin)) return true;
+    if (user === invitedUser && (kind === 'user' || key?.isLogin)) return true;
     return this.roleOf({ user, role: key?.role ?? 'admin' }) === 'admin';
   }
 }

@@ -1,3 +1,5 @@
+/** Handlers for the API key endpoints. */
+
 import { MusterError } from '../../../lib/errors.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';

@@ -4,6 +4,7 @@ import { readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { trustedCas } from '../../../domain/cluster/ca-rotation.ts';
 import { readPeerCertificate } from '../../../domain/cluster/certificates.ts';
+import { httpsAddressesOf } from '../../../domain/cluster/controller-set.ts';
 import type { NodeIdentity } from '../../../domain/cluster/credentials.ts';
 import { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
 import { membershipPath, type NodeFile, nodeFilePath } from '../../../lib/data-directory.ts';
@@ -17,7 +18,6 @@ import { matches } from '../../../lib/validate.ts';
 import { snapshotPath } from '../gossip/snapshot-file.ts';
 import { identityDirectory, openIdentity } from './identity-directory.ts';
 import type { MachineIds } from './model/machine-ids.ts';
-import { httpsAddressesOf } from './node/membership.ts';
 
 /**
  * Saves the membership as one file, so that the certificate, CA and gossip key always stay

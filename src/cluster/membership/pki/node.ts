@@ -8,6 +8,7 @@ import {
   lanNames,
   renewalDue,
 } from '../../../domain/cluster/certificates.ts';
+import { httpsAddressesOf } from '../../../domain/cluster/controller-set.ts';
 import {
   type ClusterFacts,
   type ControllerAddress,
@@ -25,7 +26,6 @@ import type { NodeContext } from '../../../platform/node/context.ts';
 import { renewalStatement } from '../enrolment/model.ts';
 import {
   certificatesOf,
-  httpsAddressesOf,
   isClientOnly,
   isSignedBy,
   validityOf,

@@ -10,7 +10,6 @@ import { TestClient } from '../../../platform/http/testing/client.ts';
 import type { TaskView } from '../api/tasks.ts';
 
 const { cluster, client } = await startCluster();
-const admin = await cluster.key('admin');
 const operator = await cluster.key('operator');
 const ownKey = await cluster.key('submitter');
 const otherKey = await cluster.key('submitter');

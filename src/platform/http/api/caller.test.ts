@@ -46,7 +46,7 @@ test('anonymous callers get UNAUTHENTICATED, and a denial names the required rol
     },
     source: '192.0.2.1',
   };
-  const refused = { code: 'PERMISSION_DENIED', suggestion: /^ask an admin/ };
+  const refused = { code: 'PERMISSION_DENIED', suggestion: /users role eve operator/ };
   assert.throws(() => requireRole(person, 'operator'), refused);
 });
 

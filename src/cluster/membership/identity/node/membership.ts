@@ -91,19 +91,6 @@ export function controllerAddressOf({
   };
 }
 
-/** Lists every known address of a controller's HTTPS port, its main address first. */
-export function httpsAddressesOf(
-  { controllers, joined_through: joinedThrough }: JoinAnswer,
-  nodeId: string,
-): readonly string[] {
-  const listOfOne = ({ https, other_https: others = [] }: ControllerAddress) => [https, ...others];
-  const own = controllers.filter(({ node_id: id }) => id === nodeId).flatMap(listOfOne);
-  // Also try the address through which this node joined if no controller advertises it. Such an
-  // address, for example a forwarded port, may lead to any controller.
-  const isUnlisted = joinedThrough && !controllers.flatMap(listOfOne).includes(joinedThrough);
-  return isUnlisted ? own.toSpliced(1, 0, joinedThrough) : own;
-}
-
 /**
  * Returns the local address from which the node joined, which the others can reach, as a list of at most one.
  * It is empty for a controller, whose first address is published.
