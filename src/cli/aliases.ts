@@ -23,7 +23,8 @@ export const groupedCommands: Readonly<Record<string, readonly string[]>> = {
   ],
   system: [
     ...['restart', 'leave', 'upgrade', 'signing-key', 'uninstall', 'daemon', 'config', 'lend'],
-    ...['shares', 'lab', 'clusters', 'logout', 'completion', 'mcp', 'slurm', 'version'],
+    ...['shares', 'lab', 'clusters', 'whoami', 'console', 'logout'],
+    ...['completion', 'mcp', 'slurm', 'version'],
   ],
 };
 
