@@ -123,7 +123,7 @@ test('alternative spellings work but do not appear in help', async () => {
 test('no two listed commands differ only by a plural s', async () => {
   const paths = (await allListedCommands()).map(pathOf);
   const pairs = paths.filter((path) => paths.includes(`${path}s`));
-  assert.deepEqual(pairs.toSorted(), ['muster nodes invite', 'muster users invite']);
+  assert.deepEqual(pairs.toSorted(), ['muster admin users invite', 'muster nodes invite']);
   assert.equal(findCommand(await buildProgram(run), 'service'), undefined);
 });
 

@@ -112,7 +112,7 @@ test('login enables remote use of a cluster and stores the key with mode 0600', 
   assert.match((await run('users list --cluster hme')).stderr, /did you mean home\?/);
   assert.equal((await run('clusters -q')).stdout, 'home\n');
   const laptop = { ...alice, MUSTER_HOME: join(directory, 'none') };
-  assert.match((await run('shares list', { env: laptop })).stderr, /run it on the node/);
+  assert.match((await run('shares list', { env: laptop })).stderr, /select a node with --node/);
   assert.equal((await run('logout home')).code, 0);
   assert.match((await run('users list')).stderr, /no Muster node is running here/);
 });

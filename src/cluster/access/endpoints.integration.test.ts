@@ -2,6 +2,7 @@
  * Tests that the endpoints consult the access table. For every rule, a request is refused with the real rule,
  * and is no longer refused when that rule alone allows everything.
  */
+
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
@@ -11,6 +12,7 @@ import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import type { ApiRole } from '../../domain/roles.ts';
 import { newTask } from '../../domain/tasks/records.ts';
+import { sessionCookieName } from '../../platform/http/model/session-cookie.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { type Action, rules } from './model/rules.ts';
 
@@ -18,13 +20,22 @@ const { cluster, client } = await startCluster();
 const { modules } = cluster;
 const { nodeId } = cluster.joined;
 
+/** Returns the credentials of a session that has at most this role. */
+async function sessionOf(user: string, role: ApiRole) {
+  const origin = { source: 'test', agent: null };
+  const { secret } = await cluster.sessions.create({ user, role }, 3600_000, origin, commitWith());
+  return { cookie: `${sessionCookieName}=${secret}`, headers: { 'sec-fetch-site': 'same-origin' } };
+}
+
+/** @param user Sends the requests in a session of this user instead of with the key. */
 async function callerWith(name: string, role: ApiRole, user?: string) {
-  const request = { name, role, expiresInMs: null, ...(user && { user, isPersonal: true }) };
+  const request = { name, role, expiresInMs: null };
   const { key } = await modules.accounts.keys.create(request, commitWith());
+  const credentials = user === undefined ? { key } : await sessionOf(user, role);
   const send = (route: string, json: object = {}) => {
     const [method = '', path] = route.split(' ');
     const hasBody = method === 'POST' || method === 'PUT';
-    return client.call(method, `/api/v1/${path}`, { key, ...(hasBody && { json }) });
+    return client.call(method, `/api/v1/${path}`, { ...credentials, ...(hasBody && { json }) });
   };
   return {
     key,

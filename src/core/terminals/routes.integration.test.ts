@@ -161,7 +161,7 @@ test('an admin can open a shell on a node only if the node allows it', async () 
   const rejected = await session({ query: 'node=pi', headers }, script);
   isAllowed = true;
   assert.equal(rejected.last['error_code'], 'PERMISSION_DENIED');
-  assert.match(String(rejected.last['message']), /shell access is disabled/);
+  assert.match(String(rejected.last['message']), /a lent machine offers no shell/);
   assert.match(String((await audit())[0]?.details), /PERMISSION_DENIED/);
 });
 

@@ -29,16 +29,11 @@ async function cli(line: string): Promise<void> {
   assert.equal(code, 0, stderr);
 }
 
-async function newUser(name: string, role: string): Promise<string> {
-  await post(admin, 'users', { name, role, password: 'a long password' });
-  return (await post(admin, 'keys', { name, role, user: name })).key;
-}
-
 test("an operator's change stays out of the engine, whatever the owner's present role", async () => {
   for (const role of ['admin', 'submitter']) {
     const name = `of-${role}`;
     const spec = { image, command: [] };
-    await post(await newUser(name, role), 'services', { name, replicas: 0, spec });
+    await post(await cluster.login(name, role), 'services', { name, replicas: 0, spec });
     assert.equal(services.find(name)?.spec.isolation, undefined);
     if (role === 'admin') await cli(`users disable ${name}`);
     await post(operator, `services/${name}/update`, { change: { command: ['id'] } });
