@@ -91,7 +91,7 @@ test('a secret grant allows use, but not replacing, removing or granting', async
     audit.text,
     /"key:ann","action":"secret\.grant","subject":"A".*read access for user:bob/,
   );
-  assert.match(audit.text, /"key:bob-laptop","action":"secret\.grant\.accept"/);
+  assert.match(audit.text, /"user:bob","action":"secret\.grant\.accept"/);
 });
 
 test('a volume grant allows only the granted kind of mount', async () => {

@@ -22,7 +22,7 @@ test('warns when tasks run without a sandbox, unless the owner has set a minimum
   const exposed = { ...machine, ownUid: false, isolationLevels: ['none', 'limits'] } as const;
   const notice = exposureOf(exposed, null, false) ?? '';
   assert.match(notice, /read the keys .* \(bubblewrap is not installed.*only the work of admins/);
-  assert.match(exposureOf(exposed, null, true) ?? '', /to refuse tasks/);
+  assert.match(exposureOf(exposed, null, true) ?? '', /it runs no work/);
   assert.equal(exposureOf(exposed, 'none', true), null);
   assert.match(exposureOf({ ...exposed, ownUid: true }, null, false) ?? '', /files and network/);
   assert.equal(
