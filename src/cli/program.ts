@@ -57,7 +57,7 @@ const sections = {
   'For any task, job array, service or project:': 'ps show logs why exec cp forward ssh wait stop',
   'Resources:': 'tasks arrays schedules services projects volumes secrets nodes mem',
   'Cluster:': 'status df prune export admin',
-  'This machine:': 'setup up join down login whoami console doctor system',
+  'This machine:': 'setup up join down login doctor system',
 };
 
 const helpFooter = `

@@ -65,7 +65,7 @@ export class TestBed {
     return node;
   }
 
-  /** Returns the first admin's login, which all workers of a cluster share. Undefined without a controller. */
+  /** Returns the first admin's login, which all workers share. Undefined without a controller. */
   async #loginFor(clusterId: string): Promise<LoginView | undefined> {
     for (const node of this.nodes) {
       const local = this.#logins.has(clusterId) ? null : node.localNode();
