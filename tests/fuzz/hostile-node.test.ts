@@ -6,7 +6,6 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
 import { GatewayReport } from '../../src/apps/gateway/model/access-log.ts';
-import type { IdentityView } from '../../src/cluster/accounts/api/sessions.ts';
 import { ManualClock } from '../../src/cluster/membership/enrolment/testing.ts';
 import type { NodeView } from '../../src/core/nodes/api/nodes.ts';
 import type { TaskView } from '../../src/core/tasks/api/tasks.ts';
@@ -193,15 +192,13 @@ test('a member with too many outstanding requests is disconnected', () => {
   link.closed(null);
 });
 
-test('forged forwarding headers give a member no more than the submitter role', async () => {
+test('forged forwarding headers give a member no role', async () => {
   const http = new TestClient(cluster.apiServer, hostile.credentials);
   after(() => http.close());
-  const headers = { 'x-muster-forwarded-for': '127.0.0.1', 'x-muster-local': 'admin' };
+  const headers = { 'x-muster-forwarded-for': 'local' };
   const call = (method: string, path: string, json: unknown) =>
     http.call(method, path, { headers, ...(method !== 'GET' && { json }) });
-  const identity: IdentityView = (await call('GET', '/api/v1/session', {})).json.data;
-  assert.match(identity.actor, /^node:/);
-  assert.equal(identity.role, 'submitter');
+  assert.equal((await call('GET', '/api/v1/session', {})).status, 401);
   const routes = await documentedRoutes(client, admin);
   const privileged = routes.filter(({ description }) =>
     /^Requires the `(operator|admin)` role/.test(description),
@@ -210,11 +207,11 @@ test('forged forwarding headers give a member no more than the submitter role', 
   for (const { method, path, description } of privileged) {
     if (/node certificate/.test(description)) continue;
     const { status, text } = await call(method, path.replace(/\{[^}]+\}/g, hostile.nodeId), {});
-    assert.ok([400, 403].includes(status), `${method} ${path}: ${status} ${text}`);
+    assert.ok([400, 401].includes(status), `${method} ${path}: ${status} ${text}`);
   }
   for (const task of tasks) {
     const { status, text } = await call('POST', `/api/v1/tasks/${task}/cancel`, {});
-    assert.equal(status, 403, text);
+    assert.equal(status, 401, text);
   }
 });
 
