@@ -3,7 +3,8 @@
 command -v kubectl >/dev/null || { echo 'the image lacks kubectl; see docs/guides/kubernetes.md' >&2; exit 1; }
 
 is_first_pod() { [ "${POD_NAME##*-}" = 0 ]; }
-wait_for_leader() { until muster pools list >/dev/null 2>&1; do sleep 2; done; }
+# A worker has no login, so the leader rejects its request, which gives exit code 5.
+wait_for_leader() { until muster pools list >/dev/null 2>&1 || [ $? = 5 ]; do sleep 2; done; }
 
 # Runs a command on any other controller, because the socket of a worker has no access to the cluster.
 on_controller() {

@@ -189,7 +189,8 @@ export async function addPool(cli: Cli, [name = '', ...args]: Arguments, options
     await add(node.id);
   } catch (error) {
     const { code, reason } = toMusterError(error);
-    if (code === 'PERMISSION_DENIED' && reason?.code !== 'untrusted_node') {
+    const lacksRole = code === 'PERMISSION_DENIED' && reason?.code !== 'untrusted_node';
+    if (lacksRole || reason?.code === 'not_signed_in') {
       const command = `muster pools add ${name} --node ${node.name}${untrusted ? ' --untrusted' : ''}`;
       throw reworded(error, {
         suggestion: `the pool is now defined on this node; to add it to the cluster, an admin runs: ${command}`,
