@@ -91,7 +91,20 @@ test('a rejected stream shows the error and is retried until it succeeds', async
   await page.getByText('2 of 2').waitFor();
 });
 
-test('logs and events streamed through a worker resume after a controller restart', async () => {
+test('a worker redirects to the console, where an admin makes it a controller', async () => {
+  await page.goto(`${second.origin}/settings/controllers`);
+  assert.equal(new URL(page.url()).origin, controller.origin);
+  await page.getByText('Add two controllers').waitFor();
+  await page.getByRole('button', { name: 'Add controller…' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByRole('option').nth(1).waitFor({ state: 'attached' });
+  await dialog.getByLabel('Node').selectOption({ index: 1 });
+  await dialog.getByRole('button', { name: 'Add' }).click();
+  await dialog.waitFor({ state: 'detached' });
+  await page.getByText(/is a standby/).waitFor();
+});
+
+test('logs and events streamed through a standby resume after a controller restart', async () => {
   await page.goto((await controller.signinLink()).replace(controller.origin, second.origin));
   const ticking = ['--', 'sh', '-c', 'while echo "tick $((n += 1))."; do sleep 1; done'];
   const id = (await controller.muster('run', '--detach', ...ticking)).trim();
@@ -117,7 +130,7 @@ test('logs and events streamed through a worker resume after a controller restar
   await controller.muster('tasks', 'cancel', id);
 });
 
-test('without a controller, a node shows its local view of the cluster and later recovers', async () => {
+test('without a leader, a standby shows its local view of the cluster and later recovers', async () => {
   const link = (await controller.signinLink()).replace(controller.origin, second.origin);
   await page.goto(link);
   await page.goto(`${second.origin}/nodes`);
@@ -130,17 +143,9 @@ test('without a controller, a node shows its local view of the cluster and later
   await page.getByText('2 of 2').waitFor();
 });
 
-test('an admin adds a controller and transfers the leadership, and the session continues', async () => {
+test('an admin transfers the leadership, and the session continues', async () => {
   await page.goto(`${second.origin}/settings/controllers`);
-  await page.getByText('Add two controllers').waitFor();
-  await page.getByRole('button', { name: 'Add controller…' }).click();
   const dialog = page.getByRole('dialog');
-  await dialog.getByRole('option').nth(1).waitFor({ state: 'attached' });
-  await dialog.getByLabel('Node').selectOption({ index: 1 });
-  await dialog.getByRole('button', { name: 'Add' }).click();
-  await dialog.waitFor({ state: 'detached' });
-  await page.getByText(/is a standby/).waitFor();
-
   const tasks = await page.context().newPage();
   await tasks.goto(`${second.origin}/tasks`);
   await tasks.getByRole('row', { name: /afterwards/ }).waitFor();

@@ -40,7 +40,8 @@ test('creates, edits, disables, enables and removes a user', async () => {
   await row('carol').getByRole('button', { name: 'Disable' }).click();
   await button('Disable').click();
   await row('carol').getByText('disabled').waitFor();
-  const [listed] = JSON.parse(await muster.muster('users', 'list', '--format', 'json'));
+  const users = JSON.parse(await muster.muster('users', 'list', '--format', 'json'));
+  const listed = users.find(({ name }: { name: string }) => name === 'carol');
   assert.deepEqual([listed.name, listed.role, listed.disabled], ['carol', 'viewer', true]);
   await row('carol').getByRole('button', { name: 'Enable' }).click();
   await button('Enable').click();
@@ -49,7 +50,7 @@ test('creates, edits, disables, enables and removes a user', async () => {
   assert.equal(await button('Remove user').isDisabled(), true);
   await page.getByRole('textbox', { name: 'to confirm' }).fill('carol');
   await button('Remove user').click();
-  await page.getByText('No users yet').waitFor();
+  await row('carol').waitFor({ state: 'detached' });
 });
 
 test('a validation error appears next to its field, focuses it and keeps the input', async () => {
@@ -93,7 +94,7 @@ test('an API key is shown once, is limited to its scopes and can be revoked', as
   assert.deepEqual([await status('/api/v1/tasks'), await status('/api/v1/tasks')], [200, 429]);
   await row('ci').getByRole('button', { name: 'Revoke…' }).click();
   await button('Revoke').click();
-  await page.getByText('No API keys').waitFor();
+  await row('ci').waitFor({ state: 'detached' });
   assert.equal(await status('/api/v1/tasks'), 401);
 });
 

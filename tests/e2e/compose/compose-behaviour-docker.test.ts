@@ -67,7 +67,7 @@ describe('Compose projects and Docker', { skip }, () => {
     assert.match((await execute(muster, cwd, 'up')).stderr, /Docker is still using this project/);
     await apply(docker, cwd, 'down');
     const { stderr } = await node.muster(['deploy'], { cwd, env: docker.env });
-    assert.match(stderr, /Docker volume moved_data; \S+out on the node, writable.*--yes/);
+    assert.match(stderr, /starts with a copy of the Docker volume moved_data.*--yes/);
     await apply(muster, cwd, 'up');
     await untilStarted(2);
     await node.powerOff();

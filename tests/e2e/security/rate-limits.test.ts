@@ -63,13 +63,13 @@ describe('rate limits', () => {
     const key = (await controller.expect(...create.split(' '))).trim();
     await controller.stop();
     await controller.up();
-    const server = `https://${bed.lan.addressOf(phone.machine)}:7443`;
+    const server = `--unix-socket ${phone.home}/muster.sock http://localhost`;
     const header = `authorization: Bearer ${key}`;
-    const exhaust = `until curl -ski -H '${header}' ${server}/api/v1/status | grep -qi '^muster-rate-limited'; do :; done`;
+    const exhaust = `until curl -si -H '${header}' ${server}/api/v1/status | grep -qi '^muster-rate-limited'; do :; done`;
     await phone.machine.expect('sh', '-c', exhaust);
     await controller.expect('keys', 'limit', 'ci', '--rate-limit', '30');
     await phone.machine.expect('sh', '-c', exhaust);
-    const env = { MUSTER_SERVER: server, MUSTER_API_KEY: key };
+    const env = { MUSTER_API_KEY: key };
     const stdin = 'x'.repeat(300_000);
     const result = await phone.muster(['run', '--on', 'phone', '--', 'cat'], { env, stdin });
     assert.equal(result.exitCode, 0, result.stderr);

@@ -180,6 +180,7 @@ async function observeKeys(t: TestContext, subject: Subject): Promise<Observatio
       'host-ipc',
       'device:/dev/zero',
       'cap_add:NET_ADMIN',
+      ...almostPrivileged.cap_add.map((name) => `cap_add:${name}`),
     ].map((item) => `--allow=${item}`),
   );
   await apply(subject, more.cwd, 'purge');

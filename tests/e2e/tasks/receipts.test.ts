@@ -269,14 +269,18 @@ describe('receipts', () => {
     assert.match(atob(envelope.payload), /"KEY".*"TOKEN"/);
     assert.doesNotMatch(atob(envelope.payload), new RegExp(`-value|${salt}`));
 
-    // The local user of another node is a separate account with the operator role.
+    const key = await controller.expect('keys', 'create', '--name=ops', '--role=operator', '-q');
+    const asOther = { cwd, env: { MUSTER_API_KEY: key.trim() } };
     const { task_id: id } = await controller.json<ReceiptView>('receipt', 'show', 'train');
-    assert.match((await honest.muster(['receipt', 'show', id])).stderr, /PERMISSION_DENIED/);
     assert.match(
-      (await honest.muster(['receipt', 'show', 'model.pt'], { cwd })).stderr,
+      (await honest.muster(['receipt', 'show', id], asOther)).stderr,
+      /PERMISSION_DENIED/,
+    );
+    assert.match(
+      (await honest.muster(['receipt', 'show', 'model.pt'], asOther)).stderr,
       /NOT_FOUND/,
     );
-    const other = await honest.muster(['run', '--reuse', '--on', 'honest', ...train], { cwd });
+    const other = await honest.muster(['run', '--reuse', '--on', 'honest', ...train], asOther);
     assert.deepEqual([other.exitCode, /reused/.test(other.stderr)], [0, false]);
   });
 

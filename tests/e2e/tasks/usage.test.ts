@@ -50,7 +50,7 @@ describe('what the controller measures', () => {
     assert.ok(Number(rows[0]?.cpu_hours) * 3600 >= 0.5, JSON.stringify(rows));
     assert.match(
       await controller.expect('usage'),
-      /^ACCOUNT +CPU-HOURS RESERVED.*\nlocal +0\.\d{3}/,
+      /^ACCOUNT +CPU-HOURS RESERVED.*\nuser:root +0\.\d{3}/,
     );
     const { stdout, stderr } = await controller.muster(['usage', '--node', 'typo']);
     assert.match(stdout + stderr, /no usage on the node "typo" since .*--by node/);
