@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { chmod, chown, mkdir, realpath, rename, rm, symlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { quoteWord } from '../../core/tasks/arrays/model/placeholders.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { findProgram, runProgram } from '../../lib/system/programs.ts';
@@ -50,6 +51,16 @@ export async function programChanges(cli: Cli): Promise<ProgramPlan> {
     apply: () => installProgram(cli, path),
   };
   return { command: [path], installs: [install], links: linkChanges(cli, path) };
+}
+
+/** An invitation without sudo installs to ~/.local/bin, which usually comes first on the user's PATH. */
+export async function shadowWarning(home: string, installed: string): Promise<string | undefined> {
+  const own = join(home, '.local/bin/muster');
+  const [real, target] = await Promise.all(
+    [own, installed].map((path) => realpath(path).catch(() => undefined)),
+  );
+  if (real === undefined || real === target) return undefined;
+  return `${own} can hide the installed muster, and gets no upgrades; remove it: rm ${quoteWord(own)} && hash -r`;
 }
 
 /** The `secure_path` of sudo omits /usr/local/bin on some distributions. */

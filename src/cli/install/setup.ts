@@ -23,7 +23,7 @@ import {
   packageRepairs,
   refuseNixos,
 } from './setup-machine.ts';
-import { programChanges } from './setup-program.ts';
+import { programChanges, shadowWarning } from './setup-program.ts';
 import {
   adoption,
   invokingUser,
@@ -105,11 +105,17 @@ export async function setup(
   }
   const status = start ? await runDoctorCommand(cli, [], {}) : 0;
   if (start && existsSync(`${cli.home}/ca/ca.key`)) await cli.note(nextSteps(cli.home));
+  await warnOfShadow(cli, user, command);
   if (failures.length === 0) return status;
   throw new MusterError('UNSATISFIABLE', 'the setup is incomplete', {
     details: failures.join('; '),
     suggestion: `fix the cause, and repeat: sudo ${commandName()} setup`,
   });
+}
+
+async function warnOfShadow(cli: Cli, user: User | undefined, [program]: ProgramCommand) {
+  const warning = user && (await shadowWarning(user.directory, program));
+  if (warning) await cli.note(printable(warning));
 }
 
 function nextSteps(home: string): string {
