@@ -72,9 +72,11 @@ test("a colleague reads a task's output, but not its variables, and cannot manag
 
 test('services, and tasks with --private, a secret or storage, stay private', async () => {
   await post(anna, 'secrets', { name: 'S', value: 'x' });
+  const ofKey = await post(program, 'tasks', { ...plain, outputs: ['out'] });
   for (const more of [
     { private: true, name: 'first', outputs: ['out'] },
     { task_inputs: [{ task: 'first', source: 'out', path: 'in' }] },
+    { task_inputs: [{ task: ofKey.json.data.id, source: 'out', path: 'in' }] },
     { secrets: { S: 'S' } },
     { volumes: { data: '/data' } },
     { mounts: [{ source: '/tank', target: '/x' }] },
@@ -129,6 +131,11 @@ test("a share that contains an admin's project is not open, and only admins writ
   assert.deepEqual(await statuses(), [201, 201, 201]);
   await cluster.services.saveProject('shop', project, {}, commitWith());
   assert.deepEqual(await statuses(), [403, 403, 201]);
+  // A project that is deployed from another machine has paths, but no directory.
+  const host = { paths: { '/srv/apps/shop/db': 'write' }, unlocked: [], links: {} } as const;
+  const remote = { ...project, hosts: { [cluster.nodeDirectory.find('nas').id]: host } };
+  await cluster.services.saveProject('shop', remote, {}, commitWith());
+  assert.equal(await mount(ben, '/srv/apps/x'), 403);
 });
 
 test('with users.sharing off, a colleague reads no task', () => {

@@ -188,10 +188,16 @@ export class GrantedAccess {
       const project = services.projects.find(({ hosts }) =>
         isInside(hosts?.[id]?.directory ?? '', share),
       );
+      // An admin who shares exactly the path that a project writes to means to publish it.
+      const holdsProjectData = services.projects.some(({ hosts }) =>
+        Object.entries(hosts?.[id]?.paths ?? {}).some(
+          ([path, access]) => access === 'write' && path !== share && isInside(path, share),
+        ),
+      );
       return {
         share,
         project: project?.name,
-        isOpen: !isLent && shares.open_directories?.includes(share),
+        isOpen: !isLent && !holdsProjectData && shares.open_directories?.includes(share),
       };
     });
   }

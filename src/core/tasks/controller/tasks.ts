@@ -214,6 +214,11 @@ export class TaskOperations {
           : this.#findDependency(caller, text).catch(noSuchDependency(text)));
         ids.set(text, found.id);
         spec = found.spec;
+        // Colleagues cannot read the tasks of a key.
+        readsPrivateWork ||=
+          inputs.has(text) &&
+          !found.owner.startsWith('user:') &&
+          caller.principal.actor.startsWith('user:');
       }
       for (const input of inputs.get(text) ?? []) checkProducer(spec, input);
       readsPrivateWork ||= inputs.has(text) && isPrivateWork(spec);
