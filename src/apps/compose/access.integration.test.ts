@@ -135,3 +135,16 @@ test('a file in another directory does not get the volumes of a project by using
   assert.equal((await post('projects', blog('/srv/blog'))).status, 200);
   assert.equal(await accessOf(blog('/tmp/game')), 'adopt');
 });
+
+test("an operator needs an admin's grant for a secret of a project with host access", async () => {
+  const app = { volumes: ['./data:/a'], secrets: ['s'] };
+  const vault = project(app, { secrets: { s: { file: 'key' } } }, '/srv/vault');
+  assert.equal((await post('projects', vault)).status, 200);
+  const olga = await cluster.login('olga', 'operator');
+  const task = { command: ['env'], secrets: { vault_s: 'S' }, queue_if_unsatisfiable: true };
+  const grant = { kind: 'secret', name: 'vault_s', grantee: 'user:olga' };
+  assert.match((await post('tasks', task, olga)).text, /only admins/);
+  assert.match((await post('grants', grant, olga)).text, /only admins/);
+  await post('grants', grant);
+  assert.equal((await post('tasks', task, olga)).status, 201);
+});

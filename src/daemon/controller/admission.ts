@@ -1,6 +1,6 @@
 /** The ordered list of admission steps. See ../../core/tasks/admission/README.md. */
 
-import { checkSecrets } from '../../apps/secrets/admission.ts';
+import { checkProjectSecrets, checkSecrets } from '../../apps/secrets/admission.ts';
 import type { Secrets } from '../../apps/secrets/controller.ts';
 import { checkCopyOwner, checkLinks, checkLinksOfOwner } from '../../apps/services/admission.ts';
 import type { TaskCreators } from '../../apps/services/controller/spec-references.ts';
@@ -77,6 +77,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkCopyOwner(deps),
       // Not an access step, because those also run for stored specs that the caller does not change.
       checkHostAccess(deps),
+      checkProjectSecrets(deps),
       checkHostPaths(deps),
     ],
     access: [

@@ -138,6 +138,15 @@ export function checkSecretChange(
   protect(deps, request, (service) => usesSecret(service, name));
 }
 
+/** Like `checkHostAccess`, for reading or granting another owner's secret, which may be a way to sign in. */
+export function checkSecretUse(
+  deps: HostAccessDeps,
+  secret: Owned & { readonly name: string },
+  request: AdmissionRequest,
+): void {
+  if (!deps.access.owns(request.caller, secret)) checkSecretChange(deps, secret.name, request);
+}
+
 /** Like `checkHostAccess`, for removing or replacing a service, which would end that protection. */
 export function checkServiceRemoval(
   deps: HostAccessDeps,

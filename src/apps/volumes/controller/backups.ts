@@ -22,7 +22,7 @@ import type { Secrets } from '../../secrets/controller.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { usesVolume } from '../../services/model/service.ts';
-import { adminReason } from '../../services/projects/admission.ts';
+import { adminReason, checkSecretUse } from '../../services/projects/admission.ts';
 import type {
   BackupRequest,
   BackupSettings,
@@ -346,6 +346,7 @@ export class VolumeBackups {
       });
     }
     this.#deps.access.require(caller, 'secret.manage', secret);
+    checkSecretUse(this.#deps, secret, { caller });
     // Check a secret that belongs to another user. Any user can claim a default name such as
     // RESTIC_PASSWORD, and could then read the backups.
     if (secret.owner !== volumeOwner) {
