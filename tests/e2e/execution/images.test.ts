@@ -91,7 +91,7 @@ describe('container images', () => {
       'x-muster': { name: 'private', registry_secret: 'login' },
     };
     await writeFile(`${archive}.yaml`, JSON.stringify({ name: 'closed', services: { service } }));
-    await home.muster('deploy', '-f', `${archive}.yaml`);
+    await home.muster('deploy', '-f', `${archive}.yaml`, '--allow=secret:login');
     registry.requests.length = 0;
     await home.muster('services', 'restart', 'private');
     assert.deepEqual(registry.requests, [], 'a replica with a pinned image resolves no tag');
