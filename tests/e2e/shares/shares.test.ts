@@ -227,7 +227,7 @@ else: os.wait()`;
         squeue -h -j 2 -o %r; scancel 1 2`;
       const { stdout } = await first.machine.execute('sh', ['-c', script], {
         cwd: join(bed.directory, 'slurm'),
-        env: { PATH: `${bin}:/usr/bin:/bin`, USER: 'ann', MUSTER_HOME: first.home },
+        env: { PATH: `${bin}:/usr/bin:/bin`, USER: 'ann', ...first.env },
       });
       assert.match(stdout, /warning: jobs that write to fuse run one at a time.*^ShareInUse$/ms);
     });

@@ -102,7 +102,7 @@ describe('volumes', () => {
       await controller.expect('tasks', 'cancel', id);
       await controller.untilTask(id, 'is cancelled', ({ state }) => state === 'cancelled');
     }
-    await controller.expect('volumes', 'remove', 'local/mixed@other', '--yes');
+    await controller.expect('volumes', 'remove', 'user:root/mixed@other', '--yes');
   });
 
   test('a cache is listed, reused by later tasks and can be removed', async () => {
@@ -122,11 +122,11 @@ describe('volumes', () => {
       'concurrent tasks share the files and their locks',
     );
     const cache = (await list()).find(({ is_cache: isCache }) => isCache);
-    assert.deepEqual([cache?.name, cache?.node], ['local/pip@other', 'other']);
-    await controller.expect('volumes', 'remove', 'local/pip@other', '--yes');
+    assert.deepEqual([cache?.name, cache?.node], ['user:root/pip@other', 'other']);
+    await controller.expect('volumes', 'remove', 'user:root/pip@other', '--yes');
     assert.equal((await list()).filter(({ is_cache: isCache }) => isCache).length, 0);
     assert.equal(await cached('ls'), '');
-    await controller.expect('volumes', 'remove', 'local/pip@other', '--yes');
+    await controller.expect('volumes', 'remove', 'user:root/pip@other', '--yes');
   });
 
   test('a service update stops the old replica first and keeps the volume', async () => {
