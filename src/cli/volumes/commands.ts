@@ -21,7 +21,7 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(volumes, 'remove <name>', 'delete a volume or cache and its files', [
     ['muster volumes remove data', 'prompt for confirmation'],
     ['muster volumes remove data --yes', 'skip the prompt'],
-    ['muster volumes remove local/pip@nas', 'delete the pip cache on node nas'],
+    ['muster volumes remove user:ann/pip@nas', 'delete the pip cache on node nas'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).removeVolume));
