@@ -465,7 +465,7 @@ test('tasks can read shared directories but write only to caches', async (contex
   const place = `--mount ${data}:/models`;
   assert.match(
     (await muster(`run ${place} -- ls`)).stderr,
-    /shares none: run muster shares create \S+ on that node/,
+    /shares none: run muster shares create \S+ --node real/,
   );
   assert.equal((await runCli(['share', data, '-q'], { home })).stdout, `${data}\n`);
   const script = 'cat weights; touch new 2>/dev/null; echo $?; echo kept > ~/.cache/x/y';
