@@ -40,9 +40,11 @@ test('creates, edits, disables, enables and removes a user', async () => {
   await row('carol').getByRole('button', { name: 'Disable' }).click();
   await button('Disable').click();
   await row('carol').getByText('disabled').waitFor();
-  const users = JSON.parse(await muster.muster('users', 'list', '--format', 'json'));
-  const listed = users.find(({ name }: { name: string }) => name === 'carol');
-  assert.deepEqual([listed.name, listed.role, listed.disabled], ['carol', 'viewer', true]);
+  const users: Record<string, unknown>[] = JSON.parse(
+    await muster.muster('users', 'list', '--format', 'json'),
+  );
+  const listed = users.find(({ name }) => name === 'carol');
+  assert.partialDeepStrictEqual(listed, { role: 'viewer', disabled: true });
   await row('carol').getByRole('button', { name: 'Enable' }).click();
   await button('Enable').click();
   await row('carol').getByText('enabled').waitFor();

@@ -2,10 +2,12 @@
  * Tests the controller against a compromised member: a node with a valid certificate that sends
  * arbitrary messages.
  */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, test } from 'node:test';
 import { GatewayReport } from '../../src/apps/gateway/model/access-log.ts';
+import type { IdentityView } from '../../src/cluster/accounts/api/sessions.ts';
 import { ManualClock } from '../../src/cluster/membership/enrolment/testing.ts';
 import type { NodeView } from '../../src/core/nodes/api/nodes.ts';
 import type { TaskView } from '../../src/core/tasks/api/tasks.ts';

@@ -9,7 +9,7 @@ import type { ProjectPlanView } from './api.ts';
 const lookups: string[] = [];
 const { cluster, client } = await startCluster({
   imageByDigest: async (name) => {
-    lookups.push(name);
+    lookups.push(name ?? '');
     return null;
   },
 });

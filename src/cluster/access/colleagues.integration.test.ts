@@ -73,10 +73,11 @@ test("a colleague reads a task's output, but not its variables, and cannot manag
 test('services, and tasks with --private, a secret or storage, stay private', async () => {
   await post(anna, 'secrets', { name: 'S', value: 'x' });
   const ofKey = await post(program, 'tasks', { ...plain, outputs: ['out'] });
+  const { id: ofKeyId }: { id: string } = ofKey.json.data;
   for (const more of [
     { private: true, name: 'first', outputs: ['out'] },
     { task_inputs: [{ task: 'first', source: 'out', path: 'in' }] },
-    { task_inputs: [{ task: ofKey.json.data.id, source: 'out', path: 'in' }] },
+    { task_inputs: [{ task: ofKeyId, source: 'out', path: 'in' }] },
     { secrets: { S: 'S' } },
     { volumes: { data: '/data' } },
     { mounts: [{ source: '/tank', target: '/x' }] },

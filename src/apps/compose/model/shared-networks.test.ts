@@ -11,7 +11,7 @@ import { servicesToReconnect, shareNetworks } from './shared-networks.ts';
 
 function deploy(name: string, file: string, stored: ServiceRecord[] = [], owner = 'ann') {
   const { scope } = translated(file, { name });
-  const access = shareNetworks(scope, owner, stored).map(({ name }) => name);
+  const access = shareNetworks(scope, owner, stored).map((item) => item.name);
   const role = { dependsOn: [], isColocated: true, isStopFirst: true, isOneOff: false };
   const services = [...scope.drafts.values()].map(({ key, spec, networks = [] }) =>
     serviceRecord({

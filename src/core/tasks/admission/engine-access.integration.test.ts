@@ -30,7 +30,7 @@ async function cli(line: string): Promise<void> {
 }
 
 test("an operator's change stays out of the engine, whatever the owner's present role", async () => {
-  for (const role of ['admin', 'submitter']) {
+  for (const role of ['admin', 'submitter'] as const) {
     const name = `of-${role}`;
     const spec = { image, command: [] };
     await post(await cluster.login(name, role), 'services', { name, replicas: 0, spec });
