@@ -4,7 +4,6 @@
  */
 
 import { createHash } from 'node:crypto';
-import type { IncomingHttpHeaders } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
@@ -21,7 +20,7 @@ import { ownLogPath, ownLogSchema, sendOwnLog } from '../../observability/logs/r
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { type AppDeps, createApp } from '../../platform/http/app.ts';
 import type { App } from '../../platform/http/app-types.ts';
-import { sessionOf } from '../../platform/http/controller/session-secret.ts';
+import { type SessionRequest, sessionOf } from '../../platform/http/controller/session-secret.ts';
 import { type EndpointDispatcher, endpointRoutes } from '../../platform/http/endpoint-routes.ts';
 import { success } from '../../platform/http/envelope.ts';
 import {
@@ -232,16 +231,15 @@ async function sendNodes(
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
-  const { headers } = request;
   try {
     const status = await forwardRequest();
     // A status of 200 shows that the controller accepted the caller's credentials, so remember
     // them.
-    if (status === 200) callers.accepted(headers);
-    else callers.refused(headers);
+    if (status === 200) callers.accepted(request);
+    else callers.refused(request);
   } catch (error) {
     const isUnreachable = error instanceof MusterError && error.code === 'UNAVAILABLE';
-    const mayRead = request.caller.source === 'local' || callers.isKnown(headers);
+    const mayRead = request.caller.source === 'local' || callers.isKnown(request);
     if (!isUnreachable || !mayRead) throw error;
     sendKnown(snapshot(), reply);
   }
@@ -271,8 +269,8 @@ export class KnownCallers {
     this.#clock = clock;
   }
 
-  accepted(headers: IncomingHttpHeaders): void {
-    const name = credentialsHash(headers);
+  accepted(request: SessionRequest): void {
+    const name = credentialsHash(request);
     if (name === null) return;
     // Reinsert, so that the first entry is the least recently used.
     this.#validUntilMs.delete(name);
@@ -283,21 +281,21 @@ export class KnownCallers {
     }
   }
 
-  refused(headers: IncomingHttpHeaders): void {
-    const name = credentialsHash(headers);
+  refused(request: SessionRequest): void {
+    const name = credentialsHash(request);
     if (name !== null) this.#validUntilMs.delete(name);
   }
 
-  isKnown(headers: IncomingHttpHeaders): boolean {
-    const name = credentialsHash(headers);
+  isKnown(request: SessionRequest): boolean {
+    const name = credentialsHash(request);
     return name !== null && this.#clock.now() < (this.#validUntilMs.get(name) ?? 0);
   }
 }
 
 /** Returns the hash of the request's credentials, or null if it has none. */
-function credentialsHash(headers: IncomingHttpHeaders): string | null {
-  const { authorization } = headers;
-  const key = authorization ?? headers['x-api-key'];
-  const secret = key === undefined ? sessionOf({ headers }) : `key ${String(key)}`;
+function credentialsHash(request: SessionRequest): string | null {
+  const { headers } = request;
+  const key = headers['authorization'] ?? headers['x-api-key'];
+  const secret = key === undefined ? sessionOf(request) : `key ${String(key)}`;
   return secret === undefined ? null : createHash('sha256').update(secret).digest('base64');
 }

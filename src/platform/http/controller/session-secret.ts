@@ -7,7 +7,7 @@ export function boundSecret(secret: string, proof: string): string {
   return `${secret}.${hash('sha256', proof, 'base64url')}`;
 }
 
-interface SessionRequest {
+export interface SessionRequest {
   readonly url?: string | undefined;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
 }
