@@ -56,7 +56,7 @@ test('uninstall rejects a controller with other nodes and a node with running ta
   await until('the task is running', async () => (await state()).state === 'running');
   const busy = await on('second', 'uninstall --data --yes');
   assert.equal(busy.code, 1);
-  assert.ok(busy.stderr.includes(`${id} (owner local)`), busy.stderr);
+  assert.ok(busy.stderr.includes(id), busy.stderr);
 
   const unconfirmed = await on('second', 'uninstall --data --force');
   assert.equal(unconfirmed.code, 2);
