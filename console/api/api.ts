@@ -9,7 +9,7 @@ import { type Arguments, buildApiRequest } from '../../src/client/request-builde
 import { MusterError } from '../../src/lib/errors.ts';
 import { rateLimitedHeader, rateLimitPauseMs } from '../../src/platform/http/model/rate-limit.ts';
 import type { FormError } from '../model/task-form.ts';
-import { fetchWithProof } from './session-proof.ts';
+import { fetchWithProof, onNewProof } from './session-proof.ts';
 
 /** A failed request, with the code, message, details and suggestion of the API's error envelope. */
 export class ApiError extends Error {
@@ -49,6 +49,10 @@ export function unwrapForm<Parsed extends { readonly ok: true }>(
 export const lostSince = signal<number | null>(null);
 /** True if the user has not signed in or the session has expired. */
 export const isSignedOut = signal(false);
+// A sign-in sets the cookie before it saves the proof, and requests in between are rejected.
+onNewProof(() => {
+  isSignedOut.value = false;
+});
 
 interface CallOptions {
   readonly body?: unknown;

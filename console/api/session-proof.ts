@@ -3,11 +3,21 @@ import { sessionProof } from '../../src/platform/http/model/session-cookie.ts';
 
 const savedProof = () => localStorage.getItem(sessionProof.storageKey) ?? '';
 
-/** Calls `fetch` as the signed-in user. */
-export function fetchWithProof(path: string, init: RequestInit): Promise<Response> {
+/** Calls `fetch` as the signed-in user, and again if another tab has replaced the session meanwhile. */
+export async function fetchWithProof(path: string, init: RequestInit): Promise<Response> {
+  const proof = savedProof();
   const headers = new Headers(init.headers);
-  headers.set(sessionProof.header, savedProof());
-  return fetch(path, { ...init, headers });
+  headers.set(sessionProof.header, proof);
+  const response = await fetch(path, { ...init, headers });
+  const isReplaced = response.status === 401 && savedProof() !== proof;
+  return isReplaced ? await fetchWithProof(path, init) : response;
+}
+
+/** Calls the listener when another tab has saved the proof of a new session. */
+export function onNewProof(listener: () => void): void {
+  addEventListener('storage', ({ key }) => {
+    if (key === sessionProof.storageKey) listener();
+  });
 }
 
 /** Returns the URL for a link, event stream or WebSocket that acts as the signed-in user. */

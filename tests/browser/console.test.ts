@@ -224,6 +224,18 @@ test('approves a join request, and the new node serves the console', async () =>
   await otherTab.close();
 });
 
+test('a tab recovers from a request between the two steps of another sign-in', async () => {
+  const otherTab = await page.context().newPage();
+  await otherTab.route('**/session-proof.js', async (route) => {
+    await page.reload();
+    await page.getByText('muster console').waitFor();
+    await route.continue();
+  });
+  await otherTab.goto(await muster.signinLink());
+  await page.getByText('2 of 2').waitFor();
+  await otherTab.close();
+});
+
 test('the upgrade dialog reports the result for each node', async () => {
   await page.getByRole('button', { name: 'Upgrade…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Upgrade', exact: true }).click();
