@@ -66,6 +66,7 @@ test('a stream starts with a snapshot of rounded values and continues with chang
       model: 'RTX',
       uuid: 'GPU-1',
       state: 'ok',
+      vendor: null,
       bottleneck: null,
       memory_total_bytes: 24 * 2 ** 30,
       memory_used_bytes: 2 ** 30,
