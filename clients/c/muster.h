@@ -193,6 +193,7 @@ MUSTER_API uint64_t muster_gpu_malloc(muster_conn_t *conn, int index, uint64_t s
 #include <unistd.h>
 #ifdef MUSTER_TLS
 #include <openssl/bio.h>
+#include <openssl/sha.h>
 #include <openssl/ssl.h>
 #endif
 
@@ -417,6 +418,46 @@ void muster_set_timeout(muster_conn_t *conn, int milliseconds) {
   setsockopt(conn->socket, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
 }
 
+/* The layout of a memory ticket, and of a node ticket. See docs/reference/memory-protocol.md. */
+enum { MUSTER_SECRET_AT = 40, MUSTER_SECRET_LENGTH = 32, MUSTER_NODE_ID_LENGTH = 32, MUSTER_TICKET_MAX = 138 };
+
+#ifdef MUSTER_TLS
+/* Turns a memory ticket into a ticket for the node in the peer's certificate. Returns 0 if that names no node. */
+static int muster_bind_ticket(SSL *tls, char *ticket) {
+  static const char uri[] = "\x86\x2c" "muster:node:"; /* with its DER tag and length */
+  unsigned char *der = NULL, secret[MUSTER_SECRET_LENGTH], mask[SHA256_DIGEST_LENGTH];
+  unsigned char input[SHA256_DIGEST_LENGTH + MUSTER_NODE_ID_LENGTH], *node_id = input + SHA256_DIGEST_LENGTH;
+  int length = i2d_X509(sk_X509_value(SSL_get_peer_cert_chain(tls), 0), &der), found = 0;
+  for (int at = 0; !found && at + (int)strlen(uri) + MUSTER_NODE_ID_LENGTH <= length; at++) {
+    found = memcmp(der + at, uri, strlen(uri)) == 0;
+    if (found) memcpy(node_id, der + at + strlen(uri), MUSTER_NODE_ID_LENGTH);
+  }
+  OPENSSL_free(der);
+  if (!found) return 0;
+  char *end = ticket + MUSTER_SECRET_AT;
+  memcpy(secret, end, sizeof secret);
+  SHA256(secret, sizeof secret, input);
+  SHA256(input, sizeof input, mask);
+  end += snprintf(end, MUSTER_NODE_ID_LENGTH + 2, "%.32s_", (const char *)node_id);
+  for (size_t at = 0; at < sizeof secret; at++) end += snprintf(end, 3, "%02x", (unsigned char)(secret[at] ^ mask[at]));
+  return 1;
+}
+#endif
+
+/* Sends AUTH on an open socket. The node gets a ticket, and never the key. */
+static int muster_send_ticket(muster_conn_t *conn, const char *api_key) {
+  uint64_t none = 0;
+  char ticket[MUSTER_TICKET_MAX] = {0};
+  strncat(ticket, api_key + strspn(api_key, " \t\r\n"), MUSTER_SECRET_AT + MUSTER_SECRET_LENGTH);
+#ifdef MUSTER_TLS
+  int has_secret = strlen(ticket) == MUSTER_SECRET_AT + MUSTER_SECRET_LENGTH;
+  if (has_secret && conn->tls != NULL && !muster_bind_ticket(conn->tls, ticket))
+    return muster_fail(conn, MUSTER_ERR_DENIED, "the server is not a node; check the address");
+#endif
+  int64_t response = muster_exchange(conn, 0x0f, &none, NULL, 0, ticket, strlen(ticket), NULL, 0);
+  return response < 0 ? (int)response : 0;
+}
+
 /* Connects and authenticates. Returns 0, or a negative error code with errno set. */
 static int muster_dial_once(muster_conn_t *conn) {
   char service[12];
@@ -448,8 +489,7 @@ static int muster_dial_once(muster_conn_t *conn) {
   }
 #endif
   if (code == 0 && conn->key != NULL) {
-    uint64_t none = 0;
-    code = (int)muster_exchange(conn, 0x0f, &none, NULL, 0, conn->key, strlen(conn->key), NULL, 0);
+    code = muster_send_ticket(conn, conn->key);
     if (code < 0) muster_close_socket(conn);
   }
   errno = EACCES;
@@ -465,6 +505,14 @@ static int muster_dial(muster_conn_t *conn) {
   return muster_dial_once(conn);
 }
 
+/* Connects again if the connection was lost. */
+static int muster_reconnect(muster_conn_t *conn) {
+  struct pollfd readable = {conn->socket, POLLIN, 0};
+  /* No request is in flight, so a readable socket means that the server closed the connection. */
+  if (conn->socket >= 0 && poll(&readable, 1, 0) != 0) muster_close_socket(conn);
+  return conn->socket < 0 ? muster_dial(conn) : 0;
+}
+
 /* All other commands are idempotent and may be retried. */
 static int muster_is_non_idempotent(int command) {
   enum { ALLOC = 0x10, CAS = 0x22, ADD = 0x23, BATCH = 0x25, SPAWN = 0x30 };
@@ -474,11 +522,8 @@ static int muster_is_non_idempotent(int command) {
 /* Calls muster_exchange, reconnecting first if necessary. Retries an idempotent command once after a lost connection. */
 static int64_t muster_request(muster_conn_t *conn, int command, uint64_t *handle, const unsigned char *head, size_t head_bytes,
                          const void *data, size_t data_bytes, void *response, size_t capacity) {
-  struct pollfd readable = {conn->socket, POLLIN, 0};
-  /* No request is in flight, so a readable socket means that the server closed the connection. */
-  if (conn->socket >= 0 && poll(&readable, 1, 0) != 0) muster_close_socket(conn);
   for (int is_retry = 0;; is_retry = 1) {
-    if (conn->socket < 0 && muster_dial(conn) < 0) return conn->code;
+    if (muster_reconnect(conn) < 0) return conn->code;
     int64_t count = muster_exchange(conn, command, handle, head, head_bytes, data, data_bytes, response, capacity);
     if (conn->socket >= 0) {
       conn->failures = 0;
@@ -511,12 +556,11 @@ static muster_conn_t *muster_open(muster_conn_t *conn) {
 muster_conn_t *muster_connect(const char *host, int port) { return muster_open(muster_new(host, port, NULL)); }
 
 int muster_auth(muster_conn_t *conn, const char *api_key) {
-  uint64_t none = 0;
-  /* A node gets only the key's memory ticket, which is its first 72 characters. */
-  size_t length = strlen(api_key);
-  if (length > 72 && strncmp(api_key, "mk1_", 4) == 0) length = 72;
-  int64_t response = muster_request(conn, 0x0f, &none, NULL, 0, api_key, length, NULL, 0);
-  if (response < 0) return (int)response;
+  int code = muster_reconnect(conn);
+  if (code < 0) return code;
+  code = muster_send_ticket(conn, api_key);
+  if (code == MUSTER_ERR_NETWORK && (code = muster_reconnect(conn)) == 0) code = muster_send_ticket(conn, api_key);
+  if (code < 0) return code;
   free(conn->key);
   conn->key = strdup(api_key);
   return 0;

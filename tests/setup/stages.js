@@ -197,6 +197,7 @@ export const stages = [
       'golang-go',
       'grpcurl',
       'libmpich-dev',
+      'libssl-dev',
       'linux-image-amd64',
       'mpich',
       'nginx',

@@ -60,6 +60,7 @@ export const systemPackages = /** @type {const} */ ({
   'kubernetes-server': 'kube-apiserver',
   'libmpich-dev': 'mpicc.mpich',
   'libnss3-tools': 'certutil',
+  'libssl-dev': '/usr/include/openssl/ssl.h',
   // A crate in Debian's registry.
   'librust-native-tls-dev': 'native-tls',
   lintian: 'lintian',
@@ -204,7 +205,7 @@ export function systemPath() {
 export function missingPackages(names) {
   return names.filter((name) => {
     if (name === 'rsyslog-gnutls') return !hasRsyslogTls();
-    if (name === 'openssh-sftp-server') return !existsSync(systemPackages[name]);
+    if (systemPackages[name].startsWith('/')) return !existsSync(systemPackages[name]);
     if (name === 'librust-native-tls-dev') return !hasCrate(systemPackages[name]);
     if (name === 'submitit') return !hasPythonModule(name, join(condaPrefix, 'bin/python'));
     if (pythonModules.has(name)) return !hasPythonModule(systemPackages[name]);

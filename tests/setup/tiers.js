@@ -111,6 +111,7 @@ export const tiers = {
       'garage',
       'grpcurl',
       'libmpich-dev',
+      'libssl-dev',
       'linux-image-amd64',
       'mpich',
       'qemu-system-x86',

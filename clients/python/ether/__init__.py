@@ -7,8 +7,11 @@ environment variables MUSTER_API_KEY and MUSTER_CA_FILE. All functions raise ``e
 from __future__ import annotations
 
 import os
+import re
 import socket
+import ssl
 import threading
+from hashlib import sha256
 from typing import Union
 
 from muster import MusterError as Error
@@ -33,8 +36,8 @@ _PING = 0x01
 #: The most that a node forwards in one request for a region on another node.
 _CHUNK_BYTES = 1 << 20
 _TIMEOUT_SECONDS = 60.0
-#: A node gets only the start of an API key, which is its memory ticket.
-_TICKET_LENGTH = 72
+#: A node's URI in its certificate, with the DER tag and length.
+_NODE_URI = re.compile(rb"\x86\x2cmuster:node:([0-9a-f]{32})")
 #: The end of an ALLOC payload that lets the cluster select the node: the flag, any GPU and an empty selector.
 _ANY_NODE = b"\x04\xff\xff\x00"
 
@@ -47,12 +50,13 @@ class Connection:
         self._lock = threading.Lock()
         key = os.environ.get("MUSTER_API_KEY")
         try:
-            self._channel = _memory.Channel(_dial(host, port, key))
+            connection = _dial(host, port, key)
+            self._channel = _memory.Channel(connection)
         except OSError as error:
             raise _memory._network_error(error, f"check that a node lends memory at {host}:{port}") from error
         try:
             if key:
-                self._request(_memory._AUTH, 0, key.strip()[:_TICKET_LENGTH].encode())
+                self._request(_memory._AUTH, 0, _ticket(key.strip().encode(), connection))
         except Error:
             self._channel.close()
             raise
@@ -71,6 +75,18 @@ class Connection:
                 if not isinstance(error, OSError):
                     raise
                 raise _memory._network_error(error, "connect again and allocate new regions") from error
+
+
+def _ticket(key: bytes, connection: socket.socket) -> bytes:
+    """Derives the ticket that a node gets in place of the key. See docs/reference/memory-protocol.md."""
+    prefix, secret = key[:40], key[40:72]
+    if not isinstance(connection, ssl.SSLSocket):
+        return prefix + secret
+    node = _NODE_URI.search(connection.getpeercert(binary_form=True) or b"")
+    if node is None:
+        raise Error("UNAUTHENTICATED", "the server is not a node", connection.getpeername()[0], "check the address")
+    mask = sha256(sha256(secret).digest() + node[1]).digest()
+    return prefix + node[1] + b"_" + bytes(a ^ b for a, b in zip(secret, mask)).hex().encode()
 
 
 def _dial(host: str, port: int, key: str | None) -> socket.socket:

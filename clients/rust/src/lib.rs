@@ -16,6 +16,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 mod link;
+mod ticket;
 
 use link::Link;
 pub use link::{Stream, Wrap};
@@ -259,9 +260,7 @@ impl Machine {
 
     /// Authenticates with an API key. Required for processes and for regions that outlive the connection.
     pub fn sign_in(&mut self, api_key: &str) -> Result<()> {
-        // A node gets only the key's memory ticket, which is its first 72 characters.
-        let ticket = api_key.get(..72).filter(|_| api_key.starts_with("mk1_"));
-        self.request(command::AUTH, 0, &[ticket.unwrap_or(api_key).as_bytes()])?;
+        self.request(command::AUTH, 0, &[api_key.trim().as_bytes()])?;
         self.key = Some(api_key.into());
         Ok(())
     }
@@ -518,7 +517,7 @@ impl Machine {
     fn dial_once(&self) -> io::Result<Result<Link>> {
         let mut link = Link::open(&self.address, self.timeout, self.wrap.as_deref())?;
         if let Some(key) = &self.key {
-            if let Err(rejection) = link.exchange(command::AUTH, 0, &[key.as_bytes()])? {
+            if let Err(rejection) = link.exchange(command::AUTH, 0, &[key.trim().as_bytes()])? {
                 return Ok(Err(rejection));
             }
         }

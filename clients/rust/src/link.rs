@@ -11,13 +11,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A byte stream to a memory server, such as a TLS session.
 pub trait Stream: Read + Write + Send {}
 impl<T: Read + Write + Send> Stream for T {}
-/// Wraps a new TCP connection in TLS.
-pub type Wrap = dyn Fn(TcpStream) -> io::Result<Box<dyn Stream>> + Send;
+/// Wraps a new TCP connection in TLS. Returns the session, and the server's verified certificate in DER.
+pub type Wrap = dyn Fn(TcpStream) -> io::Result<(Box<dyn Stream>, Vec<u8>)> + Send;
 
 /// One connection, with at most one request in flight.
 pub struct Link {
     socket: TcpStream,
     stream: Box<dyn Stream>,
+    certificate: Option<Vec<u8>>,
     request: u32,
 }
 
@@ -29,11 +30,11 @@ impl Link {
                 Ok(socket) => {
                     socket.set_nodelay(true)?;
                     let plain = socket.try_clone()?;
-                    let stream = match wrap {
-                        Some(wrap) => wrap(plain)?,
-                        None => Box::new(plain),
+                    let (stream, certificate) = match wrap {
+                        Some(wrap) => wrap(plain).map(|(stream, certificate)| (stream, Some(certificate)))?,
+                        None => (Box::new(plain) as Box<dyn Stream>, None),
                     };
-                    let link = Link { socket, stream, request: 0 };
+                    let link = Link { socket, stream, certificate, request: 0 };
                     link.set_timeout(timeout)?;
                     return Ok(link);
                 }
@@ -57,6 +58,15 @@ impl Link {
 
     /// Returns the response's handle and payload. The outer error is an I/O failure, the inner one a server error.
     pub fn exchange(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> io::Result<Result<(u64, Vec<u8>)>> {
+        if command != crate::command::AUTH {
+            return self.round_trip(command, handle, parts);
+        }
+        // Every request passes here, so no caller can send the key itself.
+        let ticket = crate::ticket::derive(&parts.concat(), self.certificate.as_deref())?;
+        self.round_trip(command, handle, &[&ticket])
+    }
+
+    fn round_trip(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> io::Result<Result<(u64, Vec<u8>)>> {
         self.request = self.request.wrapping_add(1);
         self.stream.write_all(&frame(command, handle, self.request, parts))?;
         self.stream.flush()?;

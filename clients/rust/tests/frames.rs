@@ -31,7 +31,7 @@ fn reconnects_if_the_connection_is_lost_before_the_first_request() {
         stream.write_all(&response).unwrap();
     });
     // Pass the bytes through instead of using TLS.
-    let wrap = |socket| Ok(Box::new(socket) as Box<dyn Stream>);
+    let wrap = |socket| Ok((Box::new(socket) as Box<dyn Stream>, Vec::new()));
     assert!(connect_tls(&address, "mk1_a_b_c", Box::new(wrap)).is_ok());
     server.join().unwrap();
 }

@@ -71,7 +71,11 @@ export function accountsModule(
 ) {
   const { store, clock, random, passwords, hostAccounts, consoleOrigin } = context;
   const audit = new Audit(store, clock);
-  const keys = new Keys({ store, clock, random, authority: ca, onChange });
+  function isTrustedNode(id: string): boolean {
+    const node = enrolment.node(id);
+    return node?.state === 'active' && !node.isUntrusted;
+  }
+  const keys = new Keys({ store, clock, random, authority: ca, isTrustedNode, onChange });
   const sessions = new Sessions({ store, clock, random, onChange });
   const users = new Users({ store, clock, passwords, onChange });
   const hostSignins =

@@ -178,6 +178,17 @@ except ether.Error as error: print(error.code, ether.rread(conn, region, 1 << 30
     assert.equal(stdout, 'OVERFLOW True\n', stderr);
   });
 
+  test('the C program also runs against another machine, over TLS', async () => {
+    const program = join(small.machine.directory, 'example-tls');
+    const flags = ['-DMUSTER_TLS', '-Wall', '-Wextra', '-Werror', '-I', join(source, 'clients/c')];
+    const file = join(source, 'clients/c/examples/ether.c');
+    await small.machine.expect('gcc', ...flags, '-o', program, file, '-lssl', '-lcrypto');
+    const env = { MUSTER_API_KEY: apiKey, MUSTER_CA_FILE: join(small.machine.directory, 'ca.pem') };
+    const { stdout, stderr } = await small.machine.execute(program, [firstAddress], { env });
+    assert.equal(stdout, example, stderr);
+    await untilAllAreFreed();
+  });
+
   test('mem alloc --on selects a node, or reports why it cannot', async () => {
     const allocate = async (selector: string) =>
       (await first.muster(['mem', 'alloc', '1k', '--lease', '1m', `--on=${selector}`])).stderr;

@@ -1,5 +1,7 @@
 /** Tests the storage, lookup and revocation of API keys. */
+
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
@@ -10,17 +12,19 @@ async function setup() {
   const store = createMemoryStore();
   await store.open();
   const clock = new ManualClock();
+  const trusted = new Set<string>();
   const open = async () => {
     const keys = new Keys({
       store,
       clock,
       random: createSystemRandom(),
       authority: { fingerprint: 'ab'.repeat(32) },
+      isTrustedNode: (id) => trusted.has(id),
     });
     await keys.start();
     return keys;
   };
-  return { store, clock, open, keys: await open() };
+  return { store, clock, trusted, open, keys: await open() };
 }
 
 const newKey = { name: 'ci', role: 'operator', expiresInMs: null } as const;
@@ -88,4 +92,25 @@ test('lookup by name returns the current key, also after a restart', async () =>
   await keys.remove('ci', audit);
   const second = await keys.create(newKey, audit);
   for (const one of [keys, await open()]) assert.equal(one.findByName('ci')?.id, second.record.id);
+});
+
+test('a node ticket is valid only while the node that it names is trusted', async () => {
+  const { keys, trusted } = await setup();
+  const { key } = await keys.create(newKey, audit);
+  const [node, other] = ['a'.repeat(32), 'b'.repeat(32)] as const;
+  const secret = Buffer.from(key.slice(40, 72));
+  const mask = hash(
+    'sha256',
+    Buffer.concat([hash('sha256', secret, 'buffer'), Buffer.from(node)]),
+    'buffer',
+  );
+  const proof = Buffer.from(secret.map((byte, index) => byte ^ mask.readUInt8(index)));
+  const ticket = `${key.slice(0, 40)}${node}_${proof.toString('hex')}`;
+  trusted.add(other);
+  assert.equal(keys.find(ticket), undefined);
+  assert.equal(keys.find(ticket.replace(node, other)), undefined);
+  trusted.add(node);
+  assert.equal(keys.find(ticket)?.role, 'submitter');
+  trusted.delete(node);
+  assert.equal(keys.find(ticket), undefined);
 });

@@ -16,6 +16,7 @@ import {
 import type { Store } from '../../../platform/store/ports.ts';
 import { accountLimits } from '../limits.ts';
 import {
+  type ApiKey,
   type ApiKeyRecord,
   apiKeyIdBytes,
   apiKeySecretBytes,
@@ -24,6 +25,7 @@ import {
   parseApiKey,
   ticketOf,
   ticketSecretBytes,
+  unmaskTicket,
 } from '../model/api-key.ts';
 
 /**
@@ -38,6 +40,8 @@ export interface KeysDeps {
   readonly random: RandomSource;
   /** The cluster CA, whose fingerprint is part of every key. */
   readonly authority: { readonly fingerprint: string };
+  /** Whether the node is a member, and trusted. */
+  isTrustedNode(id: string): boolean;
   /** Called when a record has changed. */
   readonly onChange?: () => void;
 }
@@ -64,6 +68,8 @@ export interface NewKey {
 interface VerifiedKey {
   readonly id: string;
   readonly isTicket: boolean;
+  /** The node that a node ticket names. */
+  readonly nodeId: string | undefined;
 }
 
 type RemovedKey = Pick<ApiKeyRecord, 'role' | 'user' | 'createdAt'>;
@@ -149,7 +155,7 @@ export class Keys {
       ...(request.maker && { maker: request.maker }),
       ...(request.requestsPerMinute && { requestsPerMinute: request.requestsPerMinute }),
       hash: hash('sha256', secret, 'hex'),
-      ticketHash: hash('sha256', secret.subarray(0, ticketSecretBytes), 'hex'),
+      ticketHash: hash('sha256', encodeBase32(secret.subarray(0, ticketSecretBytes)), 'hex'),
       createdAt,
       expiresAt: request.expiresInMs === null ? null : createdAt + request.expiresInMs,
     };
@@ -211,7 +217,8 @@ export class Keys {
     return [this.#records.delete(id), this.#formerNames.put(name, removed)];
   }
 
-  #recordOf({ id, isTicket }: VerifiedKey): ApiKeyRecord | undefined {
+  #recordOf({ id, isTicket, nodeId }: VerifiedKey): ApiKeyRecord | undefined {
+    if (nodeId !== undefined && !this.#deps.isTrustedNode(nodeId)) return undefined;
     const record = this.#records.get(id);
     return record && isTicket ? ticketOf(record) : record;
   }
@@ -219,15 +226,21 @@ export class Keys {
   #verify(text: string, textHash: string): VerifiedKey | undefined {
     const parsed = parseApiKey(text);
     if (!parsed.ok) return undefined;
-    const { keyId: id, secret } = parsed.value;
-    const key = { id, isTicket: secret.length === ticketSecretBytes };
-    const secretHash = hash('sha256', secret, 'buffer');
-    if (apiKeyVerdict(this.#recordOf(key), secretHash, this.#deps.clock.wallNow()) !== 'valid')
-      return undefined;
+    const { keyId: id, secret, nodeId } = parsed.value;
+    const key = { id, nodeId, isTicket: secret.length !== apiKeySecretBytes };
+    const record = this.#recordOf(key);
+    const secretHash = hashOfSecret(parsed.value, record?.hash ?? '');
+    if (apiKeyVerdict(record, secretHash, this.#deps.clock.wallNow()) !== 'valid') return undefined;
     if (this.#verifiedKeys.size >= verifiedKeysMax) this.#verifiedKeys.clear();
     this.#verifiedKeys.set(textHash, key);
     return key;
   }
+}
+
+function hashOfSecret({ secret, nodeId }: ApiKey, storedHash: string): Uint8Array {
+  const sha256 = (data: Uint8Array | string) => hash('sha256', data, 'buffer');
+  if (nodeId !== undefined) return sha256(unmaskTicket(sha256, secret, nodeId, storedHash));
+  return sha256(secret.length === ticketSecretBytes ? encodeBase32(secret) : secret);
 }
 
 function hasExpired(record: ApiKeyRecord, wallNow: number): boolean {

@@ -2,7 +2,7 @@
 import { caFingerprintBytes } from '../../../domain/cluster/join-code.ts';
 import { type ApiRole, type Creator, lesserRole, type Scope } from '../../../domain/roles.ts';
 import { decodeBase32, encodeBase32 } from '../../../lib/base32.ts';
-import { equalBytes, fromHex } from '../../../lib/bytes.ts';
+import { equalBytes, fromHex, type Sha256 } from '../../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../../lib/errors.ts';
 
 /**
@@ -11,7 +11,9 @@ import { type Parsed, parseFailure } from '../../../lib/errors.ts';
  * unverified connection, check it, and trust that CA from then on.
  *
  * A key without the second half of its secret is its *memory ticket*. A client that cannot request tickets
- * over HTTPS derives this one without cryptography, and sends it to memory servers in place of the key.
+ * over HTTPS sends this one to the memory server on its own machine. For another machine, it derives a *node
+ * ticket*, `mk1_<CA fingerprint>_<key id>_<node id>_<proof in hex>`, which is valid only while that node is
+ * trusted. See `unmaskTicket`.
  */
 export interface ApiKey {
   /** First 16 bytes of the SHA-256 of the cluster CA's certificate (DER). */
@@ -20,6 +22,8 @@ export interface ApiKey {
   readonly keyId: string;
   /** 40 random bytes, or 20 in a ticket. That is too much to guess, so an unsalted hash is safe to store. */
   readonly secret: Uint8Array;
+  /** Present in a node ticket, whose `secret` is the proof. */
+  readonly nodeId?: string;
 }
 
 /** A stored API key (collection `api_keys`, keyed by id). Times are wall-clock milliseconds. */
@@ -48,7 +52,7 @@ export interface ApiKeyRecord {
   readonly requestsPerMinute?: number | null;
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
-  /** The same for the secret of the memory ticket. */
+  /** The same for the 32 characters of the memory ticket's secret. */
   readonly ticketHash?: string;
   readonly createdAt: number;
   /** Null if the key never expires. */
@@ -70,12 +74,30 @@ export function ticketOf(key: ApiKeyRecord): ApiKeyRecord {
   return { ...key, role: lesserRole(key.role, 'submitter'), scopes, hash: key.ticketHash ?? '' };
 }
 
+/**
+ * Recovers the characters of a memory ticket's secret from the proof in a node ticket. As in SCRAM (RFC 5802),
+ * the proof is `secret XOR SHA-256(SHA-256(secret) + node id)`, so that neither the node nor a reader of the
+ * store can derive a ticket for another node.
+ */
+export function unmaskTicket(
+  sha256: Sha256,
+  proof: Uint8Array,
+  nodeId: string,
+  ticketHash: string,
+): Uint8Array {
+  const mask = sha256(
+    Uint8Array.of(...(fromHex(ticketHash) ?? []), ...new TextEncoder().encode(nodeId)),
+  );
+  return proof.map((byte, index) => byte ^ (mask[index] ?? 0));
+}
+
 /** Number of random bytes in a key id. */
 export const apiKeyIdBytes = 5;
 /** Number of random bytes in a secret. */
 export const apiKeySecretBytes = 40;
 export const ticketSecretBytes = 20;
-const pattern = /^mk1_([0-9a-z]{26})_([0-9a-z]{8})_([0-9a-z]{32}|[0-9a-z]{64})$/;
+const pattern =
+  /^mk1_([0-9a-z]{26})_([0-9a-z]{8})_(?:([0-9a-f]{32})_)?([0-9a-z]{32}|[0-9a-z]{64})$/;
 
 /** Formats a key as a string. Does not check the sizes of the parts. */
 export function formatApiKey(key: ApiKey): string {
@@ -89,11 +111,14 @@ export function formatApiKey(key: ApiKey): string {
 export function parseApiKey(text: string): Parsed<ApiKey> {
   const parts = text.length > 256 ? null : pattern.exec(text.trim().toLowerCase());
   if (!parts) return parseFailure('invalid API key: expected the form mk1_…_…_…');
-  const [fingerprint, keyId, secret] = parts.slice(1).map(decodeBase32);
+  const [fingerprint, keyId] = parts.slice(1, 3).map(decodeBase32);
+  const [nodeId, secretText = ''] = parts.slice(3);
+  const secret = nodeId ? fromHex(secretText) : decodeBase32(secretText);
   if (fingerprint?.length !== caFingerprintBytes || !keyId || !secret) {
     return parseFailure('invalid API key: check it for typing mistakes');
   }
-  return { ok: true, value: { caFingerprint: fingerprint, keyId: encodeBase32(keyId), secret } };
+  const key = { caFingerprint: fingerprint, keyId: encodeBase32(keyId), secret };
+  return { ok: true, value: { ...key, ...(nodeId && { nodeId }) } };
 }
 
 /**
