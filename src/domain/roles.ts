@@ -126,7 +126,12 @@ export interface UserRecord {
   readonly name: string;
   readonly role: ApiRole;
   /** Absent if the user has set none, or signs in through single sign-on or PAM. */
-  readonly password?: StoredPassword;
+  readonly password?: StoredPassword | undefined;
+  /**
+   * The id of the login with which the user set a first password. Its holder may have been a thief, so
+   * revoking it also revokes the password and the sign-ins that used it.
+   */
+  readonly passwordLoginId?: string | undefined;
   readonly oidc?: OidcSubject;
   /** The user signs in with the controller's Unix account of this name, and has its `pam.*` role. */
   readonly isHostAccount?: boolean;

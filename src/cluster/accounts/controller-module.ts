@@ -159,7 +159,7 @@ export function accountsModule(
   }
 
   const userHandlers = () =>
-    userOperations({ ...later(), createUser, onLimitsChanged, users, sessions, identities });
+    userOperations({ ...later(), clock, createUser, onLimitsChanged, users, sessions, identities });
   const module: ControllerModule = {
     async start() {
       await keys.start();
@@ -180,7 +180,7 @@ export function accountsModule(
     addEndpoints: (endpoints) =>
       endpoints
         .add(auditEndpoints, auditOperations(store))
-        .add(loginEndpoints, loginOperations(logins, keys, sessions))
+        .add(loginEndpoints, loginOperations(logins, keys, sessions, users))
         .add(keyEndpoints, keyOperations({ work: later().work, keys, identities }))
         .add(
           sessionEndpoints,

@@ -24,6 +24,9 @@ import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';
 
+/** Time for answering the password prompt of an invitation. */
+const newLoginMs = 10 * 60_000;
+
 /**
  * Resolves API keys and sessions to identities. A credential that belongs to an account is valid
  * only as long as the account is, and never has a higher role than the account.
@@ -188,11 +191,26 @@ export class Identities implements IdentitySource {
   revokeCreatedBy(maker: Creator, exceptSession?: string): readonly Step[] {
     return [
       ...this.#sessions.revokeCreatedBy(maker, exceptSession),
+      ...(maker.kind === 'key' ? this.#users.revokePasswordFrom(maker.id) : []),
       ...this.keysCreatedBy(maker).flatMap((key) => [
+        // A removed user's record must not be written again.
+        ...(maker.kind === 'user' && key.user === maker.id
+          ? []
+          : this.#users.revokePasswordFrom(key.id)),
         ...this.#keys.end(key),
         ...this.#sessions.revokeCreatedBy({ kind: 'key', id: key.id }),
       ]),
     ];
+  }
+
+  /**
+   * Returns the login on which a first password depends. A login that an invitation has just issued stands for
+   * whatever created the invitation, so that the password of a new user outlives their first device.
+   */
+  passwordLoginOf(maker: Creator | null, wallNow: number): string | undefined {
+    const key = maker?.kind === 'key' ? this.#keys.byId(maker.id) : undefined;
+    if (key === undefined || wallNow - key.createdAt > newLoginMs) return key?.id;
+    return key.maker?.kind === 'key' ? key.maker.id : undefined;
   }
 
   /** Returns the keys and logins that removing `maker` would revoke. */

@@ -83,6 +83,7 @@ export function loginOperations(
   logins: Logins,
   keys: Keys,
   sessions: Sessions,
+  users: Users,
 ): Operations<typeof endpoints, Call> {
   return {
     create: ({ user, device, node_id: nodeId }, { caller, commit }) =>
@@ -94,8 +95,10 @@ export function loginOperations(
       const ending = commit
         .withAuditFields({ subject: key.name })
         .with(() => sessions.revokeCreatedBy(maker));
-      const hasKeys = keys.list().some((other) => isCreatedBy(other, maker));
-      await (hasKeys ? keys.expire(key, ending) : keys.remove(key.id, ending));
+      const hasDependants =
+        users.withPasswordFrom(key.id).length > 0 ||
+        keys.list().some((other) => isCreatedBy(other, maker));
+      await (hasDependants ? keys.expire(key, ending) : keys.remove(key.id, ending));
       return { revoked: true };
     },
   };

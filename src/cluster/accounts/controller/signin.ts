@@ -1,4 +1,5 @@
 /** Sign-in of browsers and devices, with a password or a sign-in link. */
+import type { Creator } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Caller, CredentialKind } from '../../../platform/http/api/caller.ts';
 import type { LoginView } from '../api/logins.ts';
@@ -79,7 +80,7 @@ export class SigninOperations {
     const change = { ...begin, subject: user, ...(remember && { details: 'for 30 days' }) };
     const commit = audit.auditedCommit(caller, change, `user:${user}`);
     // `admin` is only an upper bound. Each request uses the account's current role.
-    const maker = { kind: 'user', id: user } as const;
+    const maker = this.#passwordMakerOf(user) ?? { kind: 'user', id: user };
     const holder = { user, role: 'admin', maker } as const;
     const lifetimeMs = remember ? rememberedSessionMs : sessionMs;
     return await sessions.create(holder, lifetimeMs, originOf(caller, agent), commit);
@@ -94,9 +95,14 @@ export class SigninOperations {
     const action = 'login.create';
     const user = await this.#authenticate(caller, { name: login.user, password }, action);
     return await logins.issue(
-      login,
+      { ...login, maker: this.#passwordMakerOf(user) },
       audit.auditedCommit(caller, { action, subject: user }, `user:${user}`),
     );
+  }
+
+  #passwordMakerOf(user: string): Creator | null {
+    const id = this.#deps.users.find(user)?.passwordLoginId;
+    return id === undefined ? null : { kind: 'key', id };
   }
 
   async #authenticate(caller: Caller, credentials: Password, action: string): Promise<string> {

@@ -2,9 +2,10 @@
 
 import type { UserRecord } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
-import { userOf } from '../../../platform/http/api/caller.ts';
+import { creatorOfCaller, userOf } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { users as endpoints, UserView } from '../api/users.ts';
@@ -20,6 +21,7 @@ export interface OwnedWork {
 }
 
 export interface UserDeps {
+  readonly clock: Clock;
   readonly work: OwnedWork;
   readonly createUser: (user: NewUser, commit: AuditedCommit) => Promise<UserRecord>;
   readonly users: Users;
@@ -56,6 +58,7 @@ export function workLeftBy(work: OwnedWork, owner: string): Leftovers | undefine
 
 /** Returns the handlers of the user endpoints. */
 export function userOperations({
+  clock,
   work,
   createUser,
   users,
@@ -94,7 +97,11 @@ export function userOperations({
       const currentSessionId = principal.kind === 'session' ? principal.sessionId : undefined;
       const revocations = () =>
         sessions.revokeCreatedBy({ kind: 'user', id: name }, currentSessionId);
-      return viewOf(await users.setPassword(name, password, commit.with(revocations)));
+      const ownLoginId = isSelf
+        ? users.get(name).passwordLoginId
+        : identities.passwordLoginOf(creatorOfCaller(caller), clock.wallNow());
+      const loginId = userOf(caller) === name ? ownLoginId : undefined;
+      return viewOf(await users.setPassword(name, password, commit.with(revocations), loginId));
     },
     /**
      * Disabling keeps the account, revokes its sessions and sign-in links, and suspends its keys

@@ -14,6 +14,7 @@ import {
   type AuditedCommit,
   Collection,
   noSuch,
+  type Step,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { accountLimits } from '../limits.ts';
@@ -129,14 +130,30 @@ export class Users {
     }
   }
 
-  async setPassword(name: string, password: string, audit: AuditedCommit): Promise<UserRecord> {
+  async setPassword(
+    name: string,
+    password: string,
+    audit: AuditedCommit,
+    passwordLoginId?: string,
+  ): Promise<UserRecord> {
     this.get(name);
     checkPassword(name, password);
     const stored = await this.#deps.passwords.hashPassword(password);
     const passwordChangedAt = this.#deps.clock.wallNow();
-    const record = { ...this.get(name), password: stored, passwordChangedAt };
+    const record = { ...this.get(name), password: stored, passwordChangedAt, passwordLoginId };
     await this.#put(record, audit);
     return record;
+  }
+
+  /** Returns the users whose password depends on this login. */
+  withPasswordFrom(loginId: string): readonly UserRecord[] {
+    return this.list().filter((user) => user.passwordLoginId === loginId);
+  }
+
+  revokePasswordFrom(loginId: string): readonly Step[] {
+    return this.withPasswordFrom(loginId).map((user) =>
+      this.#records.put(user.name, { ...user, password: undefined, passwordLoginId: undefined }),
+    );
   }
 
   /** Updates the given fields and leaves the others unchanged. */

@@ -77,6 +77,28 @@ async function joinWith({ code }: JoinCodeView): Promise<void> {
   await joinByCode(testApplicant(`n${++names}`), decoded.value, joinClient);
 }
 
+test('a password that a stolen login set ends with that login, and an invited user’s does not', async () => {
+  const { nodeId } = await cluster.join('laptop');
+  const stolen = { key: await cluster.login('robbed', 'admin', nodeId) };
+  const logins = {
+    robbed: (await make<LoginView>(stolen, '/api/v1/logins', { user: 'robbed' })).key,
+    invited: await cluster.login('invited', 'submitter', nodeId),
+  };
+  const { users, sessions } = cluster.modules.accounts;
+  for (const [name, key] of Object.entries(logins)) {
+    await client.call('POST', `/api/v1/users/${name}/password`, { key, json: { password } });
+    await client.call('POST', '/api/v1/session', { json: { name, password } });
+  }
+  const accessOf = (name: string) => [
+    users.get(name).password !== undefined,
+    sessions.list().some(({ record }) => record.user === name),
+  ];
+  assert.deepEqual(accessOf('robbed'), [true, true]);
+  await local.call('DELETE', '/api/v1/nodes/laptop');
+  assert.deepEqual(accessOf('robbed'), [false, false]);
+  assert.deepEqual(accessOf('invited'), [true, true]);
+});
+
 const mallory = await createSignedInAdmin('mallory');
 
 test('an operation that fails on a full disk leaves keys, sessions and links unchanged', async () => {
