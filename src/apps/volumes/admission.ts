@@ -13,6 +13,7 @@ import {
   volumeAccessNeeded,
 } from '../services/controller/spec-references.ts';
 import type { GrantedAccess } from '../services/grants/controller.ts';
+import { checkVolumeUse } from '../services/projects/admission.ts';
 import type { Volumes } from './controller.ts';
 
 interface VolumeStepDeps extends SpecUsersDeps {
@@ -72,6 +73,7 @@ export function checkVolumes(deps: VolumeStepDeps): CheckStep {
       const use = granted.useOf(volume, reference, request);
       if (!access.may(caller, 'volume.mount', use))
         throw granted.refusal(caller, volume, reference);
+      if (!use.isGranted) checkVolumeUse(deps, { ...volume, name }, request);
       if (spec.lifetime === 'service') {
         if (!access.may(caller, 'volume.storeServiceData', use))
           throw disclosure(volume, `the volume ${name}`, 'choose another name');

@@ -17,7 +17,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call, ControllerModule } from '../../../platform/controller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
-import { checkSecretUse } from '../projects/admission.ts';
+import { checkSecretUse, checkVolumeUse } from '../projects/admission.ts';
 import { grants as endpoints, type GrantView } from './api.ts';
 import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
 
@@ -121,6 +121,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
       deps.access.require(caller, 'grant.offer', resource);
       if (kind === 'share') requireShared(name);
       if (kind === 'secret') checkSecretUse(deps, resource, { caller });
+      if (kind === 'volume') checkVolumeUse(deps, resource, { caller });
       if (accessText[kind][access] === undefined) {
         throw new MusterError(
           'INVALID_ARGUMENT',

@@ -30,6 +30,7 @@ import { type Reference, referencesOf } from '../controller/spec-references.ts';
 import type { ServiceSecrets, ServiceVolumes } from '../controller/storage.ts';
 import { existingPathsOf } from '../model/created-paths.ts';
 import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
+import { runningPrivileges } from '../projects/admission.ts';
 import { mayMount, unlockedPathsOf } from '../projects/model/project.ts';
 
 interface GrantedAccessDeps {
@@ -37,7 +38,7 @@ interface GrantedAccessDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'allLive'>;
   readonly grants: Pick<Grants, 'all' | 'allows' | 'hasWithdrawn'>;
   readonly identities: Pick<Identities, 'roleOfAnyOwner' | 'lastingRoleOf'>;
-  readonly services: Pick<Services, 'find' | 'findProject' | 'projects'>;
+  readonly services: Pick<Services, 'all' | 'find' | 'findProject' | 'projects'>;
   readonly volumes: Pick<ServiceVolumes, 'find'>;
   readonly secrets: Pick<ServiceSecrets, 'find'>;
 }
@@ -188,6 +189,13 @@ export class GrantedAccess {
       const project = services.projects.find(({ hosts }) =>
         isInside(hosts?.[id]?.directory ?? '', share),
       );
+      // A privileged container may run what it finds in its paths, or follow a link that replaces one.
+      const privileged = services.all.find(
+        ({ spec }) =>
+          spec.host_access?.node_id === id &&
+          runningPrivileges(spec).length > 0 &&
+          hostMountsOf(spec).some(({ source: path }) => path !== share && isInside(path, share)),
+      );
       // An admin who shares exactly the path that a project writes to means to publish it.
       const holdsProjectData = services.projects.some(({ hosts }) =>
         Object.entries(hosts?.[id]?.paths ?? {}).some(
@@ -196,7 +204,7 @@ export class GrantedAccess {
       );
       return {
         share,
-        project: project?.name,
+        project: project?.name ?? privileged?.spec.host_access?.project,
         isOpen: !isLent && !holdsProjectData && shares.open_directories?.includes(share),
       };
     });
@@ -293,7 +301,7 @@ export class GrantedAccess {
 
 export function hostPathTerms(
   granted: GrantedAccess,
-  services: Pick<Services, 'all' | 'projects'>,
+  services: Pick<Services, 'all' | 'all' | 'projects'>,
   task: TaskRecord,
   nodeId: string,
 ): HostPathTerms {

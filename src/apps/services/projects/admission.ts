@@ -147,6 +147,16 @@ export function checkSecretUse(
   if (!deps.access.owns(request.caller, secret)) checkSecretChange(deps, secret.name, request);
 }
 
+/** Like `checkSecretUse`, for reading, copying or granting another owner's volume. */
+export function checkVolumeUse(
+  deps: HostAccessDeps,
+  volume: Owned & { readonly name: string },
+  request: AdmissionRequest,
+): void {
+  if (!deps.access.owns(request.caller, volume))
+    protect(deps, request, (service) => usesVolume(service, volume.name));
+}
+
 /** Like `checkHostAccess`, for removing or replacing a service, which would end that protection. */
 export function checkServiceRemoval(
   deps: HostAccessDeps,
@@ -188,7 +198,7 @@ function adminsOnly(project: string): MusterError {
 }
 
 /** An image build has ended before its service joins the network. */
-function runningPrivileges(spec: TaskSpec): readonly string[] {
+export function runningPrivileges(spec: TaskSpec): readonly string[] {
   return privilegedReasons({ ...spec, build: undefined });
 }
 

@@ -9,6 +9,7 @@
  * the source takes effect only after the lease of every replica has expired. No round replaces a copy
  * unless `planRound` allows it.
  */
+
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Events } from '../../../cluster/events/controller.ts';
@@ -35,6 +36,7 @@ import type { Services } from '../../services/controller/services.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { replicaSpec } from '../../services/model/service.ts';
+import { checkServiceRemoval } from '../../services/projects/admission.ts';
 import { pathVolumeName } from '../../services/projects/model/names.ts';
 import type { ReplicateRequest, ReplicationView } from '../api.ts';
 import type { VolumeRecord } from '../controller.ts';
@@ -250,6 +252,7 @@ export class VolumeReplications {
       access.require(caller, 'volume.manage', owned);
     for (const service of application.services) {
       access.require(caller, 'service.manage', service);
+      checkServiceRemoval(this.#deps, service.name, { caller });
       // A promotion turns host paths into volumes, which their owner can export.
       if (hostMountsOf(service.spec).length > 0)
         tasks.checkCommandAccess(caller, { ...service, nodeId: record.fromId });

@@ -25,6 +25,7 @@ import type { Links } from '../../../platform/link/controller/links.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { specUsers, type TaskCreators } from '../../services/controller/spec-references.ts';
 import { serviceLimits } from '../../services/limits.ts';
+import { checkVolumeUse } from '../../services/projects/admission.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { VolumeRecord, Volumes } from '../controller.ts';
 import { applicationOf } from '../model/replication.ts';
@@ -129,6 +130,7 @@ export class VolumeTransfers {
         volumes.all.map((one) => one.name),
       );
     access.require(caller, 'volume.manage', volume);
+    checkVolumeUse(this.#deps, volume, { caller });
     return volume;
   }
 
