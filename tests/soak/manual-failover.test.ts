@@ -84,9 +84,9 @@ describe('a service whose copy is on the only controller', () => {
     await delay(5000);
     await bed.lan.cut(source.machine);
     await until('the service is paused', async () => !(await isWriting(source)));
-    const { stderr } = await source.muster(['status']);
+    const { stdout } = await source.muster(['status']);
     await bed.lan.heal(source.machine);
-    assert.match(stderr, /db on this node: paused/);
+    assert.match(stdout, /^db .* paused/m);
     await until('the service continues', () => isWriting(source));
     assert.equal((await logOf(source)).match(/start/g)?.length, 1);
     await untilOnline(main, 2);

@@ -1,4 +1,5 @@
 /** Handlers for `status`, `network`, `backup`, `restore`, `store` and `config`. */
+
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { NetworkView, UnknownPeerView } from '../../cluster/membership/discovery/api.ts';
@@ -6,6 +7,7 @@ import type { MemberView } from '../../cluster/membership/gossip/api.ts';
 import { formerSettingsDirectory } from '../../core/high-availability/backups/model/archives.ts';
 import { needsAttention } from '../../core/high-availability/backups/model/status.ts';
 import type { BackupView } from '../../core/nodes/api/local-node.ts';
+import type { LocalReplicaView } from '../../core/worker/api.ts';
 import type { MigratedStore } from '../../daemon/model/store-migration.ts';
 import { countedNames } from '../../lib/counted-names.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -322,17 +324,33 @@ const statusView: View<StatusView> = {
   ],
 };
 
-/** Without a controller, only this node knows why one of its services does not respond. */
-async function warnOfLocalReplicas(cli: Cli): Promise<void> {
-  if (!(await cli.isLocal())) return;
+const localReplicaView = viewOf<LocalReplicaView>('task_id', {
+  service: {},
+  task_id: { title: 'task' },
+  attempt: [],
+  state: {},
+  restarts: {},
+  reason: {},
+});
+
+/**
+ * Without a controller, only this node knows the state of its replicas. The command still fails afterwards,
+ * because scripts use its exit code to test the cluster.
+ */
+async function showLocalReplicas(cli: Cli): Promise<void> {
+  if (cli.format !== 'table' || cli.quiet || !(await cli.isLocal())) return;
   const local = await (await cli.localClient()).request('GET /node/replicas').catch(() => null);
-  for (const { service, task_id: id, reason } of local?.replicas ?? [])
-    if (reason !== null) await cli.note(printable(`${service ?? id} on this node: ${reason}`));
+  if (local === null) return;
+  await cli.note(
+    `this node is running, and is ${local.is_connected ? '' : 'not '}connected to a controller`,
+  );
+  await cli.showList(localReplicaView, local.replicas, 'it has no replicas');
 }
 
 export async function showStatus(cli: Cli): Promise<void> {
   const status = await cli.request('GET /status').catch(async (error: unknown) => {
-    if (toMusterError(error).code === 'UNAVAILABLE') await warnOfLocalReplicas(cli);
+    if (['UNAVAILABLE', 'TIMEOUT', 'UNAUTHENTICATED'].includes(toMusterError(error).code))
+      await showLocalReplicas(cli);
     throw error;
   });
   // A key's scopes may exclude this endpoint.

@@ -201,11 +201,13 @@ describeForControllers('workers without a controller', (controllerCount) => {
   test('logs and doctor work, and report that the controller is unreachable', async () => {
     const { task_id: id = '' } =
       (await replicasOn(server)).find(({ service }) => service === 'db') ?? {};
-    const [all, last, doctor] = await Promise.all([
+    const [status, all, last, doctor] = await Promise.all([
+      server.muster(['status']),
       server.muster(['services', 'logs', 'db']),
       server.muster(['logs', id, '--lines', '1']),
       laptop.muster(['doctor'], { env: { MUSTER_NTP_SERVERS: '' } }),
     ]);
+    assert.match(status.stdout, /^db +\S+ +running/m, status.stderr);
     assert.match(all.stdout, /^(started \w+\n){3}$/);
     assert.match(all.stderr, /no controller is reachable; showing only the replicas on this node/);
     assert.equal(last.stdout, `started ${await get(server, 'db')}\n`);
