@@ -94,6 +94,8 @@ export async function run(): Promise<void> {
     });
     stops.unshift(() => other.stop());
     const { key } = await node.client.request('POST /keys', { name: 'bench', role: 'operator' });
+    // The server starts with its first client.
+    await prepareMuster(port, key, 1, 1);
     const muster = { port, pid: await memoryProcess(node), isTls: false };
     const prepare = async (bytes: number) => await prepareMuster(port, key, bytes, 1);
     const groups: readonly (readonly Server[])[] = [

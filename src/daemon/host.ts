@@ -18,7 +18,11 @@ import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { isLentMachine, markLent } from '../lib/system/machine-mode.ts';
-import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
+import {
+  hasRegionFiles,
+  type ServerLauncher,
+  sameUserLauncher,
+} from '../lib/system/server-process.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
@@ -59,6 +63,7 @@ export interface Host {
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
+  hasRegionFiles(this: void): Promise<boolean>;
   /** Uses the registry login of the user that started the node. */
   readonly registries: RegistryClient;
   readonly upgrades: {
@@ -107,9 +112,14 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
       connection.call('node.limitWriteCache', isSlow === undefined ? {} : { isSlow }),
     servers: {
       socketUid: serviceUids.daemon,
-      start: async (kind) => await (await connection.channel()).call('server.start', { kind }),
+      async start(kind, listeners = []) {
+        const channel = await connection.channel();
+        const tags = listeners.map((fd) => offerSocket(home, fd));
+        return await channel.call('server.start', { kind, listeners: tags });
+      },
       wake: (pid) => void connection.call('server.wake', { pid }).catch(() => {}),
     },
+    hasRegionFiles: () => connection.call('server.hasRegionFiles', {}),
     removeRegions: () => connection.call('server.removeRegions', {}),
     registries: new RegistryClient(async (repository, fd, abort) => {
       const channel = await connection.channel();
@@ -172,6 +182,7 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
       Promise.reject(new MusterError('UNSATISFIABLE', 'the node must be started as root')),
     limitWriteCache: (isSlow) => limitWriteCache(home, writeCacheBytesOf(config), isSlow),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
+    hasRegionFiles: () => hasRegionFiles(home),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     registries: new RegistryClient(
       registryProcesses(clock, listOf(config, 'worker.insecure_registries')),

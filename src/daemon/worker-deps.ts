@@ -6,6 +6,7 @@ import { createConsoleRedirect } from '../apps/gateway/console-redirect.ts';
 import { gatewayFilesIn } from '../apps/gateway/gateway-files.ts';
 import { acceptRelay } from '../apps/gateway/relay-client.ts';
 import { serviceKeysIn } from '../apps/gateway/service-keys.ts';
+import { reservePort } from '../apps/memory/reserved-port.ts';
 import { replicaFilesIn } from '../apps/recovery/replica-files.ts';
 import { stateFileIn } from '../apps/recovery/state-file.ts';
 import { writerLeaseAdapters } from '../apps/volumes/lease-adapters.ts';
@@ -106,6 +107,9 @@ export async function createWorkerDeps(
     gateways: detachedProcesses(home, 'gw', host.servers),
     memories: detachedProcesses(home, 'mem', host.servers),
     gpuMemories: detachedProcesses(home, 'gpu', host.servers),
+    // Stored regions have leases to expire, and their size counts before any client connects.
+    reserveMemoryPort: async (address) =>
+      (await host.hasRegionFiles()) ? undefined : await reservePort(address),
     regionFiles: async () => (await import('../client/region-files.ts')).regionFiles,
     serviceKeys: serviceKeysIn(join(home, 'services')),
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),

@@ -196,8 +196,15 @@ export const privilegedOperations = {
   'upgrade.restart': operation(Nothing).returns<void>(),
 
   // `UnprivilegedServers`
-  'server.start': operation(fields({ kind: Type.Enum(['gw', 'mem', 'gpu']) })).returns<number>(),
+  /** `listeners` are tags from `offerSocket`. */
+  'server.start': operation(
+    fields({
+      kind: Type.Enum(['gw', 'mem', 'gpu']),
+      listeners: Type.Array(Count, { maxItems: 2 }),
+    }),
+  ).returns<number>(),
   'server.wake': operation(fields({ pid: Count })).returns<void>(),
+  'server.hasRegionFiles': operation(Nothing).returns<boolean>(),
   'server.removeRegions': operation(Nothing).returns<void>(),
 
   // `Driver`

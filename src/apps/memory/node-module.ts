@@ -22,6 +22,7 @@ import type { MemoryClusterRequest, MemoryProcesses } from './ports.ts';
 export interface MemoryAdapters {
   readonly memories: MemoryProcesses;
   readonly gpuMemories: MemoryProcesses;
+  readonly reserveMemoryPort: NodeMemoryDeps['reservePort'];
   /** The resources that the machine can lend. */
   capacity(): { readonly cpus: number; readonly memoryBytes: number };
 }
@@ -52,6 +53,7 @@ export function memoryModule(
       version,
       credentials: () => credentials('memory'),
       processes,
+      reservePort: adapters.reserveMemoryPort,
       ...(gpu && { gpu }),
       nodeId: identity.nodeId,
       listenAddress: { host: textOf(config, 'bind'), port: gpu ? 0 : configuredPort },

@@ -31,6 +31,7 @@ import {
   viewOf,
 } from './model/frames.ts';
 import { NodeMemory } from './node.ts';
+import { reservePort } from './reserved-port.ts';
 
 const log: Log = { debug() {}, info() {}, warn() {}, error() {} };
 const megabyte = 1 << 20;
@@ -40,7 +41,7 @@ async function running(home: string): Promise<readonly string[]> {
 }
 
 /** Creates a data directory for tests that restart the daemon. */
-async function testHome(context: TestContext) {
+async function testHome(context: TestContext, { isOnDemand = false } = {}) {
   const home = await mkdtemp(join(tmpdir(), 'mem-'));
   const { caPem, node } = await testCertificates();
   const { nodeId, credentials } = await node('memory');
@@ -76,6 +77,7 @@ async function testHome(context: TestContext) {
         version,
         lentBytes,
         listenAddress: { host: '127.0.0.1', port: 0 },
+        reservePort: async (address) => (isOnDemand ? await reservePort(address) : undefined),
         credentials: () => credentials,
         server: 'https://127.0.0.1:1',
         newTicket: () => `${version}-${++tickets}`,
@@ -120,6 +122,21 @@ async function roundTrip(socket: Socket, frame: Uint8Array) {
   // A socket without an encoding emits Buffers.
   return readHeader(viewOf(response as Buffer), 0);
 }
+
+test('the memory process starts with the first clients, and serves all of them', async (context) => {
+  const home = await testHome(context, { isOnDemand: true });
+  const memory = await home.daemon();
+  const { port } = memory;
+  assert.deepEqual(await running(home.home), []);
+  assert.equal(memory.use.lentBytes, 64 * megabyte);
+  assert.equal(await memory.roleOf('0'.repeat(16)), 'none');
+  for (const client of await Promise.all([1, 2, 3].map(() => home.client(memory)))) {
+    await client.request(commands.ALLOC, undefined, region(5));
+    client.close();
+  }
+  assert.equal((await running(home.home)).length, 1);
+  assert.equal((await home.daemon()).port, port);
+});
 
 test('regions and connections survive a daemon restart and upgrade', async (context) => {
   const home = await testHome(context);

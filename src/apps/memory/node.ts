@@ -18,6 +18,7 @@ import {
   type MemoryRegion,
   type MemoryUsage,
   type RegionRole,
+  type ReservedPort,
   type ToMemory,
   ticketKeySeparator,
   ticketPrefix,
@@ -32,6 +33,8 @@ const responseTimeoutMs = 10_000;
  * than `responseTimeoutMs`, because terminating that process on timeout loses its regions.
  */
 const adoptTimeoutMs = 60_000;
+/** The runtime cannot watch a listening socket without accepting from it, so the daemon polls. */
+const firstClientPollMs = 200;
 /** Lifetime of a ticket. */
 const ticketMs = 60_000;
 
@@ -42,6 +45,8 @@ export interface NodeMemoryDeps {
   readonly nodeId: string;
   readonly version: string;
   readonly listenAddress: MemoryListenAddress;
+  /** Holds the port until the first client. Undefined if the process must start at once. */
+  reservePort(address: MemoryListenAddress): Promise<ReservedPort | undefined>;
   /** 0 disables lending. */
   readonly lentBytes: number;
   /**
@@ -75,6 +80,7 @@ const unused: MemoryUsage = { lentBytes: 0, usedBytes: 0, regions: 0, connection
 export class NodeMemory {
   readonly #deps: NodeMemoryDeps;
   #current: MemoryProcess | null = null;
+  #reserved: ReservedPort | undefined;
   #port = 0;
   #use = unused;
   #counts = noRequests;
@@ -96,9 +102,9 @@ export class NodeMemory {
     this.#deps = deps;
   }
 
-  /** The memory server's port, or 0 if it is not running. */
+  /** The memory server's port, or 0 if no client can connect. */
   get port(): number {
-    return this.#port;
+    return this.#reserved?.port ?? this.#port;
   }
 
   /** Whether the node lends host memory, even if its process is restarting. */
@@ -116,7 +122,7 @@ export class NodeMemory {
   }
 
   /**
-   * Adopts the process of a previous daemon, or starts a new one for host memory. Never rejects.
+   * Adopts the process of a previous daemon, or waits for the first client of host memory. Never rejects.
    */
   async start(): Promise<void> {
     const { processes, version, listenAddress: place, server, log, credentials, gpu } = this.#deps;
@@ -149,7 +155,30 @@ export class NodeMemory {
       }
       return;
     }
-    if (!gpu) await this.#launch();
+    if (!gpu && this.isLending) await this.#launchOnFirstUse(found.length > 0);
+  }
+
+  /** @param isReplacement The previous process may hold the port for another moment. */
+  async #launchOnFirstUse(isReplacement: boolean): Promise<void> {
+    const { reservePort, listenAddress, lentBytes, clock } = this.#deps;
+    // After a failure, the process reports why it cannot listen.
+    const reserved = isReplacement
+      ? undefined
+      : await reservePort(listenAddress).catch(() => undefined);
+    if (reserved === undefined) return await this.#launch();
+    if (this.#isStopped) return reserved.close();
+    this.#reserved = reserved;
+    this.#use = { ...unused, lentBytes };
+    const poll = () => {
+      if (reserved.hasClient()) void this.#launch();
+      else this.#cancelRetry = clock.after(firstClientPollMs, poll);
+    };
+    poll();
+  }
+
+  #releasePort(): void {
+    this.#reserved?.close();
+    this.#reserved = undefined;
   }
 
   /**
@@ -173,6 +202,7 @@ export class NodeMemory {
   stop(): void {
     this.#isStopped = true;
     this.#cancelRetry();
+    this.#releasePort();
     this.#current?.send({ kind: 'retire' });
     this.#current?.release();
   }
@@ -184,6 +214,7 @@ export class NodeMemory {
   end(): void {
     this.#isStopped = true;
     this.#cancelRetry();
+    this.#releasePort();
     this.#current?.end({ kind: 'end' });
   }
 
@@ -209,6 +240,7 @@ export class NodeMemory {
    * not respond.
    */
   async roleOf(handle: string): Promise<RegionRole> {
+    if (this.#reserved) return 'none';
     const found = await this.#request((id) => ({ kind: 'holds', id, handle }));
     if (found?.kind === 'holding') return found.holding;
     throw new MusterError('UNAVAILABLE', "the node's memory process is not responding");
@@ -255,7 +287,7 @@ export class NodeMemory {
     this.#problem = 'no GPU is free, or GPU memory lending is disabled';
     if (lentBytes === 0) return;
     try {
-      const memory = await processes.start();
+      const memory = await processes.start(this.#reserved?.sockets);
       if (this.#endIfStopped(memory)) return;
       const { promise, resolve, reject } = Promise.withResolvers<number>();
       // The process may exit before the promise is awaited.
@@ -266,7 +298,15 @@ export class NodeMemory {
         const { problem, details } = message;
         reject(new MusterError('UNAVAILABLE', problem, { details }));
       });
-      const settings = { nodeId, place, lentBytes, server, credentials: credentials() };
+      const reservedPort = this.#reserved?.port;
+      const settings = {
+        nodeId,
+        place,
+        reservedPort,
+        lentBytes,
+        server,
+        credentials: credentials(),
+      };
       const hasLost = this.#hasLost;
       memory.send({ kind: 'listen', ...settings, gpuBus: device?.bus ?? null, hasLost });
       const cancel = clock.after(responseTimeoutMs, () =>
@@ -286,6 +326,8 @@ export class NodeMemory {
       this.#problem = details === '' ? message : `${message}: ${details}`;
       log.warn('memory process failed to start', { problem: this.#problem });
       if (!gpu) this.#retryLater();
+    } finally {
+      this.#releasePort();
     }
   }
 

@@ -31,6 +31,15 @@ export interface MemoryListenAddress {
   readonly port: number | null;
 }
 
+/** The listening sockets of a memory server that has not started yet. */
+export interface ReservedPort {
+  readonly port: number;
+  /** The socket for loopback clients, followed by the one for other machines, if any. */
+  readonly sockets: readonly number[];
+  hasClient(): boolean;
+  close(): void;
+}
+
 /**
  * A request from the memory process to the cluster. The response is a string or a code from
  * `memoryErrors`.
@@ -155,6 +164,8 @@ export type ToMemory =
       readonly kind: 'listen';
       readonly nodeId: string;
       readonly place: MemoryListenAddress;
+      /** Present if the process has inherited the sockets of a `ReservedPort`. */
+      readonly reservedPort?: number | undefined;
       readonly lentBytes: number;
       /**
        * PCI bus id of the GPU whose memory is lent, such as `0000:01:00.0`. Null for host memory.

@@ -16,6 +16,7 @@ const tun = {
   IFF_MULTI_QUEUE: 0x100,
   IFF_NO_PI: 0x1000,
 } as const;
+const pollReadable = 1;
 const pollWritable = 4;
 const pollFailed = 8 | 16;
 const linux = {
@@ -212,6 +213,13 @@ export function listenAt(
     if (!isListening) closeSync(fd);
   }
   return isListening ? fd : undefined;
+}
+
+/** Whether a connection waits in the backlog of a listening socket. */
+export function hasConnection(listener: number): boolean {
+  libc ??= openLibc();
+  // A `struct pollfd`.
+  return libc.poll(Int32Array.of(listener, pollReadable), 1, 0) === 1;
 }
 
 /** Encodes a `struct sockaddr_in`. */

@@ -27,7 +27,6 @@ import type { ForwardedResponse } from '../../apps/memory/model/session-state.ts
 import { LossMarker } from '../../apps/memory/persistence/loss-marker.ts';
 import { RegionStore } from '../../apps/memory/persistence/region-store.ts';
 import {
-  defaultMemoryPort,
   type FromMemory,
   type MemoryClusterRequest,
   type MemoryListenAddress,
@@ -37,10 +36,10 @@ import {
   type ToMemory,
   ticketPrefix,
 } from '../../apps/memory/ports.ts';
+import { portFor } from '../../apps/memory/reserved-port.ts';
 import { MemoryServerError } from '../../client/memory-client.ts';
 import type { AccessCriteria } from '../../client/remote-memory.ts';
 import { memoryLimits } from '../../domain/memory/limits.ts';
-import { isPortTaken } from '../../execution/network/free-port.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { restrictServerSyscalls } from '../../lib/linux/restrict-syscalls.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
@@ -57,7 +56,7 @@ import {
 } from '../../lib/system/detached-processes.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { RestartFile } from '../../lib/system/restart-file.ts';
-import { serverMemoryBytesMax } from '../../lib/system/server-process.ts';
+import { firstListenerFd, serverMemoryBytesMax } from '../../lib/system/server-process.ts';
 import { version } from '../../lib/version.ts';
 import { connectBackup } from './backup-connection.ts';
 import { RegionRelays } from './region-relays.ts';
@@ -150,7 +149,7 @@ class RunningMemory {
   /** Serves the persistent regions of a crashed process on its port. Returns false if that fails. */
   async restore({ listen, port }: SavedMemory): Promise<boolean> {
     this.peakLentBytes = listen.lentBytes;
-    await this.#listen({ ...listen, hasLost: true }, port);
+    await this.#listen({ ...listen, reservedPort: undefined, hasLost: true }, port);
     this.#exitWhenEmpty();
     return this.#memoryServer !== null;
   }
@@ -267,7 +266,7 @@ class RunningMemory {
   /** Sets up the regions, starts the server and reports the result to the daemon. Never rejects. */
   async #listen(message: Listen, fixedPort = message.place.port): Promise<void> {
     this.#settings = message;
-    const { place, credentials } = message;
+    const { place, reservedPort, credentials } = message;
     this.#server = message.server;
     let regions: Regions;
     try {
@@ -293,8 +292,13 @@ class RunningMemory {
     });
     try {
       await this.#store?.open();
-      const port = await portFor({ ...place, port: fixedPort });
-      memoryServer.listen(place.host, port, credentials);
+      const port = reservedPort ?? (await portFor({ ...place, port: fixedPort }));
+      memoryServer.listen(
+        place.host,
+        port,
+        credentials,
+        reservedPort ? firstListenerFd : undefined,
+      );
     } catch (error) {
       await this.#fail(error);
       return;
@@ -525,15 +529,4 @@ function nodeNumber(nodeId: string): number {
 /** Returns an unguessable 47-bit region key. */
 function newKey(random: RandomSource): number {
   return Buffer.from(random.bytes(6)).readUIntBE(0, 6) % gpuKeyMin;
-}
-
-/** Selects the port to listen on. Rejects with UNAVAILABLE if the configured port is in use. */
-async function portFor({ host, port }: MemoryListenAddress): Promise<number> {
-  const candidate = port ?? defaultMemoryPort;
-  // Test the port first. The server uses SO_REUSEPORT, so instead of failing, it would silently
-  // share a port that another program of the same user listens on.
-  const isTaken = candidate !== 0 && (await isPortTaken(host, candidate));
-  if (!isTaken) return candidate;
-  if (port === null) return 0;
-  throw toMusterError(Object.assign(new Error('taken'), { code: 'EADDRINUSE', port }));
 }

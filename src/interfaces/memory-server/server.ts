@@ -88,6 +88,7 @@ export class MemoryServer {
    * The TLS context. It starts empty, so every handshake fails until `useCredentials` is called.
    */
   #context = tlsServerContext();
+  #port = 0;
   #count = 0;
   #cancelTick: () => void = () => {};
   #isWorking = false;
@@ -105,26 +106,29 @@ export class MemoryServer {
   }
 
   get port(): number {
-    return this.#listeners[0]?.port ?? 0;
+    return this.#port;
   }
 
-  /** Throws if the port cannot be bound. */
-  listen(host: string, port: number, credentials: TlsCredentials): void {
+  /**
+   * Throws if the port cannot be bound.
+   * @param firstFd The first of the inherited sockets of a `ReservedPort`, which are already bound.
+   */
+  listen(host: string, port: number, credentials: TlsCredentials, firstFd?: number): void {
     this.useCredentials(credentials);
+    this.#port = port;
+    const add = (hostname: string, begin: (socket: Socket) => Connection | null) => {
+      const address =
+        firstFd === undefined
+          ? { hostname, port: this.#port, reusePort: true }
+          : { fd: firstFd + this.#listeners.length };
+      const listener = Bun.listen({ ...address, socket: this.#handlers(begin) });
+      this.#listeners = [...this.#listeners, listener];
+      this.#port ||= listener.port;
+    };
     const isLocal = isLoopback(host);
-    const local = Bun.listen({
-      hostname: isLocal ? host : '127.0.0.1',
-      port,
-      reusePort: true,
-      socket: this.#handlers((socket) => this.#open(socket)),
-    });
-    this.#listeners = [local];
+    add(isLocal ? host : '127.0.0.1', (socket) => this.#open(socket));
     // The kernel prefers the more specific address, so loopback clients still reach the first listener.
-    if (!isLocal) {
-      const reached = { hostname: host, port: this.port, reusePort: true };
-      const socket = this.#handlers((opened) => this.#startTlsSession(opened));
-      this.#listeners = [local, Bun.listen({ ...reached, socket })];
-    }
+    if (!isLocal) add(host, (socket) => this.#startTlsSession(socket));
     this.#tick();
   }
 

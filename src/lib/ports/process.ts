@@ -123,6 +123,6 @@ export interface UncaughtErrorReport {
 export interface DetachedProcesses<To, From> {
   /** Connects to the processes that a previous daemon left running. */
   find(): Promise<readonly DetachedProcess<To, From>[]>;
-  /** Starts a new process. Rejects if it cannot be started. */
-  start(): Promise<DetachedProcess<To, From>>;
+  /** Starts a new process, which inherits the listening sockets. Rejects if it cannot be started. */
+  start(listeners?: readonly number[]): Promise<DetachedProcess<To, From>>;
 }

@@ -49,8 +49,8 @@ export function detachedProcesses<To, From>(
       const pids = (await readdir(home)).flatMap((name) => controlSocketPid(kind, name) ?? []);
       return (await Promise.all(pids.map(attachTo))).filter((each) => each !== null);
     },
-    async start() {
-      const found = await attachTo(await launcher.start(kind));
+    async start(listeners) {
+      const found = await attachTo(await launcher.start(kind, listeners));
       if (found === null) throw notStartedError(kind);
       return found;
     },

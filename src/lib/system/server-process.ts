@@ -2,6 +2,7 @@
 
 import type { ChildProcess } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError } from '../errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
@@ -33,18 +34,25 @@ export function restartDirectory(home: string, kind: RestartedKind): string {
   return join(home, 'run', kind);
 }
 
+/** Whether a memory server has left persistent regions, or the marker of lost ones. */
+export async function hasRegionFiles(home: string): Promise<boolean> {
+  return (await readdir(join(home, 'memory')).catch(() => [])).length > 0;
+}
+
 /** The operations on servers that need root if the servers run as their own users. */
 export interface ServerLauncher {
   /** The owner of the control sockets. A socket of any other user is ignored. */
   readonly socketUid: number | undefined;
   /** Resolves with the pid once the server accepts connections. Rejects with UNAVAILABLE. */
-  start(kind: ServerKind): Promise<number>;
+  start(kind: ServerKind, listeners?: readonly number[]): Promise<number>;
   /** Sends SIGCONT to a server. */
   wake(pid: number): void;
 }
 
 /** The descriptor at which a server that runs as its own user inherits its control socket. */
 export const controlSocketFd = 3;
+/** The descriptor of the first inherited listening socket. Any others follow it. */
+export const firstListenerFd = 4;
 
 /**
  * Disables Bun's GC timer, which collects three times a second under light load and delays
@@ -84,7 +92,8 @@ export function serverMemoryBytesMax(lentBytes: number): number {
 export function sameUserLauncher(home: string, libraries?: string): ServerLauncher {
   return {
     socketUid: process.getuid?.(),
-    start: (kind) => serverReady(kind, spawnServer(home, kind, { libraries })),
+    start: (kind, listeners) =>
+      serverReady(kind, spawnServer(home, kind, { libraries, listeners })),
     wake: (pid) => sendSignal(pid, 'SIGCONT'),
   };
 }
@@ -95,13 +104,14 @@ interface SpawnOptions {
   readonly wrap?: (command: readonly string[]) => readonly [string, ...string[]];
   /** A listening socket for a server that cannot create its own. */
   readonly controlSocket?: number;
+  readonly listeners?: readonly number[] | undefined;
   /** The crashed server whose configuration the new one restores. */
   readonly crashedPid?: number | undefined;
 }
 
 /** Spawns a server. The caller must pass it to `serverReady` in the same tick. */
 export function spawnServer(home: string, kind: ServerKind, options: SpawnOptions): ChildProcess {
-  const { libraries, wrap, controlSocket, crashedPid } = options;
+  const { libraries, wrap, controlSocket, listeners = [], crashedPid } = options;
   const { subprocess, oomScore } = serverKinds[kind];
   const command = [
     process.execPath,
@@ -120,7 +130,7 @@ export function spawnServer(home: string, kind: ServerKind, options: SpawnOption
       ...(crashedPid !== undefined && { [crashedPidVariable]: String(crashedPid) }),
       ...(kind === 'gpu' && libraries && { LD_LIBRARY_PATH: libraries }),
     },
-    stdio: ['ignore', 'pipe', 'ignore', ...(controlSocket === undefined ? [] : [controlSocket])],
+    stdio: ['ignore', 'pipe', 'ignore', controlSocket ?? 'ignore', ...listeners],
     detached: true,
   });
   try {

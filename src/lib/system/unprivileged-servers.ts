@@ -94,9 +94,9 @@ export class UnprivilegedServers implements ServerLauncher {
     }
   }
 
-  async start(kind: ServerKind): Promise<number> {
+  async start(kind: ServerKind, listeners: readonly number[] = []): Promise<number> {
     if (kind !== 'gpu') await this.forgetCrashes([kind]);
-    return await this.#start(kind);
+    return await this.#start(kind, listeners);
   }
 
   /**
@@ -120,7 +120,7 @@ export class UnprivilegedServers implements ServerLauncher {
         wasStable ? 0 : delayMs,
       );
       this.#lastRestarts.set(kind, { atMs: nowMs, delayMs: nextDelayMs });
-      if (await succeeds(this.#start(kind, pids[0]))) await this.forgetCrashes([kind]);
+      if (await succeeds(this.#start(kind, [], pids[0]))) await this.forgetCrashes([kind]);
     }
     return hasServers;
   }
@@ -139,7 +139,11 @@ export class UnprivilegedServers implements ServerLauncher {
     return readdir(restartDirectory(this.#deps.home, kind)).catch(() => []);
   }
 
-  async #start(kind: ServerKind, crashedPid?: number): Promise<number> {
+  async #start(
+    kind: ServerKind,
+    listeners: readonly number[],
+    crashedPid?: number,
+  ): Promise<number> {
     const { home, libraries, isMemoryPortLow } = this.#deps;
     if (kind === 'mem') await this.#prepareRegions();
     const user = {
@@ -154,7 +158,13 @@ export class UnprivilegedServers implements ServerLauncher {
     if (controlSocket === undefined) throw notStartedError(kind);
     try {
       const wrap = (command: readonly string[]) => unprivilegedCommand(user, command);
-      const child = spawnServer(home, kind, { libraries, wrap, controlSocket, crashedPid });
+      const child = spawnServer(home, kind, {
+        libraries,
+        wrap,
+        controlSocket,
+        listeners,
+        crashedPid,
+      });
       if (child.pid !== undefined) this.#adopt(kind, child, child.pid, temporary);
       return await serverReady(kind, child);
     } finally {

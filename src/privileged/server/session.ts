@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import type { Log, LogLevel } from '../../lib/ports/log.ts';
 import { RpcChannel } from '../../lib/rpc/channel.ts';
 import { dispatchTo } from '../../lib/rpc/operations.ts';
+import { hasRegionFiles } from '../../lib/system/server-process.ts';
 import type { UnprivilegedServers } from '../../lib/system/unprivileged-servers.ts';
 import type { ConfigSources } from '../../platform/config/model/config.ts';
 import { type DaemonOperations, privilegedOperations } from '../protocol.ts';
@@ -58,7 +59,14 @@ export function startSession(socket: Socket, settings: SessionSettings): Session
   const context = { ...settings, log, workloads, admission, sockets, daemon, notify };
   const dispatch = dispatchTo(privilegedOperations, {
     ...hostHandlers(context, settings.configFile),
-    'server.start': ({ kind }) => settings.servers.start(kind),
+    async 'server.start'({ kind, listeners }) {
+      using taken = new DisposableStack();
+      return await settings.servers.start(
+        kind,
+        listeners.map((tag) => taken.use(sockets.take(tag)).fd),
+      );
+    },
+    'server.hasRegionFiles': () => hasRegionFiles(settings.home),
     'server.wake': async ({ pid }) => settings.servers.wake(pid),
     'server.removeRegions': () => settings.servers.removeRegions(),
     ...driverHandlers(context),
