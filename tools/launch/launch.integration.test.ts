@@ -2,6 +2,7 @@
  * Tests the launcher in a minimal clone, with a fake CLI that echoes its arguments and a fake npm
  * that logs its calls.
  */
+
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -24,6 +25,7 @@ import {
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
+import { cachedExecutable } from './executable.js';
 import { rememberRuntime } from './runtime.js';
 
 let clone: string;
@@ -318,4 +320,26 @@ test("waitFor forwards signals and exits with the child's status", async () => {
   assert.deepEqual(await once(graceful, 'exit'), [7, null]);
   const killed = waitFor("process.kill(process.pid, 'SIGKILL')");
   assert.deepEqual(await once(killed, 'exit'), [null, 'SIGKILL']);
+});
+
+test('the script runs client commands from an executable until a source changes', async () => {
+  const executable = cachedExecutable(clone);
+  const builder = `import { renameSync, writeFileSync } from 'node:fs';
+writeFileSync('built', '#!/bin/sh\\necho compiled', { mode: 0o755 });
+renameSync('built', ${JSON.stringify(executable)});`;
+  writeFileSync(join(clone, 'tools', 'executable.ts'), builder);
+  const run = (...args: string[]) => {
+    rememberRuntime(clone, process.execPath);
+    return spawnSync(join(clone, 'muster'), args, {
+      env: environment(),
+      encoding: 'utf8',
+    }).stdout.trim();
+  };
+  run('up');
+  await until(() => existsSync(executable));
+  assert.equal(run('run', '--', 'setup'), 'compiled');
+  assert.equal(run('system', 'uninstall'), 'system uninstall');
+  const later = new Date(Date.now() + 5000);
+  utimesSync(join(clone, 'src', 'main.ts'), later, later);
+  assert.equal(run('nodes', 'list'), 'nodes list');
 });

@@ -20,7 +20,7 @@ const isClone = existsSync(join(root, 'package-lock.json'));
 /** Commands that start a node, which serves the console. */
 const startsNode = ['up', 'join', 'lab', 'daemon', 'setup'];
 /** `daemon` is omitted, because a build would count towards the limits of its systemd unit. */
-const buildsSite = ['up', 'join', 'lab'];
+const startsBuilds = ['up', 'join', 'lab'];
 const [command = ''] = process.argv.slice(process.argv[2] === 'system' ? 3 : 2);
 
 try {
@@ -31,9 +31,11 @@ try {
       const { ensureConsole } = await import('./console.js');
       ensureConsole(root);
     }
-    if (buildsSite.includes(command)) {
+    if (startsBuilds.includes(command)) {
       const { startSiteBuild } = await import('./site.js');
+      const { startExecutableBuild } = await import('./executable.js');
       startSiteBuild(root);
+      startExecutableBuild(root);
     }
   }
   if (process.versions['bun'] !== undefined) {

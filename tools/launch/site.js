@@ -1,10 +1,8 @@
 /** Rebuilds the documentation site of a clone on demand. */
-import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
-import { constants, setPriority } from 'node:os';
-import { dirname, join } from 'node:path';
-import { findRuntime } from './runtime.js';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { startBuild } from './background-build.js';
 
 const sources = [
   'bench/results.json',
@@ -16,8 +14,6 @@ const sources = [
 ];
 /** Files that VitePress creates in docs/ while it runs. */
 const temporary = /^\.temp$|\.timestamp-/;
-/** Minimum time between background builds, so that they do not overlap even on a slow machine. */
-const buildIntervalMs = 10 * 60_000;
 
 /**
  * Starts a build of the site if its sources have changed. The build takes many times longer than
@@ -28,19 +24,11 @@ const buildIntervalMs = 10 * 60_000;
  */
 export function startSiteBuild(root) {
   const builder = join(root, 'tools', 'site.ts');
-  const runtime = findRuntime(root);
   // VitePress is missing if development dependencies were not installed.
   const needed = [builder, join(root, 'docs'), join(root, 'node_modules', 'vitepress')];
-  if (runtime === undefined || !needed.every((path) => existsSync(path))) return;
-  const stamp = join(root, 'node_modules', '.cache', 'muster', 'site-build-started');
+  if (!needed.every((path) => existsSync(path))) return;
   try {
-    const startedMs = statSync(stamp, { throwIfNoEntry: false })?.mtimeMs ?? 0;
-    if (Date.now() - startedMs < buildIntervalMs || isSiteBuilt(root)) return;
-    mkdirSync(dirname(stamp), { recursive: true });
-    writeFileSync(stamp, '');
-    const child = spawn(runtime, [builder], { cwd: root, stdio: 'ignore', detached: true });
-    child.on('error', report).unref();
-    if (child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_LOW);
+    if (isSiteBuilt(root) || !startBuild(root, 'site', report)) return;
     console.error('muster: building the documentation site in the background');
   } catch (error) {
     report(error);
