@@ -37,17 +37,20 @@ export async function runCommandLine(
     };
   const isVersionRequest = /^(-V|--version)$/.test(argv[0] ?? '');
   const isGuest = context.remoteCaller !== null;
+  const isTopLevelHelp = !isGuest && /^(-h|--help)?$/.test(argv.join(' '));
   // Normally only the named command is built. For a remote caller, build all commands and then
   // remove the forbidden ones, so that those are reported as unknown.
   const program = await buildProgram(
     run,
-    isVersionRequest ? ['system', 'version'] : isGuest ? [] : argv,
+    isVersionRequest || isTopLevelHelp ? ['system', 'version'] : isGuest ? [] : argv,
   );
   if (isGuest) restrictToRemoteCommands(program);
   configureOutput(program, (text) => (help += text));
   try {
     // `__complete` is called only by shell scripts, so it is not in the command tree.
     if (argv[0] === '__complete') await printCandidates(cli, argv);
+    else if (isTopLevelHelp)
+      help = (await import('./help.txt', { with: { type: 'text' } })).default;
     else if (argv.length === 0) program.outputHelp();
     else if (isVersionRequest) help = `muster ${await loadVersion()}\n`;
     else await program.parseAsync(argv, { from: 'user' }).catch(rethrowUnlessHelp);

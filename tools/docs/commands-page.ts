@@ -20,6 +20,11 @@ export async function commandsPage(): Promise<string> {
   ].join('\n');
 }
 
+/** Generates src/cli/help.txt. Building the list of commands takes longer than running most of them. */
+export async function topLevelHelp(): Promise<string> {
+  return `${help(await buildProgram(() => async () => {}))}\n`;
+}
+
 function sections(command: Command, name: string): readonly string[] {
   const section = ['', `## ${name}`, '', '```text', help(command), '```'];
   const subsections = listedCommands(command).flatMap((child) =>

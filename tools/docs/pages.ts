@@ -1,7 +1,7 @@
 /** The list of files that `npm run docs` generates. */
 
 import { renderResults } from '../../bench/support/results.ts';
-import { commandsPage } from './commands-page.ts';
+import { commandsPage, topLevelHelp } from './commands-page.ts';
 import { composePage } from './compose-page.ts';
 import { configPage } from './config-page.ts';
 import { installPage } from './install-page.ts';
@@ -36,6 +36,7 @@ export const generatedPages: readonly GeneratedPage[] = [
   { path: 'docs/reference/policy-fields.md', generate: policyFieldsPage },
   { path: 'docs/reference/processes.md', generate: processesPage },
   { path: 'docs/reference/states.md', generate: statesPage },
+  { path: 'src/cli/help.txt', generate: topLevelHelp },
   { path: 'src/cli/licenses.txt', generate: licensesPage },
   { path: 'src/entry-points.ts', generate: entryPointsModule },
 ];
