@@ -46,6 +46,8 @@ import { timeoutMs, until } from '../support/until.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-one-file-'));
+// Keeps the logins that `muster up` saves out of the real home directory.
+process.env['XDG_CONFIG_HOME'] = join(directory, 'config');
 const program = builtExecutable ?? join(directory, 'muster');
 /** Dedicated loopback addresses, so that the default ports are free. */
 const first = '127.0.78.1';

@@ -14,6 +14,8 @@ import { clientExamples, runExample } from './client-examples.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-package-'));
+// Keeps the logins that `muster up` saves out of the real home directory.
+process.env['XDG_CONFIG_HOME'] = join(directory, 'config');
 const command = join(directory, 'node_modules', '.bin', 'muster');
 /** A dedicated loopback address, so that the default ports are free. */
 const bind = '127.0.77.1';

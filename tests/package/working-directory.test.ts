@@ -10,6 +10,8 @@ import { musterCommand } from '../support/muster-program.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-planted-'));
+// Keeps the logins that `muster up` saves out of the real home directory.
+process.env['XDG_CONFIG_HOME'] = join(directory, 'config');
 const marker = join(directory, 'has-run');
 
 /** Files that a task could write to its submitter's working directory. */

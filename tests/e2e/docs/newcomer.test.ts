@@ -29,7 +29,11 @@ describe('a new user with a fresh clone', () => {
   const start = (args: readonly string[], options: ExecuteOptions = {}, on = laptop): Running => {
     // Probing container engines is slow, so only the first node does it.
     const isFirst = args[0] === 'up' && options.env === undefined;
-    const home = { MUSTER_HOME: join(on.directory, 'home'), ...(isFirst ? {} : noEngines) };
+    const home = {
+      MUSTER_HOME: join(on.directory, 'home'),
+      XDG_CONFIG_HOME: join(on.directory, 'config'),
+      ...(isFirst ? {} : noEngines),
+    };
     return on.start('./muster', args, { cwd: clone, ...options, env: { ...home, ...options.env } });
   };
   const muster = (args: readonly string[], options?: ExecuteOptions): Promise<Ended> =>
