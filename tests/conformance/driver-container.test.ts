@@ -359,6 +359,9 @@ describe('a container image', { skip: missing ?? false }, () => {
       trap "echo bye; exit 4" TERM; echo up; while :; do sleep 0.1; done`;
     const graceful = await world.launch(['sh', '-c', script], base);
     await until('the command has started', async () => (await graceful.stdout()).endsWith('up\n'));
+    // A new daemon repeats the last request, which the engine rejects.
+    for (const isPaused of [true, true, false, false])
+      await world.driver.setPaused(graceful.key, isPaused);
     await world.driver.signal(graceful.key, 'SIGTERM');
     assert.equal((await graceful.exited).exitCode, 4);
     // The default process limit applies when the task sets none.

@@ -279,6 +279,8 @@ export class Executor {
         if (tracked?.phase !== 'running' || tracked.ending) return;
         return this.#end(nowMs, tracked, 'failed', input.reason, 'SIGTERM');
       }
+      case 'pause_failed':
+        return this.#pauseFailed(nowMs, input);
       case 'exited':
         return this.#exited(input);
       case 'ended':
@@ -617,6 +619,13 @@ export class Executor {
     this.#commands.push({ type: 'pause', taskId, attempt });
     tracked.timeoutLeftMs = tracked.timeoutAtMs - nowMs;
     tracked.timeoutAtMs = Number.POSITIVE_INFINITY;
+  }
+
+  /** Otherwise the attempt would run while it must not, or would never continue. */
+  #pauseFailed(nowMs: number, input: Extract<ExecutorInput, { type: 'pause_failed' }>): void {
+    const tracked = this.#current(input);
+    if (tracked?.phase !== 'running' || tracked.ending) return;
+    this.#end(nowMs, tracked, 'returned', input.reason, 'SIGKILL');
   }
 
   /** Resumes a paused attempt. Time spent paused does not count towards its timeout. */
@@ -970,6 +979,13 @@ export type ExecutorInput =
       /** Whether no command of the attempt has run. Absent if that is unknown, as after a restart. */
       readonly wasNeverLaunched?: boolean;
       readonly lost: boolean;
+    }
+  /** A `pause` or `resume` command has failed. */
+  | {
+      readonly type: 'pause_failed';
+      readonly taskId: string;
+      readonly attempt: number;
+      readonly reason: string;
     }
   /** The process is running but has failed its health check. */
   | {

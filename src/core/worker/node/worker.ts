@@ -16,7 +16,7 @@ import { publicTitle } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../../execution/ports.ts';
-import { type ErrorCode, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { type ErrorCode, errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { DataOf, LinkMessage } from '../../../platform/link/model/messages.ts';
 import type { AttemptSummary } from '../../scheduler/link-messages.ts';
 import { noResources } from '../../scheduler/placement/candidate.ts';
@@ -697,7 +697,7 @@ export class Worker {
     const isPaused = pauses.ranMs !== null;
     if (earlier === 'none') attempt.startedMs = this.#deps.clock.now() - ageMs;
     // The attempt may have been paused between an init command and its own command.
-    else if (isPaused) void this.#logErrors(key, this.#deps.driver.setPaused(key, true));
+    else if (isPaused) void this.#logErrors(key, this.#applyPause(key, true));
     this.#handle({
       type: 'started',
       ...key,
@@ -722,7 +722,7 @@ export class Worker {
   }
 
   #setPaused(key: AttemptKey, isPaused: boolean, report: (error: unknown) => void): void {
-    const { clock, driver, directories } = this.#deps;
+    const { clock, directories } = this.#deps;
     const attempt = this.#attempts.get(key.taskId);
     if (!attempt || attempt.directory === null) return;
     const { directory, pauses } = attempt;
@@ -736,8 +736,18 @@ export class Worker {
     // Persist first, because a daemon that adopts a stopped process must know that it is paused.
     attempt.pausing = attempt.pausing
       .then(() => directories.savePauses(directory, next).catch(report))
-      .then(() => driver.setPaused(key, isPaused))
+      .then(() => this.#applyPause(key, isPaused))
       .catch(report);
+  }
+
+  async #applyPause(key: AttemptKey, isPaused: boolean): Promise<void> {
+    try {
+      await this.#deps.driver.setPaused(key, isPaused);
+    } catch (error) {
+      const reason = `the node could not ${isPaused ? 'pause' : 'resume'} it: ${errorText(error)}`;
+      this.#handle({ type: 'pause_failed', ...keyOf(key), reason });
+      throw error;
+    }
   }
 
   /** Resolves when the next daemon would also apply the timeout. Rejects with CONFLICT. */

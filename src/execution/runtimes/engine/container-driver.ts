@@ -95,7 +95,7 @@ interface Attempt {
    * Whether SIGKILL was requested. It is recorded because an unavailable engine misses the request.
    */
   isKilled?: boolean;
-  killReason?: string;
+  killReason?: string | undefined;
   interruptReason?: string;
 }
 
@@ -369,7 +369,10 @@ export class ContainerDriver implements Driver, RuntimeImages {
     if (attempt.record.isService && (await discardOldestOutput(attempt.directory, outputBytes)))
       return;
     attempt.killReason = outputReason(outputBytes);
-    void this.signal(attempt.key, 'SIGKILL').catch(() => undefined);
+    void this.signal(attempt.key, 'SIGKILL').catch(() => {
+      // The next poll tries again.
+      attempt.killReason = undefined;
+    });
   }
 
   async #settle(attempt: Attempt, state: ContainerState | null): Promise<DriverExit> {
@@ -478,15 +481,30 @@ export class ContainerDriver implements Driver, RuntimeImages {
       terminal && signal !== 'SIGKILL'
         ? ['exec', name, '/bin/sh', '-c', `kill -${signalName} -1`]
         : ['kill', '--signal', signalName, name];
-    // The container may have just exited.
-    await this.#host.engine?.request(kill).catch(() => undefined);
+    await this.#change(name, kill);
   }
 
   async setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
     const attempt = this.#find(key);
     await attempt?.launched.promise;
     if (!attempt || this.#isStopped) return;
-    await this.#host.engine?.request([isPaused ? 'pause' : 'unpause', attempt.record.name]);
+    const { name } = attempt.record;
+    await this.#change(
+      name,
+      [isPaused ? 'pause' : 'unpause', name],
+      isPaused ? 'paused' : 'running',
+    );
+  }
+
+  /** Runs a command of the engine. It may fail only if the container has exited or has the status `goal`. */
+  async #change(name: string, command: readonly string[], goal?: string): Promise<void> {
+    const engine = this.#host.engine ?? noEngine();
+    try {
+      await engine.request(command);
+    } catch (error) {
+      const status = (await engine.inspect('container', name))?.State.Status;
+      if ((status === 'running' || status === 'paused') && status !== goal) throw error;
+    }
   }
 
   async renewLease(key: AttemptKey, remainingMs: number): Promise<void> {
