@@ -10,6 +10,7 @@ import { join, resolve } from 'node:path';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { forbidTerminalInjection } from '../lib/linux/restrict-syscalls.ts';
+import { holdWorkloadScope } from '../lib/linux/workload-scope.ts';
 import { isWindows, portableSystem } from '../lib/operating-system.ts';
 import { longRunningEnvironment } from '../lib/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -73,6 +74,8 @@ export async function dropPrivileges(
   const unlock = await lockDataDirectory(home);
   try {
     await divideDataDirectory(home, store);
+    // Afterwards, the privileged process keeps the scope alive.
+    await using _ = await holdWorkloadScope();
     const privileged = [...program, '__privileged', String(process.pid), ...daemonArguments];
     await replacePrivilegedProcess(home, privileged, createSystemClock());
   } finally {

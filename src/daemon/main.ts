@@ -2,6 +2,7 @@
 
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
+import { holdWorkloadScope } from '../lib/linux/workload-scope.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { logUncaughtErrors, returnIdleMemory } from '../lib/system/current-process.ts';
 import { assertDataFormat } from '../lib/system/data-format.ts';
@@ -32,6 +33,7 @@ export async function main(
   // Validate the socket path first, so that nothing is written to an unusable directory.
   nodeSocketPath(home);
   await assertDataFormat(home);
+  await using _ = await holdWorkloadScope();
   const host = await openHost(home, args);
   try {
     return await run(home, args, host, report);

@@ -46,6 +46,8 @@ export interface DriverCapabilities {
    * device.
    */
   readonly networkFeatures?: readonly NetworkFeature[];
+  /** Whether attempts are paused and killed through cgroup v2. Absent: with signals. */
+  readonly hasFreezer?: boolean;
   /** Whether a project can use Docker's networks. */
   readonly hasEngineNetworks?: boolean;
   /** Whether attempts can mount the shares of other nodes. */
@@ -450,7 +452,7 @@ export interface Driver {
     key: AttemptKey,
     signal: 'SIGTERM' | 'SIGKILL' | 'SIGINT' | 'SIGHUP' | 'SIGUSR1' | 'SIGUSR2',
   ): Promise<void>;
-  /** Pauses or resumes all processes of the attempt. A no-op if it has ended. */
+  /** Pauses or resumes all processes of the attempt, or rejects. A no-op if it has ended. */
   setPaused(key: AttemptKey, isPaused: boolean): Promise<void>;
   /** Sets the lease of a leased attempt to expire `remainingMs` from now. */
   renewLease(key: AttemptKey, remainingMs: number): Promise<void>;

@@ -12,6 +12,7 @@ import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { until } from '../support/until.ts';
 import { defineContainerTests, loadImage, settingsImage, volumeAt } from './container-settings.ts';
 import { execDriverWithoutOci, execDriver as subject } from './driver-exec.ts';
+import { isPaused } from './driver-pauses.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import {
   DriverWorld,
@@ -270,7 +271,7 @@ describe('an image in an OCI container', () => {
         const leased = await world.launch(['sleep', seconds], { ...base, ...mode, leased: true });
         const pid = await sleeper(seconds);
         await world.driver.setPaused(leased.key, true);
-        await until('the container is paused', () => readProcessStat(pid)?.isStopped === true);
+        await until('the container is paused', () => isPaused(pid, world.capabilities?.hasFreezer));
         await world.driver.renewLease(leased.key, 0);
         assert.match((await leased.exited).reason ?? '', /lease/);
         await untilNoneWith(seconds);

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
+import { cgroupOf, readControl } from '../../src/lib/linux/cgroups.ts';
 import { readProcessStat } from '../../src/lib/system/process-table.ts';
 import { until } from '../support/until.ts';
 import {
@@ -13,6 +14,11 @@ import {
   sharedWorld,
   uniqueSeconds,
 } from './driver-world.ts';
+
+export function isPaused(pid: number, hasFreezer = false): boolean {
+  if (!hasFreezer) return readProcessStat(pid)?.isStopped === true;
+  return readControl(cgroupOf(pid) ?? '', 'cgroup.events')?.includes('frozen 1') === true;
+}
 
 /** Registers the pause tests at one isolation level. */
 export function pauseTests(subject: DriverSubject, level: IsolationLevel): void {
@@ -27,13 +33,13 @@ export function pauseTests(subject: DriverSubject, level: IsolationLevel): void 
       const seconds = uniqueSeconds();
       const script = `(setsid sleep ${seconds} &); sleep ${seconds} & echo ready; read line; exit 4`;
       const attempt = await world.launch(['sh', '-c', script], { ...atLevel, stdin: true });
-      const sleepers = async () =>
-        (await pidsWith(`sleep\0${seconds}`)).map((pid) => readProcessStat(pid));
-      const areStopped = async (isStopped: boolean) =>
-        (await sleepers()).every((stat) => stat?.isStopped === isStopped);
+      const sleepers = () => pidsWith(`sleep\0${seconds}`);
       await until('all child processes have started', async () => (await sleepers()).length >= 2);
       await world.driver.setPaused(attempt.key, true);
-      await until('all processes are stopped', () => areStopped(true));
+      const hasFreezer = world.capabilities?.hasFreezer === true;
+      const pids = await sleepers();
+      await until('all processes are paused', () => pids.every((pid) => isPaused(pid, hasFreezer)));
+      if (hasFreezer) await assert.rejects(world.driver.enter(attempt.key, ['true']), /is paused/);
       const stdin = await world.driver.stdin(attempt.key);
       stdin.end('go\n');
       await world.driver.setPaused(attempt.key, false);

@@ -191,7 +191,8 @@ TimeoutSec=660
 # Running tasks outlive the daemon, which reattaches to them.
 KillMode=process
 Delegate=yes
-DelegateSubgroup=muster-daemon
+# The slice also contains the workloads, in muster-workloads.scope.
+Slice=system-muster.slice
 # Do not stop the node when a task is OOM-killed.
 OOMPolicy=continue
 TasksMax=infinity
@@ -239,8 +240,7 @@ for (const scope of ['system', 'user'] as const) {
     t.after(() => rm(directory, { recursive: true }));
     const path = join(directory, unitName);
     const text = renderUnit({ ...system, scope, command: [process.execPath, '/x.js'] });
-    // systemd before 254 does not know this directive.
-    await writeFile(path, text.replace(/^DelegateSubgroup=.*\n/m, ''));
+    await writeFile(path, text);
     const args = ['verify', `--${scope}`, '--man=no', '--recursive-errors=no', path];
     const env = { ...process.env, XDG_RUNTIME_DIR: directory };
     const { status, stderr } = spawnSync('systemd-analyze', args, { encoding: 'utf8', env });

@@ -289,10 +289,9 @@ const neededByWorkloads =
 const servicePath = `${systemPath}:/usr/lib/wsl/lib`;
 
 /**
- * Renders the unit. Requires systemd 240; versions before 254 ignore `DelegateSubgroup` with a
- * warning.
+ * Renders the unit. Requires systemd 240.
  *
- * Attempts and their supervisors stay in the unit's cgroup and outlive its main process, so
+ * Attempts outlive the daemon in a scope of their own (workload-scope.ts). They still inherit its settings, so
  * hardening options that would affect them are omitted: a private /tmp is removed when the unit
  * stops, locked mounts under /proc break sandboxes, device restrictions hide GPUs, and system call
  * filters are inherited. Under `NoNewPrivileges`, some kernels reset the effective uid of slirp4netns. The
@@ -336,7 +335,8 @@ export function renderUnit({ scope, home, command }: UnitOptions): string {
     '# Running tasks outlive the daemon, which reattaches to them.',
     'KillMode=process',
     'Delegate=yes',
-    'DelegateSubgroup=muster-daemon',
+    '# The slice also contains the workloads, in muster-workloads.scope.',
+    `Slice=${isSystem ? 'system' : 'app'}-muster.slice`,
     '# Do not stop the node when a task is OOM-killed.',
     'OOMPolicy=continue',
     'TasksMax=infinity',

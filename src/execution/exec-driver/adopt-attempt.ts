@@ -44,15 +44,15 @@ export function adoptFound(
   found: FoundAttempt,
 ): Attempt {
   const { record, entry } = found;
-  const { groupName = attemptName(key), usageBefore } = record.sharedSandbox ?? {};
+  const { usageBefore } = record.sharedSandbox ?? {};
   const uid = uidOfDirectory(host, directory);
   if (uid !== undefined) pool.reserve(uid);
   if (record.cpuIds) host.cpuPins.keep(attemptName(key), record.cpuIds);
   volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
   volumes.layers.adopt(record.layer, attemptName(key));
   // The cgroup of a shared sandbox belongs to its latest item.
-  const hasGroup = record.grouped && !(record.sharedSandbox && entry?.hasSuccessor);
-  const group = hasGroup ? host.cgroups?.open(groupName, uid) : undefined;
+  const recorded = record.sharedSandbox && entry?.hasSuccessor ? undefined : record.group;
+  const group = recorded && host.cgroups?.open(recorded.name, uid);
   const launched = Promise.withResolvers<void>();
   launched.resolve();
   return new Attempt({
@@ -65,6 +65,7 @@ export function adoptFound(
     runner: undefined,
     adoptedFrom: record.runner,
     group: group && groupSince(group, usageBefore),
+    freezer: recorded?.freezer,
     stdin: undefined,
     launched,
     startedAt: record.launchedAt,

@@ -1,6 +1,7 @@
 /** Polls running attempts for resource usage, limit violations and the exit of adopted attempts. */
 
 import type { Usage } from '../../domain/tasks/outcome.ts';
+import { setFrozen } from '../../lib/linux/cgroup-freezer.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   descendants,
@@ -85,6 +86,9 @@ export class AttemptWatch {
     const failed = (error: unknown) => this.#deps.failed(error);
     void this.#deps.disk.measure(mature).catch(failed);
     try {
+      // A volume snapshot that began before a pause thaws the same cgroup when it ends.
+      for (const { frozenGroup } of attempts.values())
+        if (frozenGroup) setFrozen(frozenGroup, true);
       const isSampled = this.#polls % pollsPerSlowSample === 0;
       const sampled = mature.filter(
         ({ startedMs }) => isSampled || now - startedMs < frequentSamplingMs,

@@ -43,6 +43,8 @@ export interface AttemptFacts {
   /** The runner process of an adopted attempt. */
   readonly adoptedFrom: ProcessIdentity | undefined;
   readonly group: AttemptGroup | undefined;
+  /** See `AttemptGroup.freezer`. */
+  readonly freezer: string | undefined;
   readonly stdin: StdinStream | undefined;
   /** Resolves when the command is about to be executed, or when the attempt ends before that. */
   readonly launched: PromiseWithResolvers<void>;
@@ -59,7 +61,9 @@ export class Attempt {
   startedMs: number;
   mainPid: number | undefined;
   hasEnded = false;
-  /** A signal may still be on its way, so no other attempt may use this one's sandbox. */
+  /** The cgroup that this daemon has frozen to pause the attempt. */
+  frozenGroup: string | undefined;
+  /** A signal or a pause may still take effect, so no other attempt may use this one's sandbox. */
   wasSignalled = false;
   /** Delivers a `started` event that is being held back. */
   reportStart: (() => void) | undefined;

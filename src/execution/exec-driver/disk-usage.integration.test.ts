@@ -14,7 +14,6 @@ const record = {
   leased: false,
   outputBytes: 10,
   diskBytes: 4 << 20,
-  grouped: true,
 };
 
 function attemptIn(directory: string): Attempt {
@@ -33,6 +32,7 @@ function attemptIn(directory: string): Attempt {
     runner: undefined,
     adoptedFrom: undefined,
     group: undefined,
+    freezer: undefined,
     stdin: undefined,
     launched: Promise.withResolvers(),
     startedAt: 0,

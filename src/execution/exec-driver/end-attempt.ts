@@ -2,6 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import { setFrozen } from '../../lib/linux/cgroup-freezer.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -61,6 +62,7 @@ export async function endAttempt(
   let canKeepSandbox = false;
   try {
     const stdinUsage = stdin?.usage() ?? {};
+    await emptyGroup(attempt, end).catch(logFailure('failed to kill the cgroup of an attempt'));
     // Close stdin last, because a surviving process would take that for the end of its input.
     await clear(deps, attempt, end).finally(() => (end.report ? stdin?.close() : stdin?.abandon()));
     if (!end.hasSuccessor) await detachSandbox(deps, attempt);
@@ -122,6 +124,20 @@ async function leaveItem({ host }: AttemptEndingDeps, attempt: Attempt, canKeepS
   }
   await runner?.leaveSandbox();
   await finishMoves(directory);
+}
+
+/**
+ * Waits for the processes of a killed attempt, which can outlast the one that the runner has waited for.
+ * Also thaws the group, because a shared sandbox must run to exit.
+ */
+async function emptyGroup(attempt: Attempt, { report }: FoundEnd): Promise<void> {
+  const { group, record } = attempt.facts;
+  const { frozenGroup } = attempt;
+  attempt.frozenGroup = undefined;
+  // The launcher of a privileged container kills it, and runc then removes the container's cgroup.
+  if (record.container?.launcher) return;
+  if (!report || (report.status > exitStatusMax && !report.isSandboxIdle)) await group?.kill();
+  if (frozenGroup) setFrozen(frozenGroup, false);
 }
 
 async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: FoundEnd) {

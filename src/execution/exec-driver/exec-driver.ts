@@ -62,7 +62,7 @@ import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts
 import { discardOldestOutput } from './output/oldest-output.ts';
 import { canUsePipes } from './output/output-fifos.ts';
 import { OutputPipes } from './output/output-pipes.ts';
-import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
+import { killAttempt, setAttemptPaused } from './pause-attempt.ts';
 import {
   leaseEnd,
   type Runner,
@@ -335,8 +335,10 @@ export class ExecDriver implements Driver, RuntimeImages {
     await closed;
     while (this.#ending.size > 0) await Promise.allSettled(this.#ending);
     await this.#parts.outputs?.stop();
+    // The cgroup of an attempt that is still starting is empty too.
+    const isIdle = this.#attempts.size === 0;
     this.#attempts.clear();
-    await this.#cleanGroups();
+    if (isIdle) await this.#cleanGroups();
   }
 
   /**
@@ -569,6 +571,7 @@ export class ExecDriver implements Driver, RuntimeImages {
       uid: runner.uid,
       runner,
       adoptedFrom: undefined,
+      freezer: facts.group?.freezer,
       launched,
       startedAt: this.#clock.wallNow(),
       startedMs: this.#clock.now(),
@@ -755,7 +758,8 @@ export class ExecDriver implements Driver, RuntimeImages {
     await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
     attempt.wasSignalled = true;
-    await this.#runtimeOf(attempt).signal(attempt, signal);
+    const runtime = this.#runtimeOf(attempt);
+    await (signal === 'SIGKILL' ? killAttempt(runtime, attempt) : runtime.signal(attempt, signal));
   }
 
   /**
@@ -766,9 +770,8 @@ export class ExecDriver implements Driver, RuntimeImages {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
-    const runtime = this.#runtimeOf(attempt);
-    if (isPaused) await pauseAttempt(runtime, this.#clock, attempt);
-    else await resumeAttempt(runtime, attempt);
+    attempt.wasSignalled = true;
+    await setAttemptPaused(this.#runtimeOf(attempt), this.#clock, attempt, isPaused);
   }
 
   async renewLease(key: AttemptKey, remainingMs: number): Promise<void> {
@@ -790,13 +793,17 @@ export class ExecDriver implements Driver, RuntimeImages {
     return attempt ? currentLoad(attempt) : {};
   }
 
-  /** See `Driver.enter`. Rejects with NOT_FOUND or UNSATISFIABLE. */
+  /** See `Driver.enter`. Rejects with NOT_FOUND, CONFLICT or UNSATISFIABLE. */
   async enter(
     key: AttemptKey,
     command: readonly string[],
     mode: EntryMode = 'terminal',
   ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
+    if (attempt?.frozenGroup !== undefined)
+      throw new MusterError('CONFLICT', 'cannot run a command in an attempt that is paused', {
+        suggestion: `see: muster tasks show ${key.taskId}`,
+      });
     if (attempt) return await this.#runtimeOf(attempt).enter(attempt, command, mode);
     throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),

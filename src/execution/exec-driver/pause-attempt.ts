@@ -1,41 +1,69 @@
-/** Pauses and resumes the processes of an attempt. */
+/** Pauses, resumes and kills an attempt: through its cgroup, or with signals on a node without cgroup v2. */
 
+import { sendKill, setFrozen } from '../../lib/linux/cgroup-freezer.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
-import { sendSignal } from '../../lib/system/process-table.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
 import type { Attempt } from './attempt.ts';
 
-/** Pausing takes several rounds, because processes can fork while others are being stopped. */
+/** Pausing with signals takes several rounds, because processes can fork while others are being stopped. */
 const roundsMax = 20;
 /** Interval and maximum number of polls while waiting for a process to stop. */
 const startPollMs = 50;
 const pollsMax = 200;
 
-/**
- * Stops every process of the attempt. Uses SIGSTOP instead of the cgroup freezer, because it works
- * on every machine and SIGKILL still kills a stopped process.
- */
-export async function pauseAttempt(
+/** Rejects with the OS error if a process may be left in the other state. */
+export async function setAttemptPaused(
   runtime: Runtime,
   clock: Clock,
   attempt: Attempt,
+  isPaused: boolean,
 ): Promise<void> {
-  for (let round = 0, polls = 0; round < roundsMax && polls < pollsMax && !attempt.hasEnded; ) {
+  const { freezer } = attempt.facts;
+  if (freezer === undefined) {
+    if (isPaused) return await stopProcesses(runtime, clock, attempt);
+    // One round is enough, because stopped processes cannot fork.
+    for (const { pid } of await runtime.processes(attempt)) signalOrThrow(pid, 'SIGCONT');
+    return;
+  }
+  const directory = await (runtime.ownCgroup?.(attempt, 'wait') ?? freezer);
+  if (attempt.hasEnded) return;
+  if (directory === undefined) throw new Error('the cgroup of the container was not found');
+  setFrozen(directory, isPaused);
+  attempt.frozenGroup = isPaused ? directory : undefined;
+}
+
+/** Rejects with the OS error if the cgroup cannot be killed. */
+export async function killAttempt(runtime: Runtime, attempt: Attempt): Promise<void> {
+  const { freezer } = attempt.facts;
+  const directory = freezer && (await (runtime.ownCgroup?.(attempt, 'now') ?? freezer));
+  try {
+    if (directory && !attempt.hasEnded) sendKill(directory);
+  } finally {
+    // The first process may not have joined the cgroup yet.
+    await runtime.signal(attempt, 'SIGKILL');
+  }
+}
+
+async function stopProcesses(runtime: Runtime, clock: Clock, attempt: Attempt): Promise<void> {
+  for (let round = 0, polls = 0; round < roundsMax && !attempt.hasEnded; ) {
     const all = await runtime.processes(attempt);
     const running = all.filter(({ isStopped }) => !isStopped);
-    for (const { pid } of running) sendSignal(pid, 'SIGSTOP');
+    for (const { pid } of running) signalOrThrow(pid, 'SIGSTOP');
     if (running.length > 0) round += 1;
     else if (all.length > 0) return;
     else {
       // The command is about to start or has just exited.
-      polls += 1;
+      if (++polls === pollsMax) throw new Error('its processes were not found');
       await pause(clock, startPollMs);
     }
   }
 }
 
-/** Resumes a paused attempt. One round is enough, because stopped processes cannot fork. */
-export async function resumeAttempt(runtime: Runtime, attempt: Attempt): Promise<void> {
-  for (const { pid } of await runtime.processes(attempt)) sendSignal(pid, 'SIGCONT');
+function signalOrThrow(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal);
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error && error.code === 'ESRCH')) throw error;
+  }
 }

@@ -82,13 +82,29 @@ export class RuntimeSupport {
 
   /** Tests the runtimes that require no other. A failed test is repeated after `retestMs`. */
   async #test(retestMs: number): Promise<Map<Runtime, Support>> {
-    const tests = this.#deps.runtimes
-      .filter(({ requires }) => requires === undefined)
-      .map(async (runtime) => [runtime, await this.#testOne(runtime)] as const);
-    const support = new Map(await Promise.all(tests));
+    const runsCommands = (found: ReadonlyMap<Runtime, Support>) =>
+      this.#capabilitiesOf(found).isolationLevels.length > 0;
+    let support = await this.#testAll();
+    const cgroups = this.#cgroups;
+    // Every command joins a cgroup, so a kernel that rejects that fails all tests.
+    if (cgroups && this.#levels.length === 0 && !runsCommands(support) && !this.#isStopped) {
+      this.#cgroups = undefined;
+      const without = await this.#testAll();
+      this.#cgroups = cgroups;
+      // Test once more, in case the first failure had another cause that has passed.
+      if (runsCommands(without)) support = await this.#testAll();
+      if (!runsCommands(support)) support = without;
+    }
     if (support.values().some(({ hasFailed }) => hasFailed) && !this.#isStopped)
       this.#cancelRetest = this.#deps.clock.after(retestMs, () => void this.#retest(retestMs));
     return support;
+  }
+
+  async #testAll(): Promise<Map<Runtime, Support>> {
+    const tests = this.#deps.runtimes
+      .filter(({ requires }) => requires === undefined)
+      .map(async (runtime) => [runtime, await this.#testOne(runtime)] as const);
+    return new Map(await Promise.all(tests));
   }
 
   #testOne(runtime: Runtime): Promise<Support> {
@@ -132,6 +148,12 @@ export class RuntimeSupport {
     const { host } = this.#deps;
     const merged = mergeSupport([...support.values()], host, this.#deps.levelMax);
     const systemView = host.sandbox?.system;
-    return { driver: 'exec', ownUid: host.uids !== undefined, systemView, ...merged };
+    return {
+      driver: 'exec',
+      ownUid: host.uids !== undefined,
+      systemView,
+      ...(this.#cgroups?.canFreeze && { hasFreezer: true }),
+      ...merged,
+    };
   }
 }

@@ -12,7 +12,6 @@ const record = {
   memoryBytes: 64 << 20,
   pids: 7,
   fileSizeBytes: 100,
-  grouped: true,
 };
 
 /** Returns the exit code, signal and reason that are reported for these findings. */

@@ -157,6 +157,8 @@ export async function finishMoves(directory: string): Promise<void> {
 export function groupSince(group: AttemptGroup, before: GroupUsage | undefined): AttemptGroup {
   if (!before) return group;
   return {
+    name: group.name,
+    freezer: group.freezer,
     joinFiles: group.joinFiles,
     kill: () => group.kill(),
     remove: () => group.remove(),

@@ -64,7 +64,7 @@ export async function signalAttempt(
 ): Promise<void> {
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined || attempt.hasEnded) return;
-  if (signal === 'SIGKILL') return killAttempt(attempt, supervisor);
+  if (signal === 'SIGKILL') return killMainProcess(attempt, supervisor);
   if (isSandboxed(attempt.facts.record.isolationLevel))
     return signalSandbox(clock, attempt, supervisor, signal, select);
   if (attempt.facts.uid !== undefined) return signalUid(host, attempt.facts.uid, signal);
@@ -76,7 +76,7 @@ export async function signalAttempt(
  * Kills the main process. The runner then kills the remaining processes and reports the exit. In a
  * sandbox the main process is bwrap, whose death kills everything inside.
  */
-async function killAttempt(attempt: Attempt, supervisor: number): Promise<void> {
+async function killMainProcess(attempt: Attempt, supervisor: number): Promise<void> {
   // Resume the runner first. A command that shares its uid could have suspended it with SIGSTOP.
   sendSignal(supervisor, 'SIGCONT');
   const main = attempt.mainPid === undefined ? undefined : readProcessStat(attempt.mainPid);

@@ -11,6 +11,7 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { startSurvivor } from '../../lib/linux/workload-scope.ts';
 import {
   describeFailure,
   runProgram,
@@ -212,9 +213,8 @@ export async function openEgress(
   const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
   const [program, ...prefix] = withResolverFile(programs, pid, withoutRoot(programs, uid));
   const target = program === nsenter ? ['--netns-type=path', `/proc/${pid}/ns/net`] : [String(pid)];
-  const child = startProgram(program, [...prefix, ...command, ...target, 'tap0'], {
+  const child = startSurvivor(program, [...prefix, ...command, ...target, 'tap0'], {
     stdio: ['ignore', 'ignore', 'ignore', 'pipe', reader],
-    detached: true,
     env: {},
   });
   child.unref();

@@ -60,6 +60,11 @@ export interface Runtime {
   /** The processes of the command, without those that supervise it. */
   processes(attempt: Attempt): Promise<readonly ProcessStat[]>;
   signal(attempt: Attempt, signal: AttemptSignal): Promise<void>;
+  /**
+   * Finds the cgroup v2 group of a command that has left the attempt's group. With `wait`, it waits for the
+   * command to start. Returns undefined instead of a promise if the command stays in the attempt's group.
+   */
+  ownCgroup?(attempt: Attempt, when: 'now' | 'wait'): Promise<string | undefined> | undefined;
   /** See `Driver.enter`. */
   enter(attempt: Attempt, command: readonly string[], mode: EntryMode): Promise<TerminalCommand>;
   enterConsole?(attempt: Attempt): Promise<TerminalCommand>;

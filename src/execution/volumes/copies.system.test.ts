@@ -1,4 +1,5 @@
 /** Tests consistent copies with real rsync, busy writers and both kinds of freezer. */
+
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,6 +9,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import { newGroupName } from '../../lib/linux/cgroup-freezer.ts';
 import { locateCgroup } from '../../lib/linux/cgroups.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
@@ -181,7 +183,7 @@ for (const kind of ['signal', 'cgroup']) {
   test(`a workload frozen by ${kind} thaws at the limit, and if the daemon hangs or dies`, {
     skip,
   }, async (t) => {
-    const name = `muster-freeze.${process.pid}`;
+    const name = newGroupName('w.1');
     const group = kind === 'cgroup' ? join(unified ?? '', name) : undefined;
     const pid = await startWriter(t, 'import time; print(); time.sleep(999)', '/', group);
     const [writers, listFile] = [[{ name, pids: [pid] }], join(newNode(t).root, 'frozen')];

@@ -4,15 +4,17 @@
  *
  * Invariant: before anything is frozen, it is listed in a file, and thaw.sh is running to read that file.
  */
+
 import { once } from 'node:events';
 import * as fs from 'node:fs';
-import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
-import { locateCgroup, readControl } from '../../lib/linux/cgroups.ts';
+import { freezerOf, isRunning, setFrozen } from '../../lib/linux/cgroup-freezer.ts';
+import { readControl } from '../../lib/linux/cgroups.ts';
+import { startSurvivor } from '../../lib/linux/workload-scope.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { descendants, readProcessTable, sendSignal } from '../../lib/system/process-table.ts';
-import { startProgram, systemPath } from '../../lib/system/programs.ts';
+import { systemPath } from '../../lib/system/programs.ts';
 import thawScript from './thaw.sh' with { type: 'text' };
 
 /** An attempt's name, and at least its topmost processes. */
@@ -39,15 +41,17 @@ export async function whileFrozen(
   const cancel = clock.after(limitMs, () => expired.abort(tooLong));
   try {
     const others: Writer[] = [];
+    const groups: string[] = [];
     for (const writer of writers) {
-      const group = ownCgroupOf(writer);
+      const group = freezerOf(writer.pids[0] ?? 0);
       if (group === undefined) {
         others.push(writer);
         continue;
       }
       if (readControl(group, 'cgroup.freeze') === '0\n') fs.appendFileSync(listFile, `${group}\n`);
-      fs.writeFileSync(join(group, 'cgroup.freeze'), '1');
-      await until(() => !readControl(group, 'cgroup.events')?.includes('frozen 0'));
+      setFrozen(group, true);
+      groups.push(group);
+      await until(() => !isRunning(group));
     }
     // Repeat, because a process can fork before it is stopped.
     for (let isComplete = others.length === 0; !isComplete; ) {
@@ -63,6 +67,8 @@ export async function whileFrozen(
     await work(expired.signal).finally(() => {
       if (expired.signal.aborted || clock.now() >= deadlineMs) throw tooLong;
     });
+    if (groups.some((group) => readControl(group, 'cgroup.freeze') === '0\n'))
+      throw new MusterError('CONFLICT', 'a paused workload was resumed during the copy; try again');
   } finally {
     cancel();
     await release();
@@ -77,7 +83,7 @@ export async function thawListed(listFile: string): Promise<void> {
 
 async function startGuard(listFile: string, limitMs: number) {
   const args = ['-c', thawScript, 'sh', listFile, String(Math.ceil(limitMs / 1000))];
-  const guard = startProgram('sh', args, { cwd: '/', env: { PATH: systemPath }, detached: true });
+  const guard = startSurvivor('sh', args, { cwd: '/', env: { PATH: systemPath } });
   const exited = once(guard, 'exit');
   guard.stderr.resume();
   await Promise.race([once(guard.stdout, 'data'), exited]);
@@ -85,23 +91,6 @@ async function startGuard(listFile: string, limitMs: number) {
     guard.stdin.on('error', () => {}).end();
     await exited;
   };
-}
-
-/** Muster names a cgroup after its attempt, and Docker and Podman after the id of its container. */
-function ownCgroupOf({ name, pids: [pid] }: Writer): string | undefined {
-  const read = (path: string) => readControl('/proc', path) ?? '';
-  const { mountPoint = '', path = '' } =
-    locateCgroup(read('self/mounts'), read(`${pid}/cgroup`), '') ?? {};
-  const parts = path.split('/');
-  const isOwn = (part: string) =>
-    (part === name || /[0-9a-f]{64}/.test(part)) && !read('self/cgroup').includes(part);
-  const depth = parts.findIndex(isOwn) + 1;
-  const group = join(mountPoint, ...parts.slice(0, depth));
-  const isWritable = () => {
-    fs.accessSync(join(group, 'cgroup.freeze'), fs.constants.W_OK);
-    return true;
-  };
-  return depth > 0 && unlessFailed(isWritable) ? group : undefined;
 }
 
 /** The writers' processes, including those that have entered their mount namespaces. Oldest first. */

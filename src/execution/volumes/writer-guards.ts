@@ -1,11 +1,13 @@
 /** Runs writer-guard.sh for each lease, so that an expired lease stops its writers without a daemon. */
+
 import { once } from 'node:events';
 import { constants } from 'node:fs';
 import { basename, join } from 'node:path';
 import { readControl } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { startSurvivor } from '../../lib/linux/workload-scope.ts';
 import { readProcessTable } from '../../lib/system/process-table.ts';
-import { startProgram, systemPath } from '../../lib/system/programs.ts';
+import { systemPath } from '../../lib/system/programs.ts';
 import { attemptName } from '../exec-driver/attempt.ts';
 import { leaseEnd } from '../exec-driver/runner/runner.ts';
 import { type CopiesDeps, frozenList } from './copies.ts';
@@ -59,10 +61,9 @@ async function ensureGuard(directory: Directory, frozenPath: string): Promise<vo
   if (readControl('/proc', `${pid}/environ`)?.includes(join(guardsDirectory, basename(path))))
     return;
   // The paths are not arguments, so that `pkill -f muster` spares the guard.
-  const guard = startProgram('sh', ['-c', guardScript], {
+  const guard = startSurvivor('sh', ['-c', guardScript], {
     cwd: '/',
     env: { PATH: systemPath, directory: path, frozen: frozenPath },
-    detached: true,
     stdio: 'ignore',
   });
   await once(guard, 'spawn');

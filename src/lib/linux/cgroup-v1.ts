@@ -1,9 +1,11 @@
 /** Implements `Cgroups` for cgroup v1. */
+
 import { chownSync, constants, existsSync, writeFileSync } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { join } from 'node:path';
 import { succeeds } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
+import { findFreezers } from './cgroup-v2.ts';
 import {
   type AttemptGroup,
   type Cgroups,
@@ -35,20 +37,26 @@ export type ControllerDirectories = Readonly<Record<Controller, string>> & {
 /** Manages groups in cgroup v1, which has a separate hierarchy for each controller. */
 export class CgroupsV1 implements Cgroups {
   readonly kind = 'cgroup-v1';
+  readonly canFreeze: boolean;
+  readonly #freezers: Cgroups | undefined;
   readonly #directories: ControllerDirectories;
   readonly #clock: Clock;
 
   /**
    * @param directories This daemon's directory for each controller, created together with the first
    *   group.
+   * @param freezers See `findFreezers`.
    */
-  constructor(directories: ControllerDirectories, clock: Clock) {
+  constructor(directories: ControllerDirectories, clock: Clock, freezers?: Cgroups) {
+    this.canFreeze = freezers !== undefined;
+    this.#freezers = freezers;
     this.#directories = directories;
     this.#clock = clock;
   }
 
   create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup {
-    const group = this.#group(name, limitedControllers(limits));
+    const unified = this.#freezers?.create(name, {}, ownerUid);
+    const group = this.#group(name, limitedControllers(limits), unified);
     try {
       for (const [controller, directory] of group.directories) {
         makeGroup(this.#directories[controller]);
@@ -91,18 +99,25 @@ export class CgroupsV1 implements Cgroups {
     if (limits.pids !== undefined) set('pids', 'pids.max', limits.pids);
   }
 
-  open(name: string): AttemptGroup | undefined {
+  open(name: string, ownerUid?: number): AttemptGroup | undefined {
     const present = (['memory', 'cpu', 'pids'] as const).filter((controller) =>
       existsSync(join(this.#directories[controller], name)),
     );
-    return present.length === 0 ? undefined : this.#group(name, present);
+    const unified = this.#freezers?.open(name, ownerUid);
+    return present.length > 0 || unified ? this.#group(name, present, unified) : undefined;
   }
 
-  #group(name: string, controllers: readonly Controller[]): V1Group {
+  #group(
+    name: string,
+    controllers: readonly Controller[],
+    unified: AttemptGroup | undefined,
+  ): V1Group {
     return new V1Group(
+      name,
       new Map(
         controllers.map((controller) => [controller, join(this.#directories[controller], name)]),
       ),
+      unified,
       this.#clock,
     );
   }
@@ -112,6 +127,7 @@ export class CgroupsV1 implements Cgroups {
    * a group needs nothing but write access to its `cgroup.procs`.
    */
   admitRunner(pid: number, uid: number): void {
+    this.#freezers?.admitRunner(pid, uid);
     const { cpuacct } = this.#directories;
     if (cpuacct === undefined) return;
     const directory = join(cpuacct, `uid-${uid}`);
@@ -127,6 +143,7 @@ export class CgroupsV1 implements Cgroups {
   }
 
   async clean(): Promise<void> {
+    await this.#freezers?.clean();
     await Promise.all(
       Object.values(this.#directories).map((directory) =>
         removeEmptyGroups(directory, this.#clock),
@@ -136,14 +153,27 @@ export class CgroupsV1 implements Cgroups {
 }
 
 class V1Group implements AttemptGroup {
+  readonly name: string;
+  readonly freezer: string | undefined;
+  readonly #unified: AttemptGroup | undefined;
   readonly directories: ReadonlyMap<Controller, string>;
   readonly joinFiles: readonly string[];
   readonly #clock: Clock;
 
-  constructor(directories: ReadonlyMap<Controller, string>, clock: Clock) {
+  constructor(
+    name: string,
+    directories: ReadonlyMap<Controller, string>,
+    unified: AttemptGroup | undefined,
+    clock: Clock,
+  ) {
+    this.name = name;
+    this.freezer = unified?.freezer;
+    this.#unified = unified;
     this.directories = directories;
     this.#clock = clock;
-    this.joinFiles = [...directories.values()].map((directory) => join(directory, 'cgroup.procs'));
+    this.joinFiles = [...directories.values()]
+      .map((directory) => join(directory, 'cgroup.procs'))
+      .concat(unified?.joinFiles ?? []);
   }
 
   usage(): GroupUsage {
@@ -168,14 +198,16 @@ class V1Group implements AttemptGroup {
   }
 
   async kill(): Promise<void> {
+    if (this.#unified) return await this.#unified.kill();
     const [directory] = this.directories.values();
     if (directory !== undefined) await killGroup(directory, this.#clock);
   }
 
   async remove(): Promise<void> {
-    await Promise.all(
-      [...this.directories.values()].map((directory) => removeGroup(directory, this.#clock)),
-    );
+    await Promise.all([
+      this.#unified?.remove(),
+      ...this.directories.values().map((directory) => removeGroup(directory, this.#clock)),
+    ]);
   }
 }
 
@@ -227,7 +259,11 @@ export async function findCgroupsV1(
   if (!memory || !cpu || !pids) return undefined;
   const cpuacct = await writableDirectory(mounts, membership, 'cpuacct');
   const meter = cpuacct === undefined ? {} : { cpuacct: join(cpuacct, name) };
-  return new CgroupsV1({ memory, cpu, pids, ...meter }, clock);
+  return new CgroupsV1(
+    { memory, cpu, pids, ...meter },
+    clock,
+    findFreezers(mounts, membership, name, clock),
+  );
 }
 
 /**

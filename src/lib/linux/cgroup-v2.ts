@@ -1,9 +1,9 @@
 /** Implements `Cgroups` for cgroup v2. */
-import { chownSync, constants, existsSync, mkdirSync, writeFileSync } from 'node:fs';
-import { access } from 'node:fs/promises';
+
+import { chownSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { succeeds } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
+import { sendKill } from './cgroup-freezer.ts';
 import {
   type AttemptGroup,
   type Cgroups,
@@ -12,6 +12,7 @@ import {
   cpuQuotaUs,
   type GroupLimits,
   type GroupUsage,
+  isWritable,
   killGroup,
   locateCgroup,
   makeGroup,
@@ -21,12 +22,9 @@ import {
   type TotalLimits,
   type UidMeter,
 } from './cgroups.ts';
+import { helpersLeaf, scopeBeside } from './workload-scope.ts';
 
 const controllers = ['memory', 'cpu', 'pids'];
-/**
- * The leaf group that holds the daemon. Must match `DelegateSubgroup=` in Muster's systemd unit.
- */
-const daemonLeaf = 'muster-daemon';
 const enable = (names: readonly string[]) => names.map((name) => `+${name}`).join(' ');
 
 /**
@@ -38,26 +36,27 @@ const enable = (names: readonly string[]) => names.map((name) => `+${name}`).joi
  *
  * If runners share the daemon's uid, that uid owns the whole tree and attempts are directly under BASE.
  */
-export class CgroupsV2 implements Cgroups {
+class CgroupsV2 implements Cgroups {
   readonly kind = 'cgroup-v2';
   readonly controllers: readonly string[];
+  readonly canFreeze: boolean;
   readonly #directory: string;
   readonly #clock: Clock;
 
   /**
-   * @param directory This daemon's base group. Its parent must enable the controllers for its
-   *   children.
+   * @param directory This daemon's base group, which exists and has the controllers `offered`.
    */
-  constructor(directory: string, clock: Clock, offered = controllers) {
+  constructor(directory: string, clock: Clock, offered: readonly string[]) {
+    this.canFreeze = existsSync(join(directory, 'cgroup.freeze'));
     this.controllers = offered;
     this.#directory = directory;
     this.#clock = clock;
   }
 
   create(name: string, limits: GroupLimits, ownerUid?: number): AttemptGroup {
-    const group = new V2Group(join(this.#parent(ownerUid), name), this.#clock);
+    const group = new V2Group(join(this.#parent(ownerUid), name), this.#clock, this.canFreeze);
     try {
-      makeBase(this.#directory, this.controllers);
+      if (!existsSync(this.#directory)) makeBase(this.#directory, this.controllers);
       makeGroup(group.directory);
       group.limit(limits, this.controllers);
       if (ownerUid !== undefined) {
@@ -84,7 +83,7 @@ export class CgroupsV2 implements Cgroups {
 
   open(name: string, ownerUid?: number): AttemptGroup | undefined {
     const directory = join(this.#parent(ownerUid), name);
-    return existsSync(directory) ? new V2Group(directory, this.#clock) : undefined;
+    return existsSync(directory) ? new V2Group(directory, this.#clock, this.canFreeze) : undefined;
   }
 
   admitRunner(pid: number, uid: number): void {
@@ -114,12 +113,16 @@ export class CgroupsV2 implements Cgroups {
 }
 
 class V2Group implements AttemptGroup {
+  readonly name: string;
+  readonly freezer: string | undefined;
   readonly directory: string;
   readonly exposedDirectory: string;
   readonly joinFiles: readonly string[];
   readonly #clock: Clock;
 
-  constructor(directory: string, clock: Clock) {
+  constructor(directory: string, clock: Clock, canFreeze: boolean) {
+    this.name = basename(directory);
+    this.freezer = canFreeze ? directory : undefined;
     this.directory = directory;
     this.exposedDirectory = directory;
     this.#clock = clock;
@@ -157,11 +160,7 @@ class V2Group implements AttemptGroup {
   }
 
   async kill(): Promise<void> {
-    try {
-      writeFileSync(join(this.directory, 'cgroup.kill'), '1');
-    } catch {
-      await killGroup(this.directory, this.#clock);
-    }
+    await killGroup(this.directory, this.#clock, () => sendKill(this.directory));
   }
 
   async remove(): Promise<void> {
@@ -170,25 +169,26 @@ class V2Group implements AttemptGroup {
 }
 
 /**
- * Finds where this process may create cgroup v2 groups. In order of preference: next to its own
- * group, if that is the leaf from its systemd unit; inside its own group, if it is the only member
- * (a scope with `Delegate=yes`); or at the root of the hierarchy (root only).
+ * Finds where this process may create cgroup v2 groups. In order of preference: in the workloads' systemd
+ * scope; inside its own group, if it is the only member (a scope with `Delegate=yes`); or at the root of the
+ * hierarchy (root only).
  *
  * @param mounts Content of /proc/self/mounts.
  * @param membership Content of /proc/self/cgroup.
  * @param name Name of this daemon's base group.
  * @returns Undefined if no location is writable and offers the pids controller with memory or cpu.
  */
-export async function findCgroupsV2(
+export function findCgroupsV2(
   mounts: string,
   membership: string,
   name: string,
   clock: Clock,
-): Promise<CgroupsV2 | undefined> {
+): Cgroups | undefined {
   const location = locateCgroup(mounts, membership, '');
   if (location === undefined) return undefined;
   const { mountPoint, path = '/' } = location;
-  for (const parent of [await privateGroup(join(mountPoint, path)), mountPoint]) {
+  const own = join(mountPoint, path);
+  for (const parent of [scopeOf(own) ?? privateGroup(own), mountPoint]) {
     const offered = parent === undefined ? [] : controllersOf(parent);
     if (parent === undefined || !offered.includes('pids') || offered.length < 2) continue;
     const directory = join(parent, name);
@@ -201,6 +201,36 @@ export async function findCgroupsV2(
     }
   }
   return undefined;
+}
+
+/**
+ * Finds groups that only freeze and kill. A machine whose controllers belong to cgroup v1 usually mounts the
+ * v2 hierarchy as well. The parameters are those of `findCgroupsV2`.
+ */
+export function findFreezers(
+  mounts: string,
+  membership: string,
+  name: string,
+  clock: Clock,
+): Cgroups | undefined {
+  const { mountPoint = '', path } = locateCgroup(mounts, membership, '') ?? {};
+  if (path === undefined) return undefined;
+  const own = join(mountPoint, path);
+  const parent = [scopeOf(own) ?? own, mountPoint].find(isWritable);
+  if (parent === undefined) return undefined;
+  try {
+    makeGroup(join(parent, name));
+  } catch {
+    // A container may forbid further groups.
+    return undefined;
+  }
+  const groups = new CgroupsV2(join(parent, name), clock, []);
+  return groups.canFreeze ? groups : undefined;
+}
+
+/** Returns the delegated group that has been prepared for a process in the group `own`. */
+function scopeOf(own: string): string | undefined {
+  return basename(own) === helpersLeaf ? dirname(own) : scopeBeside(own);
 }
 
 function controllersOf(parent: string): string[] {
@@ -217,17 +247,14 @@ function makeBase(directory: string, offered: readonly string[]): void {
  * Moves the daemon into a leaf so that its group can have children with limits, and returns that
  * group. Returns undefined if the group is shared with other processes or is not writable.
  */
-async function privateGroup(daemonGroup: string): Promise<string | undefined> {
-  if (basename(daemonGroup) === daemonLeaf) return dirname(daemonGroup);
+function privateGroup(daemonGroup: string): string | undefined {
   // Do not subdivide a systemd service's cgroup. A cgroup with controllers enabled for its children
   // cannot hold processes, so restarting the service would fail while attempts run.
   if (daemonGroup.endsWith('.service')) return undefined;
   const members = readControl(daemonGroup, 'cgroup.procs')?.trim().split('\n') ?? [];
   if (members.length !== 1 || members[0] !== String(process.pid)) return undefined;
-  const writable = await succeeds(access(daemonGroup, constants.W_OK));
-  if (!writable) return undefined;
   try {
-    const leaf = join(daemonGroup, daemonLeaf);
+    const leaf = join(daemonGroup, helpersLeaf);
     mkdirSync(leaf, { recursive: true });
     writeFileSync(join(leaf, 'cgroup.procs'), String(process.pid));
     return daemonGroup;

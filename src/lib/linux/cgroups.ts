@@ -2,9 +2,11 @@
  * The interface to Linux control groups (cgroups), and helpers shared by the v1 and v2
  * implementations.
  */
-import { chmodSync, mkdirSync, readFileSync } from 'node:fs';
+
+import { accessSync, chmodSync, constants, mkdirSync, readFileSync } from 'node:fs';
 import { readdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { MusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { pause } from '../system/clock.ts';
 import { signalTogether } from '../system/process-table.ts';
@@ -45,6 +47,9 @@ export interface UidMeter {
  * so the thread pool would cost more than the operation itself.
  */
 export interface AttemptGroup {
+  readonly name: string;
+  /** The directory for the functions of cgroup-freezer.ts. Undefined if the kernel has no v2 freezer. */
+  readonly freezer: string | undefined;
   /** The attempt's first process joins the group by writing `0` to each of these files. */
   readonly joinFiles: readonly string[];
   /**
@@ -53,7 +58,7 @@ export interface AttemptGroup {
    */
   readonly exposedDirectory?: string;
   usage(): GroupUsage;
-  /** Sends SIGKILL to every process in the group until it is empty. */
+  /** Sends SIGKILL to every process in the group until it is empty. Rejects if a process remains. */
   kill(): Promise<void>;
   /** Removes the group once it is empty. Gives up after about a second. */
   remove(): Promise<void>;
@@ -62,6 +67,8 @@ export interface AttemptGroup {
 /** Manages the cgroups that this daemon is permitted to create. */
 export interface Cgroups {
   readonly kind: 'cgroup-v1' | 'cgroup-v2';
+  /** Whether the groups have a `freezer`. */
+  readonly canFreeze: boolean;
   /** Which of `memory`, `cpu` and `pids` the groups can limit. Absent: all of them. */
   readonly controllers?: readonly string[];
   /**
@@ -116,7 +123,9 @@ export function countOf(text: string, name: string): number {
  */
 const removeTries = 50;
 const removeRetryMs = 20;
-const killRounds = 100;
+/** A killed process remains while it frees its memory, or waits for a disk or an NFS server. */
+const killMsMax = 30_000;
+const killPollMsMax = 100;
 
 /** Creates a group that other users can read, regardless of the daemon's umask. */
 export function makeGroup(directory: string): void {
@@ -136,15 +145,32 @@ export function readControl(directory: string, name: string): string | undefined
   }
 }
 
-/**
- * Sends SIGKILL to every process in the group until it is empty, for at most `killRounds` rounds.
- */
-export async function killGroup(directory: string, clock: Clock): Promise<void> {
-  for (let round = 0; round < killRounds; round++) {
-    const pids = readControl(directory, 'cgroup.procs')?.split('\n').filter(Boolean) ?? [];
-    if (pids.length === 0) return;
-    signalTogether(pids.map(Number), 'SIGKILL');
-    await pause(clock, 1);
+export function isWritable(path: string): boolean {
+  try {
+    accessSync(path, constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Returns the group's processes. Those of other PID namespaces, which are listed as 0, are left out. */
+export function membersOf(directory: string): number[] {
+  return readControl(directory, 'cgroup.procs')?.split('\n').map(Number).filter(Boolean) ?? [];
+}
+
+/** Calls `kill` until the group is empty. Rejects with TIMEOUT after `killMsMax`. */
+export async function killGroup(
+  directory: string,
+  clock: Clock,
+  kill = () => signalTogether(membersOf(directory), 'SIGKILL'),
+): Promise<void> {
+  const deadlineMs = clock.now() + killMsMax;
+  for (let round = 1; membersOf(directory).length > 0; round++) {
+    if (clock.now() > deadlineMs)
+      throw new MusterError('TIMEOUT', `processes remain in the cgroup ${directory} after SIGKILL`);
+    kill();
+    await pause(clock, Math.min(round, killPollMsMax));
   }
 }
 
@@ -201,6 +227,14 @@ export function locateCgroup(
   const groups = membership.split('\n').map((line) => line.split(':'));
   const group = groups.find(([, names]) => names?.split(',').includes(controller));
   return { mountPoint: tree[1], path: group?.slice(2).join(':') };
+}
+
+/** Returns the directory of a process's group in the v2 hierarchy, if that is mounted. */
+export function cgroupOf(pid: number | 'self'): string | undefined {
+  const read = (path: string) => readControl('/proc', path) ?? '';
+  const { mountPoint = '', path } =
+    locateCgroup(read('self/mounts'), read(`${pid}/cgroup`), '') ?? {};
+  return path === undefined ? undefined : join(mountPoint, path);
 }
 
 /** Returns the usage of a process's cgroup, for groups that are managed by another program. */

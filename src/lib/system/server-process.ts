@@ -5,9 +5,9 @@ import { writeFileSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError } from '../errors.ts';
+import { startSurvivor } from '../linux/workload-scope.ts';
 import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
 import { sendSignal } from './process-table.ts';
-import { startProgram } from './programs.ts';
 
 /**
  * The kinds of server, keyed by the prefix of their socket names. Prefixes are short so that the
@@ -120,7 +120,7 @@ export function spawnServer(home: string, kind: ServerKind, options: SpawnOption
     kind,
   ] as const;
   const [program, ...args] = wrap?.(command) ?? command;
-  const child = startProgram(program, args, {
+  const child = startSurvivor(program, args, {
     cwd: '/',
     // Do not inherit the caller's environment.
     env: {
@@ -131,7 +131,6 @@ export function spawnServer(home: string, kind: ServerKind, options: SpawnOption
       ...(kind === 'gpu' && libraries && { LD_LIBRARY_PATH: libraries }),
     },
     stdio: ['ignore', 'pipe', 'ignore', controlSocket ?? 'ignore', ...listeners],
-    detached: true,
   });
   try {
     writeFileSync(`/proc/${child.pid}/oom_score_adj`, String(oomScore));

@@ -3,6 +3,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
+import { startSurvivor } from '../../lib/linux/workload-scope.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { longRunningEnvironment } from '../../lib/subprocess.ts';
 import { pause } from '../../lib/system/clock.ts';
@@ -14,7 +15,6 @@ import {
   readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
-import { startProgram } from '../../lib/system/programs.ts';
 import { runDirectory } from '../paths.ts';
 
 /**
@@ -56,10 +56,9 @@ export async function replacePrivilegedProcess(
     NOTIFY_SOCKET: _socket,
     ...env
   } = process.env;
-  const child = startProgram('/bin/sh', ['-c', script, 'muster-supervisor', ...command], {
+  const child = startSurvivor('/bin/sh', ['-c', script, 'muster-supervisor', ...command], {
     env: { ...longRunningEnvironment, ...env, MUSTER_HOME: home },
     stdio: ['ignore', 'pipe', 'ignore'],
-    detached: true,
   });
   const { pid = 0 } = child;
   const identity = { pid, startTicks: readProcessStat(pid)?.startTicks ?? 0, bootId };

@@ -29,7 +29,7 @@ export async function findCgroups(name: string, clock: Clock): Promise<Cgroups |
     readFile('/proc/self/cgroup', 'utf8').catch(() => ''),
   ]);
   return (
-    (await findCgroupsV2(mounts, membership, name, clock)) ??
+    findCgroupsV2(mounts, membership, name, clock) ??
     (await findCgroupsV1(mounts, membership, name, clock))
   );
 }

@@ -4,6 +4,7 @@ import { isAbsolute, join } from 'node:path';
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { newGroupName } from '../../../lib/linux/cgroup-freezer.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -93,8 +94,7 @@ export async function prepareAttempt(
   let invocation: Invocation | undefined;
   const limited = runtime.withOverhead?.(launch, cgroups !== undefined) ?? launch;
   try {
-    const cgroupLimits = cgroups && groupLimits(limited);
-    if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
+    group = cgroups?.create(newGroupName(attemptName(launch.key)), groupLimits(limited), uid);
     await openDirectory(directory, uid, { hasPipes: outputs !== undefined, hasTemporary: true });
     // A runtime with its own users mounts the trees itself.
     if (launch.trees && uid !== undefined && !runtime.traits.hasOwnUsers)
@@ -106,7 +106,7 @@ export async function prepareAttempt(
     const name = directoryName(host, directory);
     const visibleDirectory = join(host.visibleDirectory, name);
     const place = { volumes, runner, uid, group, name, visibleDirectory, secretsDirectory };
-    const base = await recordOf(deps, launch, runner, group !== undefined, output?.name);
+    const base = await recordOf(deps, launch, runner, group, output?.name);
     invocation = await runtime.prepare(place, launch);
     const record = {
       ...base,
@@ -151,10 +151,9 @@ export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runne
   const directory = await resetSandboxDirectory(host, runner);
   // The sandbox starts with an empty item.
   const launch = { ...item, directory, command: [], workdir: '/' };
-  const groupName = attemptName(item.key);
-  const limits = groupLimits(launch);
+  const groupName = newGroupName(attemptName(item.key));
   await using undo = new AsyncDisposableStack();
-  const group = limits && cgroups?.create(groupName, limits, uid);
+  const group = cgroups?.create(groupName, groupLimits(launch), uid);
   undo.defer(() => group?.remove());
   await openDirectory(directory, uid, { hasPipes: true, hasTemporary: true });
   const secretsDirectory = launch.secrets && (await writeSecrets(launch, 'shell', uid));
@@ -217,7 +216,7 @@ export async function prepareItem(
     await lendDirectories(host, runner, launch);
     const usageBefore = group?.usage();
     const record = {
-      ...(await recordOf(deps, launch, runner, group !== undefined, pipes)),
+      ...(await recordOf(deps, launch, runner, group, pipes)),
       sharedSandbox: { groupName, hasTrees, secretsDirectory, usageBefore },
     };
     writeScript(host, runner, 'item', runtime.sharing?.itemScript(launch, record) ?? 'exit 126');
@@ -301,7 +300,7 @@ async function recordOf(
   { host, clock }: PrepareDeps,
   launch: Launch,
   runner: Runner,
-  grouped: boolean,
+  group: AttemptGroup | undefined,
   pipes: string | undefined,
 ): Promise<LaunchRecord> {
   const journalOffsetBytes = await prepareJournal(host, runner);
@@ -329,7 +328,7 @@ async function recordOf(
     ...(fileSizeBytes === undefined ? {} : { fileSizeBytes }),
     ...(pipes === undefined ? {} : { pipes }),
     ...(cpuIds === undefined ? {} : { cpuIds }),
-    grouped,
+    ...(group && { group: { name: group.name, freezer: group.freezer } }),
     ...(launch.volumes === undefined ? {} : { volumes: launch.volumes }),
     ...(uptimeMs === undefined ? {} : { uptimeMs }),
     ...(meteredBefore === undefined ? {} : { meteredBefore }),
@@ -396,10 +395,8 @@ const sandboxProcesses = 2;
 const runnerProcesses = 1;
 const guardProcesses = 2;
 
-/** Returns the limits for the attempt's cgroup, or undefined if it needs none. */
-function groupLimits(launch: Launch): GroupLimits | undefined {
+function groupLimits(launch: Launch): GroupLimits {
   const { memoryBytes, cpus, pids, isolationLevel } = launch;
-  if (memoryBytes === undefined && cpus === undefined && pids === undefined) return undefined;
   const overhead = isSandboxed(isolationLevel) ? sandboxProcesses : 0;
   return {
     ...(memoryBytes === undefined ? {} : { memoryBytes }),

@@ -2,7 +2,7 @@
 
 import type { ImageCheck } from '../../../domain/runtimes/image-check.ts';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
-import type { GroupUsage, UidMeter } from '../../../lib/linux/cgroups.ts';
+import type { AttemptGroup, GroupUsage, UidMeter } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { ProcessIdentity } from '../../../lib/system/process-table.ts';
 import type { StopSignal } from '../../images/model/documents.ts';
@@ -60,8 +60,8 @@ export interface LaunchRecord {
   readonly writable?: readonly string[];
   /** The processors that the attempt is pinned to. Absent: not pinned. */
   readonly cpuIds?: readonly number[];
-  /** Whether the attempt has a cgroup. */
-  readonly grouped: boolean;
+  /** Absent on a node without cgroups. A later daemon may create its own groups elsewhere. */
+  readonly group?: Pick<AttemptGroup, 'name' | 'freezer'>;
   /** Set if the attempt runs in a shared sandbox, whose cgroup is named after its first item. */
   readonly sharedSandbox?: {
     readonly groupName: string;

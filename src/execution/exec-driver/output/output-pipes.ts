@@ -5,6 +5,7 @@ import { closeSync, constants, openSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
+import { startSurvivor } from '../../../lib/linux/workload-scope.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { Slots } from '../../../lib/slots.ts';
@@ -16,7 +17,6 @@ import {
   tooManyFiles,
 } from '../../../lib/system/descriptor-passing.ts';
 import { readProcessStat, sendSignal } from '../../../lib/system/process-table.ts';
-import { startProgram } from '../../../lib/system/programs.ts';
 import { serviceUids, subprocessUid } from '../../../lib/system/service-users.ts';
 import { driverDirectoryName } from '../host/host.ts';
 import type { ExecHost } from '../host/host-types.ts';
@@ -269,15 +269,13 @@ export class OutputPipes {
     const uid = this.#host.uids ? String(subprocessUid('__output')) : '';
     let child: ChildProcess;
     try {
-      child = startProgram(
+      child = startSurvivor(
         process.execPath,
         [...subprocessArguments('__output', import.meta.url), uid],
         {
           cwd: '/',
           // The copier needs none of the daemon's environment.
           env: longRunningEnvironment,
-          // Keep it out of the daemon's process group, so that it does not receive the group's signals.
-          detached: true,
           stdio: ['ignore', 'ignore', 'ignore', markers.fd, theirs, 'ipc'],
         },
       );

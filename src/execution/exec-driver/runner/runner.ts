@@ -6,9 +6,9 @@ import { getPriority, setPriority, uptime } from 'node:os';
 import type { Readable, Writable } from 'node:stream';
 import type { AttemptGroup, UidMeter } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
+import { startSurvivor } from '../../../lib/linux/workload-scope.ts';
 import { readUptimeMs } from '../../../lib/system/clock.ts';
 import { type ProcessIdentity, readProcessStat } from '../../../lib/system/process-table.ts';
-import { startProgram } from '../../../lib/system/programs.ts';
 import {
   type ExitPipe,
   existingNetwork,
@@ -356,12 +356,11 @@ function startShell(
   [program, ...args]: readonly [string, ...string[]],
   exitPipe: ExitPipe | undefined,
 ) {
-  return startProgram(program, args, {
+  return startSurvivor(program, args, {
     cwd: host.attemptsDirectory,
     // Attempts must not inherit the daemon's environment. None of its descriptors are passed on
     // either.
     env: {},
-    detached: true,
     // The exit pipe is descriptor 3. The start script reuses and closes that descriptor, so
     // attempts do not inherit the pipe.
     stdio: ['pipe', 'pipe', 'ignore', ...(exitPipe ? [exitPipe.writer] : [])],

@@ -3,9 +3,10 @@
 import { once } from 'node:events';
 import { closeSync, constants, openSync, readFileSync } from 'node:fs';
 import { MusterError } from '../../../lib/errors.ts';
+import { startSurvivor } from '../../../lib/linux/workload-scope.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../../lib/subprocess.ts';
 import { type ProcessIdentity, readProcessStat } from '../../../lib/system/process-table.ts';
-import { describeFailure, runProgram, startProgram } from '../../../lib/system/programs.ts';
+import { describeFailure, runProgram } from '../../../lib/system/programs.ts';
 import type { ExecHost } from '../../exec-driver/host/host-types.ts';
 import { makeEmptyNetwork, openEgress, openExitPipe } from '../isolated-network.ts';
 import {
@@ -188,14 +189,13 @@ async function startHolder(
   router?: { readonly exitPipe: number; readonly helper: readonly string[] },
 ): Promise<ProcessIdentity> {
   const holder = [programOf(host, 'sh'), '-c', holderScript, 'muster-network', recordPath];
-  const child = startProgram(
+  const child = startSurvivor(
     program,
     [...prefix, ...holder, programOf(host, 'sleep'), ...(router?.helper ?? [])],
     {
       stdio: ['ignore', 'pipe', 'ignore', ...(router ? [router.exitPipe] : [])],
       cwd: '/',
       env: longRunningEnvironment,
-      detached: true,
     },
   );
   const { stdout, pid = 0 } = child;

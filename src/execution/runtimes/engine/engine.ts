@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline';
 import { PassThrough, pipeline, Readable } from 'node:stream';
 import type { CheckConfig } from '../../../domain/runtimes/image-check.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { startSurvivor } from '../../../lib/linux/workload-scope.ts';
 import { sendRequest } from '../../../lib/net/http-request.ts';
 import {
   describeFailure,
@@ -295,8 +296,8 @@ export class Engine {
     args: readonly string[],
     stdio: readonly ('pipe' | 'ignore' | number)[] = ['ignore', 'ignore', 'ignore'],
   ): ChildProcess {
-    const options = { env: this.#env, detached: true, stdio: [...stdio] };
-    const child = startProgram('sh', ['-c', script, 'sh', ...args], options);
+    const options = { env: this.#env, stdio: [...stdio] };
+    const child = startSurvivor('sh', ['-c', script, 'sh', ...args], options);
     child.on('error', () => undefined).unref();
     return child;
   }

@@ -6,6 +6,7 @@ import { type ImageCheck, imageCheckOf } from '../../../domain/runtimes/image-ch
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { type OciFeature, ociRequirements } from '../../../domain/runtimes/oci-features.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { newGroupName } from '../../../lib/linux/cgroup-freezer.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import {
   attemptVariable,
@@ -169,7 +170,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
       privileged: {
         devices,
         capabilities: hostCapabilities(),
-        groupName: `muster-${uid}-${attemptName(launch.key)}`,
+        groupName: newGroupName(attemptName(launch.key)),
         memoryBytes: launch.memoryBytes,
         cpus: launch.cpus,
         pids: launch.pids ?? driverLimits.processesDefault,

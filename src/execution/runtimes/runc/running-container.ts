@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { readlinkSync } from 'node:fs';
 import { MusterError } from '../../../lib/errors.ts';
+import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { pause } from '../../../lib/system/clock.ts';
@@ -102,6 +103,19 @@ async function startedProcess(host: ExecHost, attempt: Attempt, clock: Clock) {
     await pause(clock, startPollMs);
   }
   return undefined;
+}
+
+/** See `Runtime.ownCgroup`. */
+export async function privilegedCgroup(
+  host: ExecHost,
+  clock: Clock,
+  attempt: Attempt,
+  when: 'now' | 'wait',
+): Promise<string | undefined> {
+  const first = await (when === 'now'
+    ? firstProcess(host, attempt)
+    : startedProcess(host, attempt, clock));
+  return first && freezerOf(first.pid);
 }
 
 /** Returns the container's processes, including those of terminals and health checks. */

@@ -19,6 +19,7 @@ import {
   containerProcesses,
   enterContainer,
   firstProcess,
+  privilegedCgroup,
   signalContainer,
   wasCreated,
 } from './running-container.ts';
@@ -71,6 +72,8 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       };
     },
     processes,
+    ownCgroup: (attempt, when) =>
+      attempt.facts.record.container?.launcher && privilegedCgroup(host, clock, attempt, when),
     async signal(attempt, requested) {
       const signal = effectiveSignal(attempt, requested);
       const isSent = await signalContainer(host, clock, attempt, signal, () => processes(attempt));

@@ -139,6 +139,8 @@ export type WriterGuard = Wire<typeof WriterGuard>;
 
 /** The feature of a node that runs `find`, `rename` and each `CopyJob`. */
 export const copiesFeature = 'volume_copies';
+/** The feature of a node that pauses and kills its workloads through cgroup v2. */
+export const freezerFeature = 'cgroup_freezer';
 
 export function hasInput(job: VolumeJob): boolean {
   return (
