@@ -2,7 +2,11 @@
 import { randomUUID } from 'node:crypto';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import { type DataVersion, parseVersions } from '../../../execution/volumes/model/data-versions.ts';
-import { type CopiedPath, copiesFeature } from '../../../execution/volumes/model/jobs.ts';
+import {
+  type CopiedPath,
+  copiesFeature,
+  freezerFeature,
+} from '../../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { serviceLimits } from '../../services/limits.ts';
@@ -50,13 +54,22 @@ export class Copier {
   }
 
   /** Throws unless the node is online and can take and receive copies. */
-  assertAble(nodeId: string): void {
+  assertAble(nodeId: string, failover: 'manual' | 'auto' = 'manual'): void {
     const {
       name = 'that was removed',
       online,
       features,
     } = this.#deps.nodeDirectory.live(nodeId) ?? {};
     if (!online) throw new MusterError('UNAVAILABLE', `the node ${name} is not online`);
+    if (failover === 'auto' && !features?.has(freezerFeature))
+      throw new MusterError(
+        'UNSATISFIABLE',
+        `automatic failover needs cgroup v2 on the node ${name}`,
+        {
+          details: 'without cgroups, the node cannot guarantee that a service has stopped writing',
+          suggestion: `run sudo muster setup on ${name}, or use --failover manual`,
+        },
+      );
     if (features?.has(copiesFeature)) return;
     throw new MusterError('UNSATISFIABLE', `the node ${name} does not support consistent copies`, {
       details: 'it needs Linux',

@@ -464,7 +464,7 @@ export class VolumeReplications {
         `a cluster can have ${serviceLimits.replicationsMax} replications`,
       );
     this.#contentOf(record);
-    for (const nodeId of [fromId, toId]) copier.assertAble(nodeId);
+    for (const nodeId of [fromId, toId]) copier.assertAble(nodeId, record.failover);
     for (const one of [anchor.name, ...application.volumes]) transfers.assertNotBusy(one);
     this.#assertNotPromoting(record);
     this.#assertMovable(record);

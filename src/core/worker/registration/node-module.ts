@@ -40,6 +40,7 @@ export function statusModule(
       measured: measuring.latest,
       diskBytes,
       driver: capabilities.driver,
+      hasFreezer: capabilities.hasFreezer,
       hasRemoteMounts: capabilities.hasRemoteMounts,
       hasEngineNetworks: capabilities.hasEngineNetworks,
       fault: capabilities.fault,

@@ -13,7 +13,7 @@ import { apiRoles } from '../../../domain/roles.ts';
 import { type IsolationLevel, levelNumber } from '../../../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../../../domain/runtimes/network-mode.ts';
 import type { DriverCapabilities } from '../../../execution/ports.ts';
-import { copiesFeature } from '../../../execution/volumes/model/jobs.ts';
+import { copiesFeature, freezerFeature } from '../../../execution/volumes/model/jobs.ts';
 import { portableSystem } from '../../../lib/operating-system.ts';
 import { version } from '../../../lib/version.ts';
 import {
@@ -48,6 +48,7 @@ interface WorkerState {
   readonly diskBytes: number;
   readonly driver: string;
   readonly hasEngineNetworks?: boolean | undefined;
+  readonly hasFreezer?: boolean | undefined;
   readonly hasRemoteMounts?: boolean | undefined;
   readonly fault?: string | undefined;
   readonly isolationLevels: readonly IsolationLevel[];
@@ -107,6 +108,7 @@ export function registration(
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
       ...(isPortable ? [] : [copiesFeature]),
+      ...(runs.hasFreezer ? [freezerFeature] : []),
       ...(runs.hasRemoteMounts ? [remoteMountsFeature] : []),
     ],
     isolation_levels: runs.isolationLevels.map(levelNumber),
