@@ -134,6 +134,16 @@ export const stages = [
     env: { BUN_JSC_useFTLJIT: '0' },
   },
   {
+    name: 'guest',
+    about: 'a current kernel with systemd and cgroup v2, in User-Mode Linux',
+    tests: ['tests/guest'],
+    startsMuster: true,
+    isSequence: true,
+    root: true,
+    needs: ['bubblewrap', 'busybox', 'e2fsprogs', 'iproute2', 'mmdebstrap', 'util-linux'],
+    minutesMax: 60,
+  },
+  {
     name: 'drivers',
     about: 'the conformance suite for task drivers',
     tests: driverTests,

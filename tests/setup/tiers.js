@@ -78,9 +78,12 @@ export const leftToFullTier = [
 /** @param {string} file */
 const isInSystemTier = (file) => !leftToFullTier.includes(file);
 
+const isOlderSystemd = only(['guest/systemd-252', 'guest/systemd-257']);
+
 const portableStages = stages.filter(({ isPortable }) => isPortable).map(({ name }) => name);
 const systemStages = [
   'scripts',
+  'guest',
   'drivers',
   'conformance',
   'e2e',
@@ -100,6 +103,7 @@ export const tiers = {
       browser: isEndToEndPath,
       conformance: isInSystemTier,
       e2e: isEndToEndPath,
+      guest: only(['guest/restart']),
       interop: isEndToEndPath,
       package: isEndToEndPath,
       system: isInSystemTier,
@@ -121,6 +125,7 @@ export const tiers = {
     command: 'npm run test:full',
     stages: [...portableStages, ...systemStages, 'peers', 'machines'],
     subsets: {
+      guest: (file) => !isOlderSystemd(file),
       machines: only([
         'machines/debian-bare',
         'machines/debian-package',
@@ -131,7 +136,11 @@ export const tiers = {
     },
     unusedPackages: ['kmod', 'qemu-system-arm'],
   },
-  machines: { command: 'npm run test:machines', stages: ['machines'] },
+  machines: {
+    command: 'npm run test:machines',
+    stages: ['guest', 'machines'],
+    subsets: { guest: isOlderSystemd },
+  },
   peers: { command: 'npm run test:peers', stages: ['peers', 'large-peers'] },
   soak: { command: 'npm run test:soak', stages: ['soak'] },
 };

@@ -5,7 +5,7 @@ import { shell } from './shell.ts';
 export type Architecture = 'amd64' | 'arm64';
 
 export interface Distribution {
-  readonly suite: 'bullseye' | 'bookworm' | 'trixie';
+  readonly suite: 'bullseye' | 'bookworm' | 'trixie' | 'forky';
   readonly architecture: Architecture;
 }
 

@@ -1,0 +1,4 @@
+/** Runs a node under systemd 252. */
+import { testSystemd } from './scenario.ts';
+
+testSystemd('bookworm');

@@ -1,0 +1,4 @@
+/** Runs a node under systemd 257. */
+import { testSystemd } from './scenario.ts';
+
+testSystemd('trixie');
