@@ -301,7 +301,7 @@ export class GrantedAccess {
 
 export function hostPathTerms(
   granted: GrantedAccess,
-  services: Pick<Services, 'all' | 'all' | 'projects'>,
+  services: Pick<Services, 'all' | 'projects'>,
   task: TaskRecord,
   nodeId: string,
 ): HostPathTerms {

@@ -205,12 +205,15 @@ export class Identities implements IdentitySource {
 
   /**
    * Returns the login on which a first password depends. A login that an invitation has just issued stands for
-   * whatever created the invitation, so that the password of a new user outlives their first device.
+   * the user's login that invited it, if any, so that a new user's password outlives their first device.
    */
   passwordLoginOf(maker: Creator | null, wallNow: number): string | undefined {
     const key = maker?.kind === 'key' ? this.#keys.byId(maker.id) : undefined;
-    if (key === undefined || wallNow - key.createdAt > newLoginMs) return key?.id;
-    return key.maker?.kind === 'key' ? key.maker.id : undefined;
+    // An admin needs the password to remove a stolen login, whose thief could create users anyway.
+    if (key === undefined || this.#isAdmin(key.user ?? '')) return undefined;
+    if (wallNow - key.createdAt > newLoginMs) return key.id;
+    const inviter = key.maker?.kind === 'key' ? this.#keys.byId(key.maker.id) : undefined;
+    return inviter?.user === key.user ? inviter?.id : undefined;
   }
 
   /** Returns the keys and logins that removing `maker` would revoke. */

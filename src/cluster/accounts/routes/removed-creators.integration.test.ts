@@ -84,6 +84,7 @@ test('a password that a stolen login set ends with that login, and an invited us
     robbed: (await make<LoginView>(stolen, '/api/v1/logins', { user: 'robbed' })).key,
     invited: await cluster.login('invited', 'submitter', nodeId),
   };
+  await local.call('POST', '/api/v1/users/robbed/role', { json: { role: 'submitter' } });
   const { users, sessions } = cluster.modules.accounts;
   for (const [name, key] of Object.entries(logins)) {
     await client.call('POST', `/api/v1/users/${name}/password`, { key, json: { password } });
