@@ -324,6 +324,7 @@ export class NodeMemory {
     } catch (error) {
       const { message, details = '' } = toMusterError(error);
       this.#problem = details === '' ? message : `${message}: ${details}`;
+      this.#use = unused;
       log.warn('memory process failed to start', { problem: this.#problem });
       if (!gpu) this.#retryLater();
     } finally {
