@@ -33,7 +33,10 @@ export function startExecutableBuild(root) {
 function isCurrent(root) {
   const builtMs = statSync(buildStamp(root, 'executable'), { throwIfNoEntry: false })?.mtimeMs ?? 0;
   const sources = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' });
-  return ['package-lock.json', 'src', ...sources.map((name) => join('src', name))].every(
-    (name) => statSync(join(root, name)).mtimeMs <= builtMs,
-  );
+  return [
+    'package.json',
+    'package-lock.json',
+    'src',
+    ...sources.map((name) => join('src', name)),
+  ].every((name) => statSync(join(root, name)).mtimeMs <= builtMs);
 }

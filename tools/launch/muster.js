@@ -20,7 +20,7 @@ const isClone = existsSync(join(root, 'package-lock.json'));
 /** Commands that start a node, which serves the console. */
 const startsNode = ['up', 'join', 'lab', 'daemon', 'setup'];
 /** `daemon` is omitted, because a build would count towards the limits of its systemd unit. */
-const startsBuilds = ['up', 'join', 'lab'];
+const startsBuilds = ['up', 'join', 'lab', 'restart'];
 const [command = ''] = process.argv.slice(process.argv[2] === 'system' ? 3 : 2);
 
 try {

@@ -1,6 +1,6 @@
 /** Creates a fresh clone of this repository for the new-user tests. */
 import { existsSync } from 'node:fs';
-import { chmod, cp, mkdir, writeFile } from 'node:fs/promises';
+import { chmod, cp, mkdir, rm, writeFile } from 'node:fs/promises';
 import { delimiter, join } from 'node:path';
 import { siteFingerprint } from '../../../tools/launch/site.js';
 import { type Ended, execute, userEnvironment } from './execute.ts';
@@ -31,6 +31,8 @@ export async function cloneMuster(directory: string): Promise<Ended> {
   // Mark the documentation site as built, so that the launcher starts no background build.
   await mkdir(join(directory, 'dist', 'docs'), { recursive: true });
   await writeFile(join(directory, 'dist', 'docs', 'fingerprint'), siteFingerprint(directory));
+  // Without its builder, the launcher starts no background build of the executable either.
+  await rm(join(directory, 'tools', 'executable.ts'));
   const binDirectory = `${directory}-programs`;
   await mkdir(binDirectory);
   await writeFile(join(binDirectory, 'npm'), npm);
