@@ -118,6 +118,11 @@ test('an exclusive request waits while outside programs hold much of a GPU, but 
   const why = () =>
     cluster.dispatcher.view.explain(cluster.at.wallMs, cluster.task(id).spec).summary;
   assert.match(why(), /outside Muster: ollama \(pid 7, 3072 MiB\)/);
+  for (let round = 0; round < 20; round++) {
+    cluster.advance(5000);
+    use(3 * gib, 'ollama', 3 * gib);
+  }
+  assert.equal(cluster.state(cluster.add()), 'assigned', 'the waiting task reserves no node');
   use(7 * gib, 'kwin_wayland', gib / 4);
   assert.match(why(), /programs that the driver does not list/);
   assert.equal(cluster.state(id), 'queued');
@@ -165,4 +170,14 @@ test('after a restart, an integrated GPU waits until the other nodes have had ti
     heartbeat(cluster, [integrated]);
   }
   assert.equal(cluster.state(id), 'assigned');
+});
+
+test('shared requests without a size are spread over the GPUs', () => {
+  const cluster = new TestCluster();
+  cluster.join('a', { gpus: 2 });
+  const ids = [1, 2].map(() => cluster.add({ resources: { gpus: 1, gpu_memory_bytes: 0 } }));
+  assert.deepEqual(
+    ids.flatMap((id) => heldBy(cluster, id)),
+    ['GPU-0', 'GPU-1'],
+  );
 });

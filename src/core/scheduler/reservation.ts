@@ -152,12 +152,12 @@ export class Reservation {
     if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
       return false;
     let held = noResources;
-    let gpusHeld = 0;
+    const ending = new Set<string>();
     for (const id of node.allocation.tasks.keys()) {
       const task = this.#taskOf(id);
-      if (task?.record.spec.lifetime !== 'service') continue;
-      held = addResources(held, task.demand.resources);
-      gpusHeld += node.gpus.reservations.of(id).length;
+      if (task?.record.spec.lifetime === 'service')
+        held = addResources(held, task.demand.resources);
+      else ending.add(id);
     }
     const { milliCpus, memoryBytes } = demand.resources;
     const endingBytes = node.reserved.memoryBytes - held.memoryBytes;
@@ -165,7 +165,7 @@ export class Reservation {
       milliCpus <= node.capacity.milliCpus - held.milliCpus &&
       memoryBytes <= node.capacity.memoryBytes - held.memoryBytes &&
       memoryBytes <= node.memoryFreeBytes + endingBytes &&
-      (demand.gpus?.count ?? 0) <= node.gpus.count - gpusHeld
+      (demand.gpus === null || node.gpus.without(ending).pick(demand.gpus) !== null)
     );
   }
 

@@ -161,13 +161,13 @@ function holders(
     .flatMap((id) => taskOf(id) ?? [])
     .filter(({ demand }) => !ofGpus || demand.gpus !== null)
     .toSorted((a, b) => b.demand.resources.milliCpus - a.demand.resources.milliCpus);
-  if (tasks.length === 0) {
-    const named = ofGpus
-      ? nodes.flatMap(({ gpus }) => gpus.all.flatMap((it) => it.outsideUse ?? []))
-      : [];
-    return `used by processes outside Muster${named.length > 0 ? `: ${listed(named)}` : ''}`;
-  }
+  const named = ofGpus
+    ? nodes.flatMap(({ gpus }) => gpus.all.flatMap((it) => it.outsideUse ?? []))
+    : [];
+  const outside = `used by processes outside Muster${named.length > 0 ? `: ${listed(named)}` : ''}`;
+  if (tasks.length === 0) return outside;
   const text = `held by ${listed(tasks.map(nameOf))}`;
+  if (named.length > 0) return `${text}, and ${outside}`;
   const leftMs = Math.min(...nodes.map((node) => capacityAt(node, needed, context))) - wallMs;
   if (leftMs === Number.POSITIVE_INFINITY) return text;
   return `${text}, for up to about ${formatDuration(Math.ceil(leftMs / 1000) * 1000)}`;

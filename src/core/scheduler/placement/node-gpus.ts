@@ -213,9 +213,13 @@ export class NodeGpus {
     // For a task that can share a GPU, prefer a GPU that other tasks already share, so that the
     // remaining GPUs stay free. Do not prefer a GPU that is saturated or hot.
     const isShared = (gpu: LentGpu) =>
-      demand.memoryBytes !== null && !this.reservations.isFree(gpu.uuid) && !gpu.isSaturatedOrHot;
+      Boolean(demand.memoryBytes) && !this.reservations.isFree(gpu.uuid) && !gpu.isSaturatedOrHot;
+    // A request without a size may need any amount, so such requests are spread instead.
+    const crowd = (gpu: LentGpu) =>
+      demand.memoryBytes === 0 ? this.reservations.holdersOf(gpu.uuid).length : 0;
     const order = fitting.toSorted(
       (a, b) =>
+        crowd(a) - crowd(b) ||
         Number(isShared(b)) - Number(isShared(a)) ||
         (isShared(a) ? this.availableBytes(a) - this.availableBytes(b) : compareIdle(a, b)) ||
         a.id - b.id,
@@ -242,7 +246,7 @@ export class NodeGpus {
         .filter(({ taskId }) => taskIds.has(taskId) && !gpu.usedByTask.has(taskId));
       const freedBytes = [
         ...ended.map(([, bytes]) => bytes),
-        ...unattributed.map(({ memoryBytes }) => memoryBytes ?? gpu.memoryBytes),
+        ...unattributed.map(({ memoryBytes }) => memoryBytes || gpu.memoryBytes),
       ].reduce((sum, bytes) => sum + bytes, 0);
       const freeBytes = Math.min(gpu.memoryBytes, gpu.freeBytes + freedBytes);
       return { ...gpu, freeBytes, outsideUse: unattributed.length > 0 ? null : gpu.outsideUse };
