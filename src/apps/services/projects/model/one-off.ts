@@ -1,4 +1,5 @@
 /** Derives the tasks of `muster projects run` and `muster exec --debug` from a service. */
+import { pinned } from '../../../../core/scheduler/placement/selector.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { volumesOf } from '../../../../domain/tasks/storage-spec.ts';
 import type { ServiceRecord } from '../../model/service.ts';
@@ -42,7 +43,7 @@ export function oneOffSpec(
         ...(network.share !== undefined && { share: network.share }),
       },
     }),
-    ...(nodeId !== undefined && { requirements: { ...spec.requirements, node: nodeId } }),
+    ...(nodeId !== undefined && { requirements: pinned(spec, nodeId) }),
   };
 }
 
