@@ -14,7 +14,6 @@ import {
   requestGpus,
   reserve,
   setLimit,
-  shareGpus,
 } from './deploy.ts';
 import { assign, type ContainerOptions, type KeyReader, textEntries } from './draft.ts';
 import { gatewayKeys, readGatewayKeys } from './gateway.ts';
@@ -139,6 +138,10 @@ const readExtension: KeyReader = (value, draft) => {
   const gpuBytes = fields.gpu_memory?.bytes();
   if (gpuBytes !== undefined)
     draft.spec.resources = { ...draft.spec.resources, gpu_memory_bytes: gpuBytes };
+  else if (draft.spec.resources?.gpus && draft.options.idle_ms)
+    value.note(
+      'without gpu_memory, Muster frees no memory on a shared GPU when this service wakes',
+    );
 };
 
 const notScheduled = 'not applied: use cpus to limit the CPU time of the service';
@@ -267,7 +270,11 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
     (value, draft) => {
       if (value.choice('runc', 'nvidia') !== 'nvidia') return;
       if (draft.spec.resources?.gpus) draft.gpuVendor = 'nvidia';
-      else shareGpus(draft, 'all', 'nvidia');
+      else {
+        const ids = (draft.spec.env?.['NVIDIA_VISIBLE_DEVICES'] ?? 'all').split(',');
+        for (const id of ids.filter((one) => !['', 'none', 'void'].includes(one)))
+          requestGpuById(draft, value, id, 'nvidia');
+      }
     },
   ),
   pull_policy: honoured(
@@ -305,7 +312,9 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
   cgroup_parent: rejected('Muster manages the cgroups of workloads'),
   cpu_rt_period: rejected('workloads cannot use real-time scheduling'),
   cpu_rt_runtime: rejected('workloads cannot use real-time scheduling'),
-  device_cgroup_rules: rejected('list the devices in devices'),
+  device_cgroup_rules: mapped(
+    'not applied: the service can open only the devices that it lists in devices',
+  ),
   external_links: rejected('move the other service into this project, or use its published port'),
   userns_mode: rejected('the node chooses the user namespace'),
   uts: rejected('set hostname instead'),

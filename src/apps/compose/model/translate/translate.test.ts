@@ -205,6 +205,7 @@ test('a GPU request is shared, keeps its vendor, and means all GPUs unless it ha
     [reserve('driver: cdi, device_ids: [nvidia.com/gpu=all]'), all, 'nvidia'],
     [`runtime: nvidia\n${reserve('device_ids: ["1"]')}`, one, 'nvidia'],
     ['runtime: nvidia', all, 'nvidia'],
+    ['runtime: nvidia\nenvironment: [NVIDIA_VISIBLE_DEVICES=0]', one, 'nvidia'],
     ['devices: [amd.com/gpu=0]', one, 'amd'],
     ['gpus: all\nx-muster: {gpu_memory: 1g}', { ...all, gpu_memory_bytes: 2 ** 30 }, undefined],
   ] as const) {
