@@ -73,18 +73,18 @@ export function restartTests(node: UnitNode): void {
   });
 
   test("the owner's caps apply to the sum of all tasks", async () => {
-    await node.run('muster lend set --cpus 0.5 --memory 200m --when-closed pause');
+    await node.run('muster lend set --cpus 0.8 --memory 200m --when-closed pause');
     // Each of the two tasks stays below both caps.
-    const start = `muster run --quiet --detach -- sh -c 'dd if=/dev/zero bs=120M | sh -c "while :; do :; done"'`;
+    const start = `muster run --quiet --detach --cpus 0.4 -- sh -c 'dd if=/dev/zero bs=120M | sleep 999'`;
     const first = await node.run(start);
     const group = await node.groupOf('dd if=/dev/zero bs=120M');
     const [base] = /.*\/muster-workloads.scope\/[^/]+/.exec(group) ?? assert.fail(group);
     const second = await node.run(start);
-    assert.equal(await node.run(`cd ${base}; cat cpu.max memory.max`), '50000 100000\n209715200');
-    await node.until(
-      `cd ${base}; grep '^oom [1-9]' memory.events.local; grep '^nr_throttled [1-9]' cpu.stat`,
+    assert.equal(await node.run(`cd ${base}; cat cpu.max memory.max`), '80000 100000\n209715200');
+    await node.until(`grep '^oom [1-9]' ${base}/memory.events.local`);
+    await node.run(
+      `muster tasks cancel ${first} ${second}; muster lend set --cpus all --memory all`,
     );
-    await node.run(`muster tasks cancel ${first} ${second}`);
     await node.until(`[ -z "$(find ${base} -name 'attempt-*')" ]`);
   });
 

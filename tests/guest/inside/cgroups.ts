@@ -66,6 +66,16 @@ test('a total limit is not lowered so far that it would kill an attempt', async 
   assert.deepEqual(limits(), ['max 100000', 'max']);
 });
 
+test('a total CPU limit throttles a group that has no limit of its own', async (t) => {
+  const root = newRoot();
+  const cgroups = find(root) ?? assert.fail();
+  cgroups.limitTotal({ cpus: 0.1 });
+  await start(t, cgroups.create('task.1', {}), 'echo; while :; do :; done');
+  await until('the kernel throttles', () =>
+    /^nr_throttled [1-9]/m.test(readControl(root, 'muster/cpu.stat') ?? ''),
+  );
+});
+
 test('CPU limits work without the memory controller, as on Raspberry Pi OS', () => {
   const root = newRoot('+cpu +pids');
   find(root)?.create('task.1', { cpus: 0.5, memoryBytes: 1 << 20 });
