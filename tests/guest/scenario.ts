@@ -72,26 +72,28 @@ export function restartTests(node: UnitNode): void {
     assert.match(output, /OOM killed: the attempt used more than its 16 MiB of memory/);
   });
 
-  test("the owner's caps apply to the sum of all tasks", async () => {
-    await node.run('muster lend set --cpus 0.8 --memory 200m --when-closed pause');
-    // Each of the two tasks stays below both caps.
-    const start = `muster run --quiet --detach --cpus 0.4 -- sh -c 'dd if=/dev/zero bs=120M | sleep 999'`;
-    const first = await node.run(start);
-    const group = await node.groupOf('dd if=/dev/zero bs=120M');
-    const [base] = /.*\/muster-workloads.scope\/[^/]+/.exec(group) ?? assert.fail(group);
-    const second = await node.run(start);
-    assert.equal(await node.run(`cd ${base}; cat cpu.max memory.max`), '80000 100000\n209715200');
-    await node.until(`grep '^oom [1-9]' ${base}/memory.events.local`);
-    await node.run(
-      `muster tasks cancel ${first} ${second}; muster lend set --cpus all --memory all`,
-    );
-    await node.until(`[ -z "$(find ${base} -name 'attempt-*')" ]`);
-  });
+  // Only a node with root limits the sum.
+  if (node.scope === 'system')
+    test("the owner's caps apply to the sum of all tasks", async () => {
+      await node.run('muster lend set --cpus 0.8 --memory 200m');
+      // Each of the two tasks stays below both caps.
+      const start = `muster run --quiet --detach --cpus 0.4 -- sh -c 'dd if=/dev/zero bs=120M | sleep 999'`;
+      const first = await node.run(start);
+      const group = await node.groupOf('dd if=/dev/zero bs=120M');
+      const [base] = /.*\/muster-workloads.scope\/[^/]+/.exec(group) ?? assert.fail(group);
+      const second = await node.run(start);
+      assert.equal(await node.run(`cd ${base}; cat cpu.max memory.max`), '80000 100000\n209715200');
+      await node.until(`grep '^oom [1-9]' ${base}/memory.events.local`);
+      await node.run(
+        `muster tasks cancel ${first} ${second}; muster lend set --cpus all --memory all`,
+      );
+      await node.until(`[ -z "$(find ${base} -name 'attempt-*')" ]`);
+    });
 
   test('a task is paused by freezing its cgroup', async () => {
     taskId = await node.run(`muster run --quiet --detach --network -- sh -c 'mkfifo go; cat go'`);
     taskGroup = await node.groupOf('cat go');
-    await node.run('muster lend off');
+    await node.run('muster lend set --when-closed pause; muster lend off');
     await node.until(`grep 'frozen 1' ${taskGroup}/cgroup.events`);
   });
 
