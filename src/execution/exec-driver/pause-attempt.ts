@@ -1,6 +1,8 @@
 /** Pauses, resumes and kills an attempt: through its cgroup, or with signals on a node without cgroup v2. */
 
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { sendKill, setFrozen } from '../../lib/linux/cgroup-freezer.ts';
+import { cgroupOf } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
@@ -31,6 +33,14 @@ export async function setAttemptPaused(
   if (directory === undefined) throw new Error('the cgroup of the container was not found');
   setFrozen(directory, isPaused);
   attempt.frozenGroup = isPaused ? directory : undefined;
+  if (isSandboxed(attempt.facts.record.isolationLevel)) return;
+  // Without a sandbox, a program can move to another cgroup, as a snap does.
+  for (const { pid } of await runtime.processes(attempt)) {
+    if (attempt.hasEnded) return;
+    // A process that was stopped while it joined the group must continue too.
+    if (!isPaused) signalOrThrow(pid, 'SIGCONT');
+    else if (cgroupOf(pid) !== directory) signalOrThrow(pid, 'SIGSTOP');
+  }
 }
 
 /** Rejects with the OS error if the cgroup cannot be killed. */

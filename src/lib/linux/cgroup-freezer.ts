@@ -1,6 +1,6 @@
 /**
- * Freezes and kills a cgroup v2 group. Unlike signals, this covers processes that are forking, a workload
- * cannot undo it, and AppArmor does not mediate it. It needs Linux 5.2, but no controller.
+ * Freezes and kills a cgroup v2 group. Unlike signals, this covers processes that are forking, SIGCONT
+ * does not undo it, and AppArmor does not mediate it. It needs Linux 5.2, but no controller.
  *
  * The freezer of cgroup v1 is not used, because SIGKILL does not end a process that it has frozen.
  */

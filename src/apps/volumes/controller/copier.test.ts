@@ -9,7 +9,7 @@ test('a node without cgroups takes copies, but refuses automatic failover', () =
   // `assertAble` uses no other dependency.
   const copier = new Copier({ nodeDirectory: { live: () => node } } as never);
   copier.assertAble('id', 'manual');
-  assert.throws(() => copier.assertAble('id', 'auto'), /needs cgroup v2 on the node nas/);
+  assert.throws(() => copier.assertAble('id', 'auto'), /needs cgroups on the node nas/);
   node.features.add(freezerFeature);
   copier.assertAble('id', 'auto');
 });

@@ -64,10 +64,11 @@ export class Copier {
     if (failover === 'auto' && !features?.has(freezerFeature))
       throw new MusterError(
         'UNSATISFIABLE',
-        `automatic failover needs cgroup v2 on the node ${name}`,
+        `automatic failover needs cgroups on the node ${name}`,
         {
-          details: 'without cgroups, the node cannot guarantee that a service has stopped writing',
-          suggestion: `run sudo muster setup on ${name}, or use --failover manual`,
+          details:
+            'to stop a service reliably, a node needs cgroup controllers and the freezer of cgroup v2',
+          suggestion: `run muster doctor on ${name}, or use --failover manual`,
         },
       );
     if (features?.has(copiesFeature)) return;

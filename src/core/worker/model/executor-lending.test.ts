@@ -94,13 +94,13 @@ test('cancelling a paused task resumes it so that it receives the signal', () =>
   assert.deepEqual(worker.done(), []);
 });
 
-test('an attempt that cannot be paused is killed', () => {
+test('an attempt that cannot be paused is stopped', () => {
   const worker = running();
   worker.lend('in use', 'pause');
   worker.done();
   const failure = { type: 'pause_failed', taskId: 't', attempt: 1, reason: 'denied' } as const;
   worker.handle(failure);
-  assert.deepEqual(worker.done(), ['SIGKILL t/1', 'resume t/1']);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1', 'resume t/1']);
   worker.handle(failure);
   assert.deepEqual(worker.done(), []);
 });

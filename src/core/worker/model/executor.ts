@@ -625,7 +625,8 @@ export class Executor {
   #pauseFailed(nowMs: number, input: Extract<ExecutorInput, { type: 'pause_failed' }>): void {
     const tracked = this.#current(input);
     if (tracked?.phase !== 'running' || tracked.ending) return;
-    this.#end(nowMs, tracked, 'returned', input.reason, 'SIGKILL');
+    const isFenced = this.#fenceOf(tracked.assignment.spec) !== null;
+    this.#end(nowMs, tracked, 'returned', input.reason, isFenced ? 'SIGKILL' : 'SIGTERM');
   }
 
   /** Resumes a paused attempt. Time spent paused does not count towards its timeout. */

@@ -62,6 +62,8 @@ import { keepWorkdirChanges } from './workdir-changes.ts';
 
 /** Interval at which running attempts are polled. */
 const pollMs = 500;
+/** The engine rejects a pause while it restarts, or while a volume snapshot has frozen the container. */
+const pauseRetryMs = 20_000;
 const firstStartPollMs = 200;
 const execPollMs = 50;
 const execPollsMax = 200;
@@ -489,11 +491,17 @@ export class ContainerDriver implements Driver, RuntimeImages {
     await attempt?.launched.promise;
     if (!attempt || this.#isStopped) return;
     const { name } = attempt.record;
-    await this.#change(
-      name,
-      [isPaused ? 'pause' : 'unpause', name],
-      isPaused ? 'paused' : 'running',
-    );
+    const { clock } = this.#options;
+    const [command, goal] = isPaused ? ['pause', 'paused'] : ['unpause', 'running'];
+    const deadlineMs = clock.now() + pauseRetryMs;
+    while (!this.#isReleased(attempt)) {
+      try {
+        return await this.#change(name, [command, name], goal);
+      } catch (error) {
+        if (clock.now() > deadlineMs) throw error;
+      }
+      await pause(clock, pollMs);
+    }
   }
 
   /** Runs a command of the engine. It may fail only if the container has exited or has the status `goal`. */
