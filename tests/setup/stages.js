@@ -281,6 +281,8 @@ export const stages = [
       'ca-certificates',
       'curl',
       'wget',
+      'docker-registry',
+      'skopeo',
       'e2fsprogs',
       'fish',
       'garage',

@@ -68,6 +68,7 @@ const isEndToEndPath = only(Object.values(endToEndPaths).flat());
 /** Slow files, and files that need programs from conda-forge, which `npm run test:system` does not use. */
 export const leftToFullTier = [
   'src/daemon/s3-files.system.test.ts',
+  'src/execution/images/registry.system.test.ts',
   'src/execution/volumes/volume-jobs.system.test.ts',
   'src/core/task-files/s3/s3-blobs.system.test.ts',
   'tests/conformance/clients.test.ts',
@@ -112,6 +113,7 @@ export const tiers = {
       'actionlint',
       'cosign',
       'docker-compose',
+      'docker-registry',
       'garage',
       'grpcurl',
       'libmpich-dev',
@@ -119,6 +121,7 @@ export const tiers = {
       'linux-image-amd64',
       'mpich',
       'qemu-system-x86',
+      'skopeo',
     ],
   },
   full: {

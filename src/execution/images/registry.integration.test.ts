@@ -94,3 +94,27 @@ test('after a redirect, the named registry can issue the token, without the logi
     digest,
   );
 });
+
+for (const status of [400, 401, 403])
+  test(`a token that the registry rejects with ${status} is replaced once`, async (t) => {
+    const digest = `sha256:${'a'.repeat(64)}`;
+    let [issued, oldestValid] = [0, 1];
+    const registry: string = await listen(t, ({ url, headers: { authorization } }, response) => {
+      const challenge = (realm: string) => ({
+        'www-authenticate': `Bearer realm="http://${registry}/${realm}"`,
+      });
+      if (url === '/token') return void response.end(JSON.stringify({ token: ++issued }));
+      if (url === '/members-only') response.writeHead(401);
+      else if (authorization === undefined) response.writeHead(401, challenge('token'));
+      else if (Number(authorization.split(' ')[1]) < oldestValid)
+        response.writeHead(status, challenge('members-only'));
+      else response.writeHead(200, { 'docker-content-digest': digest });
+      response.end();
+    });
+    const reference = parseImageName(`${registry}/some/image`) ?? assert.fail();
+    const repository = new Repository(reference, createSystemClock(), { login: undefined });
+    for (oldestValid of [1, 1, 2, 2]) assert.equal(await repository.digest(), digest);
+    oldestValid = Infinity;
+    await assert.rejects(repository.digest(), { code: 'NOT_FOUND' });
+    assert.equal(issued, 3);
+  });

@@ -111,8 +111,19 @@ export class Repository {
     const scheme =
       this.#session.isPlainHttp || isLoopbackRegistry(this.#reference) ? 'http' : 'https';
     const url = new URL(`${scheme}://${registry}/v2/${repository}/${path}`);
-    let response = await this.#send(url, options);
-    if (response.status === 401) {
+    // A copy, so that concurrent requests do not discard each other's new tokens.
+    const authorizations = new Map(this.#session.authorizations);
+    const hadToken = authorizations.size > 0;
+    let response = await this.#send(url, options, authorizations);
+    // To an expired token, ECR Public responds with 400, and NGC names a realm that refuses anonymous clients.
+    if (hadToken && [400, 401, 403].includes(response.status)) {
+      response.drop();
+      authorizations.clear();
+      response = await this.#send(url, options, authorizations);
+    }
+    // The registry and the target of its redirect can each demand a token.
+    for (let count = 0; count < 2 && response.status === 401; count++) {
+      if (authorizations.has(response.url.origin)) break;
       response.drop();
       const challenge = response.headers.get('www-authenticate') ?? '';
       // A registry may redirect to another one, which issues its own token but never gets the login.
@@ -120,7 +131,7 @@ export class Repository {
       const login = origin === url.origin ? this.#session.login : undefined;
       const authorization = await this.#authorize(challenge, response.url, url.origin, login);
       (this.#session.authorizations ??= new Map()).set(origin, authorization);
-      response = await this.#send(url, options);
+      response = await this.#send(url, options, authorizations.set(origin, authorization));
     }
     if (response.status === 200 || (response.status === 206 && options.range)) return response;
     response.drop();
@@ -128,10 +139,14 @@ export class Repository {
   }
 
   /** Sends a request and follows redirects. Credentials are not forwarded to other hosts. */
-  async #send(from: URL, { method, ...fields }: RegistryRequest): Promise<RegistryResponse> {
+  async #send(
+    from: URL,
+    { method, ...fields }: RegistryRequest,
+    authorizations: ReadonlyMap<string, string | null>,
+  ): Promise<RegistryResponse> {
     let url = from;
     for (let redirects = 0; redirects <= redirectsMax; redirects++) {
-      const authorization = this.#session.authorizations?.get(url.origin);
+      const authorization = authorizations.get(url.origin);
       const headers = { ...fields, ...(authorization && { authorization }) };
       const response = await this.#request(url, { method, headers });
       const next = response.headers.get('location');
