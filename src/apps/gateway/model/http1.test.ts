@@ -54,7 +54,8 @@ test('the upstream request has the same framing and host as the parsed request',
         assert.ok(each !== 'cookie' || !content.includes('secret'));
       const names = fields.map(([each]) => each.replaceAll('_', '-'));
       assert.equal(names.filter((each) => each === 'x-forwarded-for').length, 1);
-      assert.ok(!names.includes('x-real-ip') && !names.includes('transfer-encoding'));
+      assert.equal(names.filter((each) => each === 'x-real-ip').length, 1);
+      assert.ok(!names.includes('transfer-encoding'));
     }),
     { numRuns: 2000 },
   );

@@ -54,7 +54,7 @@ function identityLines({ user }: ClientInfo): string {
 /** Serialises the HTTP/1.1 request head that is sent upstream, with `X-Forwarded-*` headers. */
 export function upstreamRequestHead(request: RequestHead, client: ClientInfo): string {
   const { method, target, host, framing } = request;
-  const forwarded = `\r\nx-forwarded-for: ${client.address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}${identityLines(client)}`;
+  const forwarded = `\r\nx-forwarded-for: ${client.address}\r\nx-real-ip: ${client.address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}${identityLines(client)}`;
   const encoding = framing.kind === 'chunked' ? '\r\ntransfer-encoding: chunked' : '';
   const lines = `${linesForReplica(request)}${forwarded}${encoding}${hopByHopLines(request)}`;
   return `${method} ${target} HTTP/1.1\r\nhost: ${host}${lines}\r\n\r\n`;
@@ -73,7 +73,11 @@ export function upstreamHttp2Headers(
   request: RequestHead,
   client: ClientInfo,
 ): Record<string, string | string[]> {
-  const forwardedHeaders = { 'x-forwarded-for': client.address, 'x-forwarded-proto': 'https' };
+  const forwardedHeaders = {
+    'x-forwarded-for': client.address,
+    'x-real-ip': client.address,
+    'x-forwarded-proto': 'https',
+  };
   return {
     ...headersOf(linesForReplica(request) + identityLines(client)),
     ...forwardedHeaders,

@@ -98,7 +98,8 @@ test('clients cannot spoof forwarding headers, and the session cookie is removed
   assert.equal(received['x-forwarded-for'], '127.0.0.1');
   assert.equal(received['x-forwarded-proto'], 'https');
   assert.equal(received['x-forwarded-host'], 'web.local');
-  const left = ['forwarded', 'x-real-ip', 'x-private', 'x_forwarded_for', 'content_length'];
+  assert.equal(received['x-real-ip'], '127.0.0.1');
+  const left = ['forwarded', 'x-private', 'x_forwarded_for', 'content_length'];
   const spoofed = ['x-forwarded-prefix', 'x-forwarded-user', 'x_forwarded_email', 'proxy'];
   for (const name of [...left, ...spoofed]) assert.equal(received[name], undefined, name);
 });
@@ -477,7 +478,7 @@ test('gRPC calls are proxied with their trailers', async (context) => {
     assert.equal(status, '5');
   }
   const seen = requestHeaders.map((req) => `${req.cookie} ${req['x-real-ip']}`);
-  assert.deepEqual([...new Set(seen)], ['a=b; c=d undefined']);
+  assert.deepEqual([...new Set(seen)], ['a=b; c=d 127.0.0.1']);
   local.gateway.setRoutes({ services: [{ name: 'rpc', replicas: [] }] });
   const headers = { 'content-type': 'application/grpc', te: 'trailers' };
   const lost = session.request({ ':method': 'POST', ':path': '/a.B/C', ...headers });
