@@ -1,8 +1,10 @@
 /** Tests `MachineGpus` against a fake sysfs tree and a scripted `nvidia-smi`. */
 import assert from 'node:assert/strict';
+import { existsSync, readFileSync } from 'node:fs';
 import { chmod, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { until } from '../../../../../tests/support/until.ts';
 import type { Gpu } from '../../../../domain/nodes/inventory.ts';
 import { KernelFiles } from '../../../../lib/linux/kernel-files.ts';
 import { createSystemClock } from '../../../../lib/system/clock.ts';
@@ -66,7 +68,11 @@ after(async () => {
 });
 
 /** Starts a probe that runs this shell script as `nvidia-smi`. */
-async function machine(script: string, files: Readonly<Record<string, string>> = bus) {
+async function machine(
+  script: string,
+  files: Readonly<Record<string, string>> = bus,
+  now = () => clock.now(),
+) {
   const directory = await testTree(files);
   directories.push(directory);
   const nvidiaSmi = join(directory, 'nvidia-smi');
@@ -74,7 +80,7 @@ async function machine(script: string, files: Readonly<Record<string, string>> =
   await chmod(nvidiaSmi, 0o755);
   const gpus = new MachineGpus({
     files: new KernelFiles(directory),
-    clock,
+    clock: { ...clock, now },
     intervalMs: 100,
     nvidiaSmi,
   });
@@ -247,4 +253,30 @@ test('nvidia-smi is not started on a machine without NVIDIA GPUs', async () => {
   const probe = await machine(': >"$0.started"; exec sleep 60', {});
   assert.deepEqual(await probe.gpus(), []);
   assert.deepEqual(probe.access([], true), { devices: [], env: {} });
+});
+
+test('an unused GPU that can suspend stays usable, and is not queried until it wakes', async () => {
+  const power = `${root}/0000:0c:00.0/power`;
+  const laptop = {
+    ...bus,
+    [`${power}/control`]: 'auto\n',
+    [`${power}/runtime_status`]: 'suspended\n',
+    'proc/driver/nvidia/gpus/0000:0c:00.0/power':
+      'Runtime D3 status:          Enabled (fine-grained)\n',
+  };
+  const idle = `case "$1" in --query-gpu=*) echo $$ >"$0.pid" ;; *) exec sleep 600 ;; esac
+    while :; do echo '${line.replace(', 8, ', ', 0, ')}'; sleep 0.01; done`;
+  let nowMs = 0;
+  const probe = await machine(idle, laptop, () => nowMs);
+  const directory = directories.at(-1) ?? '';
+  const isQueried = async (passedMs: number) => {
+    nowMs += passedMs;
+    await probe.gpus();
+    return existsSync(`/proc/${Number(readFileSync(join(directory, 'nvidia-smi.pid'), 'utf8'))}`);
+  };
+  await until('the queries pause', async () => !(await isQueried(2000)));
+  assert.equal(await isQueried(3_600_000), false);
+  assert.equal((await probe.gpus())[0]?.state ?? 'ok', 'ok');
+  await writeFile(join(directory, power, 'runtime_status'), 'active\n');
+  await until('the queries resume', () => isQueried(0));
 });

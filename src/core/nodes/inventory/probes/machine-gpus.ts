@@ -22,6 +22,8 @@ import { type PciGpu, PciGpus } from './pci-gpus.ts';
 const scanIntervalMs = 30_000;
 /** Timeout for the first sample. An idle NVIDIA driver can take seconds to initialise. */
 const firstSeenMsMax = 8000;
+/** How long a GPU must be unused before its queries pause, and how long it then gets to suspend. */
+const idleMs = 30_000;
 
 interface MachineGpusDeps {
   /** Runs `nvidia-smi` even if the kernel's files show no NVIDIA device, as on Windows. */
@@ -49,6 +51,10 @@ export class MachineGpus implements GpuProbe {
   #latest: readonly Gpu[] = [];
   #pciDevices: readonly PciGpu[] = [];
   #needsSmi = false;
+  /** Whether every NVIDIA GPU powers off while it is unused, as in a laptop. */
+  #canSuspend = false;
+  /** When an NVIDIA GPU was last in use, or the queries last started or paused. */
+  #lastActivityMs = 0;
   /** True on an NVIDIA Jetson, where `nvidia-smi` is missing or reports almost nothing. */
   #isJetson = false;
   #cancelScan: (() => void) | null = null;
@@ -86,6 +92,7 @@ export class MachineGpus implements GpuProbe {
     const onChip = await this.#tegra.measure();
     const measured = onChip === undefined ? this.#smi.gpus() : [onChip];
     const nvidia = await Promise.all(measured.map((gpu) => this.#complete(gpu)));
+    if (this.#canSuspend) await this.#followActivity(nvidia);
     const seen = new Set(nvidia.map(({ bus }) => bus));
     let id = Math.max(-1, ...nvidia.map((gpu) => gpu.id));
     const others: Gpu[] = [];
@@ -105,9 +112,40 @@ export class MachineGpus implements GpuProbe {
   }
 
   access(uuids: readonly string[], isSandboxed: boolean): GpuAccess {
+    if (uuids.length > 0 && this.#smi.isPaused) this.#startQueries();
     // In WSL, one device file gives access to all GPUs.
     const seesAll = !isSandboxed || existsSync('/dev/dxg');
     return gpuAccess(this.#latest, uuids, (bus) => this.#devices.get(bus), seesAll);
+  }
+
+  get #nvidiaBuses(): readonly string[] {
+    return this.#pciDevices.flatMap(({ vendor, bus }) => (vendor === 'nvidia' ? bus : []));
+  }
+
+  #startQueries(): void {
+    this.#lastActivityMs = this.#deps.clock.now();
+    if (!this.#isStopped) this.#smi.restart(this.#nvidiaBuses);
+  }
+
+  /** Pauses the queries of unused GPUs, and resumes them when another program keeps a GPU awake. */
+  async #followActivity(nvidia: readonly Gpu[]): Promise<void> {
+    const nowMs = this.#deps.clock.now();
+    const isUnused = ({ state = 'ok', processes = [], utilization }: Gpu) =>
+      state === 'ok' && processes.length === 0 && !utilization;
+    if (nvidia.length === 0 || !nvidia.every(isUnused)) this.#lastActivityMs = nowMs;
+    if (nowMs - this.#lastActivityMs < idleMs) return;
+    if (!this.#smi.isPaused) {
+      this.#lastActivityMs = nowMs;
+      this.#smi.pause();
+    } else if (!(await this.#allMatch('sys/bus/pci/devices', 'power/runtime_status', /^suspend/)))
+      this.#startQueries();
+  }
+
+  /** Tests a file that each NVIDIA GPU has in this directory. */
+  async #allMatch(parent: string, file: string, pattern: RegExp): Promise<boolean> {
+    const read = (bus: string) => this.#deps.files.read(`${parent}/${bus}/${file}`);
+    const texts = await Promise.all(this.#nvidiaBuses.map(read));
+    return texts.length > 0 && texts.every((text) => pattern.test(text ?? ''));
   }
 
   async #firstSeen(): Promise<void> {
@@ -184,6 +222,8 @@ export class MachineGpus implements GpuProbe {
     this.#pciDevices = await this.#pci.find();
     if (this.#pciDevices.some(({ vendor }) => vendor === 'amd')) await this.#kfd.find();
     for (const gpu of this.#pciDevices) {
+      // Reading these files would wake the GPU.
+      if (gpu.vendor === 'nvidia' && this.#smi.isPaused) continue;
       const link = await this.#pci.pcie(gpu.bus);
       if (link) this.#links.set(gpu.bus, link);
       this.#devices.set(gpu.bus, await this.#devicesOf(gpu));
@@ -191,11 +231,16 @@ export class MachineGpus implements GpuProbe {
     const hasChanged = before !== this.#pciDevices.map(({ bus }) => bus).join();
     const neededSmi = this.#needsSmi;
     this.#needsSmi = this.#deps.hasNvidiaDriver === true || (await this.#hasNvidia());
+    if (!this.#smi.isPaused)
+      this.#canSuspend =
+        (await this.#allMatch('sys/bus/pci/devices', 'power/control', /^auto/)) &&
+        (await this.#allMatch(
+          'proc/driver/nvidia/gpus',
+          'power',
+          /^Runtime D3 status:\s+Enabled/m,
+        ));
     if (this.#isStopped) return;
-    if (this.#needsSmi && (hasChanged || !neededSmi)) {
-      const cards = this.#pciDevices.filter(({ vendor }) => vendor === 'nvidia');
-      this.#smi.restart(cards.map((gpu) => gpu.bus));
-    }
+    if (this.#needsSmi && (hasChanged || !neededSmi)) this.#startQueries();
     this.#cancelScan = this.#deps.clock.after(scanIntervalMs, () => void this.#scanBus());
   }
 

@@ -28,6 +28,8 @@ const restartMsMax = 60_000;
  */
 const missedIntervals = 3;
 const missedMsMin = 3000;
+/** The time that a suspended GPU gets for its first sample. */
+const wakeMsMax = 8000;
 /** Maximum number of tracked processes across all GPUs. */
 const processesMax = 4 * clusterLimits.processesPerGpuMax;
 
@@ -72,6 +74,8 @@ export class NvidiaSmi {
   #restartMs = restartMsMin;
   #cancelRestart: (() => void) | null = null;
   #isStopped = true;
+  /** The last samples count as current until this time. See `pause`. */
+  #keptUntilMs = -Infinity;
   /** The latest error output, keyed by the queried GPU. */
   readonly #errors = new Map<string, string>();
 
@@ -87,6 +91,7 @@ export class NvidiaSmi {
    */
   restart(busAddresses: readonly string[]): void {
     this.#isStopped = false;
+    if (this.isPaused) this.#keptUntilMs = this.#clock.now() + wakeMsMax;
     this.#busAddresses = busAddresses;
     this.#queriesEachGpu = this.#hasFailed = false;
     this.#launch();
@@ -107,6 +112,16 @@ export class NvidiaSmi {
     await Promise.all(running.map((each) => each.stop()));
   }
 
+  /** Ends the queries until `restart`, and keeps their last samples. A query keeps its GPU from suspending. */
+  pause(): void {
+    this.#keptUntilMs = Infinity;
+    void this.stop();
+  }
+
+  get isPaused(): boolean {
+    return this.#keptUntilMs === Infinity;
+  }
+
   setSampleInterval(intervalMs: number): void {
     if (intervalMs === this.#intervalMs) return;
     this.#intervalMs = intervalMs;
@@ -118,7 +133,7 @@ export class NvidiaSmi {
    * lost.
    */
   gpus(): readonly Gpu[] {
-    const sinceMs = this.#presentSince();
+    const sinceMs = this.#clock.now() < this.#keptUntilMs ? -Infinity : this.#presentSince();
     return [...this.#gpus.values()]
       .map(({ value, atMs }) => (atMs >= sinceMs ? value : this.#lost(value)))
       .toSorted((a, b) => a.id - b.id);
