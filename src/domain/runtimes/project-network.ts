@@ -33,6 +33,11 @@ export const ProjectNetwork = Type.Object(
     }),
     ...optional({
       addresses: FixedAddresses,
+      prefix_length: Type.Integer({
+        minimum: 1,
+        maximum: 32,
+        description: 'prefix length of the subnet of the first fixed address; default 32',
+      }),
       internal: Type.Boolean({ description: 'true: the task has no outbound access' }),
       engine: Type.Boolean({
         description: 'true: use Docker’s networks, which connect only such members on one node',

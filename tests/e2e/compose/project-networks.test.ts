@@ -8,7 +8,7 @@ import { describe, test } from 'node:test';
 import type { ServiceView } from '../../../src/apps/services/api.ts';
 import type { ProjectNetwork } from '../../../src/domain/runtimes/project-network.ts';
 import {
-  memberAddress,
+  replicaAddress,
   serviceAddress,
 } from '../../../src/execution/network/projects/model/topology.ts';
 import { until } from '../../support/until.ts';
@@ -133,7 +133,7 @@ describe('project networks', () => {
   test('separate networks and projects cannot reach each other', async () => {
     const addressesOf = async (name: string) => [
       serviceAddress({ project: 'shop', names: [name] }),
-      memberAddress(await replicaOf(name), 1),
+      replicaAddress(await replicaOf(name)),
     ];
     const [db, web] = [await addressesOf('db'), await addressesOf('web')];
     for (const address of db) assert.match(await act('app', `tcp/${address}/7000`), /^db /);
@@ -233,7 +233,7 @@ describe('project networks', () => {
     }
     assert.equal(await act('worker', 'download/web'), String(20 << 20));
     assert.match(await act('worker', `tcp/${bed.lan.addressOf(outsider)}/7000`), /^outsider /);
-    const db = memberAddress(await replicaOf('db'), 1);
+    const db = replicaAddress(await replicaOf('db'));
     assert.match(await act('worker', `tcp/${db}/7000`), /^failed/);
   });
 

@@ -1,5 +1,6 @@
 /** Applies `internal` and `ipam` of a network to its members, also if another project has defined it. */
 import { isReservedAddress } from '../../../execution/network/projects/model/router-rules.ts';
+import { projectSubnet } from '../../../execution/network/projects/model/topology.ts';
 import { ipToBytes } from '../../../lib/ip-address.ts';
 import type { ServiceRecord } from '../../services/model/service.ts';
 import type { NetworkSettings } from '../../services/projects/model/project.ts';
@@ -10,7 +11,9 @@ import type { Draft } from './translate/draft.ts';
 const assignedMax = 4096;
 
 export function readNetworkSettings(name: string, definition: Value): NetworkSettings {
-  const at = (definition.get('ipam')?.get('config')?.items() ?? [])
+  const pools = definition.get('ipam')?.get('config')?.items() ?? [];
+  const subnets = pools.flatMap((pool) => pool.get('subnet')?.text() ?? []).filter(parseRange);
+  const at = pools
     .map((pool) => pool.get('ip_range') ?? pool.get('subnet'))
     .find((one) => one?.text() && !one.text()?.includes(':'));
   const range = at?.text();
@@ -19,18 +22,34 @@ export function readNetworkSettings(name: string, definition: Value): NetworkSet
   return {
     name,
     isInternal: definition.get('internal')?.boolean() ?? false,
-    ...(range && { range }),
+    ...(range && { range, subnets }),
   };
+}
+
+const numberOf = (address: string) =>
+  ipToBytes(address)?.reduce((sum, byte) => sum * 256 + byte, 0);
+
+function parseRange(range: string) {
+  const [, base = '', length] = /^([\d.]+)\/(\d\d?)$/.exec(range) ?? [];
+  const [number, bits] = [numberOf(base), Number(length)];
+  if (number === undefined || bits < 1 || bits > 32) return undefined;
+  const size = 2 ** (32 - bits);
+  return { first: number - (number % size), size, bits };
+}
+
+function subnetOf(address: string, networks: readonly NetworkSettings[]) {
+  const number = numberOf(address) ?? -1;
+  const found = networks
+    .flatMap(({ subnets = [] }) => subnets.flatMap((one) => parseRange(one) ?? []))
+    .find(({ first, size }) => first <= number && number < first + size);
+  return found && { prefix_length: found.bits };
 }
 
 /** Omits the network and broadcast addresses, and the first one, which is Docker's gateway. */
 function* addressesIn(range: string): Generator<string> {
-  const [, base = '', bits] = /^([\d.]+)\/(\d\d?)$/.exec(range) ?? [];
-  const number = ipToBytes(base)?.reduce((sum, byte) => sum * 256 + byte, 0);
-  if (number === undefined) return;
-  const size = 2 ** (32 - Number(bits));
+  const { first = 0, size = 0 } = parseRange(range) ?? {};
   for (let offset = 2; offset < Math.min(size - 1, assignedMax); offset++) {
-    const value = number - (number % size) + offset;
+    const value = first + offset;
     const address = [24, 16, 8, 0].map((shift) => (value >>> shift) & 255).join('.');
     if (!isReservedAddress(address)) yield address;
   }
@@ -70,18 +89,23 @@ export function applyNetworkSettings(
     if (range === undefined) continue;
     if (second)
       at.note('the service has one interface, so it connects from the same address in all subnets');
-    if (addressesOf(draft).length > 0) continue;
+    const [fixed] = addressesOf(draft);
+    if (fixed !== undefined) {
+      spec.project_network = { ...spec.project_network, ...subnetOf(fixed, joined) };
+      continue;
+    }
     const free = [...addressesIn(range)].filter((one) => !taken.has(one));
     const address =
       free.find((one) => holders.get(one) === name) ?? free.find((one) => !holders.has(one));
     const isSingle = draft.replicas === 1 && !draft.isStartFirst;
-    if (!isSingle) at.note(`its replicas connect from 10.192.0.0/10, and not from ${range}`);
+    if (!isSingle) at.note(`its replicas connect from ${projectSubnet}, and not from ${range}`);
     else if (address === undefined)
       at.problem(`${range} has no free address: choose a larger subnet`);
     else taken.add(address);
     spec.project_network = {
       ...spec.project_network,
       addresses: isSingle && address ? [address] : [],
+      ...(isSingle && address && subnetOf(address, joined)),
     };
   }
 }

@@ -44,6 +44,7 @@ import {
   type ServicePlan,
   waitReasonOf,
 } from '../model/plan.ts';
+import { addressReservations } from '../model/project-routes.ts';
 import {
   areReplicasReported,
   homeNodeOf,
@@ -357,6 +358,12 @@ export class Services implements Reconciler {
         changed.slotBudget,
         result,
       );
+    }
+    const reserveAddress = addressReservations(this.all, tasks);
+    for (const [index, task] of result.start.entries()) {
+      const { project } = task.spec.project_network ?? {};
+      if (project)
+        result.start[index] = { ...task, acceptsId: (id) => reserveAddress(project, id) };
     }
     this.#evictForGpus(tasks, at);
     this.#publishRoutes(tasks, at);

@@ -3,7 +3,7 @@
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import type { ProjectRoute, RoutedMember } from '../../../domain/runtimes/project-network.ts';
-import { serviceAddress } from '../../../execution/network/projects/model/topology.ts';
+import { replicaAddress, serviceKey } from '../../../execution/network/projects/model/topology.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { serviceLimits } from '../limits.ts';
 import type { ServiceRecord } from './service.ts';
@@ -23,7 +23,8 @@ export function projectRoutesOf(
   tasks: Pick<DispatcherView, 'tasksInGroup' | 'node'>,
   gatewayOf: (nodeId: string) => Pick<RoutedMember, 'gateway'>,
 ): ProjectRoute[] {
-  const inProjects = services.flatMap(({ id, name, spec: { project_network: network } }) =>
+  const oldestFirst = services.toSorted((a, b) => a.createdAt - b.createdAt);
+  const inProjects = oldestFirst.flatMap(({ id, name, spec: { project_network: network } }) =>
     network && !network.engine ? [{ id, name, ...network }] : [],
   );
   const sharers = inProjects.filter(({ share }) => share !== undefined);
@@ -60,6 +61,30 @@ export function projectRoutesOf(
   });
 }
 
+/**
+ * Returns a function that reserves the address of a new replica with this task id. That function returns false
+ * if another replica of the project has the address.
+ */
+export function addressReservations(
+  services: readonly {
+    readonly id: string;
+    readonly spec: Pick<ServiceRecord['spec'], 'project_network'>;
+  }[],
+  tasks: { tasksInGroup(id: string): readonly { readonly record: { readonly id: string } }[] },
+): (project: string, taskId: string) => boolean {
+  const byProject = new Map<string, Set<string>>();
+  const inUse = (project: string) =>
+    services
+      .filter(({ spec }) => spec.project_network?.project === project)
+      .flatMap(({ id }) => tasks.tasksInGroup(id).map(({ record }) => replicaAddress(record.id)));
+  return (project, taskId) => {
+    const taken = byProject.get(project) ?? new Set(inUse(project));
+    const isFree = !taken.has(replicaAddress(taskId));
+    byProject.set(project, taken.add(replicaAddress(taskId)));
+    return isFree;
+  };
+}
+
 /** The number of replicas that would take as much of the routing table as these entries. */
 export function replicaEquivalents(entries: readonly object[]): number {
   const count = Math.floor(JSON.stringify(entries).length / replicaBytes);
@@ -85,10 +110,7 @@ export function checkProjectAddress(
       suggestion: 'remove or change the address',
     });
   }
-  const conflict = networks.find(
-    (other) =>
-      other.project === network.project && serviceAddress(other) === serviceAddress(network),
-  );
+  const conflict = networks.find((other) => serviceKey(other) === serviceKey(network));
   if (conflict !== undefined) {
     const name = network.names[0];
     throw new MusterError(

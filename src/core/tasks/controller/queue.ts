@@ -81,6 +81,9 @@ const commitMessagesMax = 256;
 /** The number of stored tasks from which a new controller learns run times. */
 const historyTasksMax = 1000;
 
+/** See `NewGroupTask.acceptsId`. The last id is used even if it is rejected. */
+const idTriesMax = 100;
+
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
 
 export interface NodeOrphan {
@@ -291,7 +294,11 @@ export class Queue implements NodeTracker {
   }
 
   #newTask(
-    { request, ...of }: Pick<TaskRecord, 'owner' | 'spec'> & Partial<Omit<NewGroupTask, 'spec'>>,
+    {
+      request,
+      acceptsId,
+      ...of
+    }: Pick<TaskRecord, 'owner' | 'spec'> & Partial<Omit<NewGroupTask, 'spec'>>,
     id?: string,
   ): TaskRecord {
     const createdAt = this.#clock.wallNow();
@@ -300,10 +307,13 @@ export class Queue implements NodeTracker {
     // later.
     const isTraced = this.#observer?.isTracing && of.spec.lifetime !== 'service';
     const origin = originOf(request, isTraced ? (count) => this.#random.bytes(count) : null);
+    let taskId = id ?? this.#newId(createdAt);
+    for (let tries = 1; acceptsId?.(taskId) === false && tries < idTriesMax; tries++)
+      taskId = this.#newId(createdAt);
     return newTask({
       ...of,
       ownerId: this.#principalIdOf(of.owner),
-      id: id ?? this.#newId(createdAt),
+      id: taskId,
       priority,
       createdAt,
       ...(origin && { origin }),

@@ -16,6 +16,8 @@ export interface NewGroupTask {
   readonly spec: AdmittedSpec;
   readonly group: TaskGroup;
   readonly request?: RequestContext | undefined;
+  /** Called with random ids until it accepts one, for a task whose address is derived from its id. */
+  readonly acceptsId?: (id: string) => boolean;
 }
 
 /**

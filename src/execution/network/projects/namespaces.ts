@@ -11,11 +11,12 @@ import type { ExecHost } from '../../exec-driver/host/host-types.ts';
 import { makeEmptyNetwork, openEgress, openExitPipe } from '../isolated-network.ts';
 import {
   egressDevice,
+  interfaceCommands,
   memberDevice,
   projectMtu,
-  routerAddress,
   tunnelDevice,
 } from './model/router-rules.ts';
+import { type LocalMember, routerAddress } from './model/topology.ts';
 import type { ProjectRecords } from './records.ts';
 
 export type NamespaceHost = Pick<ExecHost, 'programs' | 'attemptsDirectory' | 'bootId'>;
@@ -124,8 +125,9 @@ export async function connectMember(
   host: NamespaceHost,
   routerPid: number,
   memberPid: number,
-  address: string,
+  member: LocalMember,
 ): Promise<void> {
+  const { address } = member;
   const device = memberDevice(address);
   const mtu = `mtu ${projectMtu}`;
   await configure(host, routerPid, [
@@ -134,13 +136,7 @@ export async function connectMember(
     `link set dev ${device} up`,
     `route replace ${address}/32 dev ${device}`,
   ]);
-  await configure(host, memberPid, [
-    'link set dev lo up',
-    `address add ${address}/32 dev eth0`,
-    'link set dev eth0 up',
-    `route add ${routerAddress}/32 dev eth0`,
-    `route add default via ${routerAddress}`,
-  ]);
+  await configure(host, memberPid, interfaceCommands(member));
 }
 
 export async function applyMemberSettings(host: NamespaceHost, pid: number): Promise<void> {

@@ -24,7 +24,13 @@ import {
   renderRules,
   tunnelDevice,
 } from './model/router-rules.ts';
-import { memberAddress, type NodeRoutes, resolverPort, servicesOf } from './model/topology.ts';
+import {
+  type NodeRoutes,
+  replicaAddress,
+  resolverPort,
+  servicesOf,
+  taskAddress,
+} from './model/topology.ts';
 import {
   applyMemberSettings,
   configure,
@@ -167,7 +173,10 @@ export class ProjectNetworks {
     const { project } = network;
     const key = { taskId: launch.key.taskId, attempt: launch.key.attempt };
     const id = idOf(key);
-    const address = network.addresses?.[0] ?? memberAddress(key.taskId, key.attempt);
+    const taken = new Set(this.#localsOf(project).map((one) => one.address));
+    const address =
+      network.addresses?.[0] ??
+      (launch.isService ? replicaAddress(key.taskId) : taskAddress(key.taskId, taken));
     const common = { ...network, id, key, directory: launch.directory };
     if (network.engine) {
       const started = await containers?.startNetworkContainer(launch, address);
@@ -180,7 +189,7 @@ export class ProjectNetworks {
       return member;
     }
     try {
-      if (this.#localsOf(project).some((one) => one.address === address))
+      if (taken.has(address))
         throw new MusterError('UNAVAILABLE', `the address ${address} is in use in the project`);
       const router = await this.#routerOf(project);
       const container = await containers?.startNetworkContainer(launch, address);
@@ -199,7 +208,7 @@ export class ProjectNetworks {
       if (!container) await applyMemberSettings(host, holder.pid);
       await Promise.all([
         loadRules(host, holder.pid, memberRules),
-        connectMember(host, router.holder.pid, holder.pid, address),
+        connectMember(host, router.holder.pid, holder.pid, member),
       ]);
       await loadRules(host, holder.pid, clientRules)
         .then(() => configure(host, holder.pid, clientRoutes))
@@ -296,9 +305,9 @@ export class ProjectNetworks {
     records.write(id, router);
     for (const member of this.#localsOf(project)) {
       if (!isHeld(member, host.bootId)) continue;
-      const { holder, address } = member;
+      const { holder } = member;
       await configure(host, holder.pid, ['link delete dev eth0']).catch(() => undefined);
-      await connectMember(host, router.holder.pid, holder.pid, address);
+      await connectMember(host, router.holder.pid, holder.pid, member);
     }
     return router;
   }

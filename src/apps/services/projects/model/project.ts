@@ -96,6 +96,8 @@ export interface NetworkSettings {
   readonly isInternal: boolean;
   /** The IPv4 range, in CIDR notation, of the members without a fixed address. */
   readonly range?: string;
+  /** The IPv4 subnets, in CIDR notation. */
+  readonly subnets?: readonly string[];
 }
 
 /** What the reconciler needs to know about a service of a project. */

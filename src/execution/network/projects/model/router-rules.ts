@@ -5,12 +5,13 @@ import {
   hashOf,
   type LocalMember,
   type ProjectService,
+  projectPrefixLength,
   projectResolver,
+  projectSubnet,
   resolverPort,
+  routerAddress,
 } from './topology.ts';
 
-/** The router's address on the link to each member. */
-export const routerAddress = '10.0.3.1';
 /** The TUN device through which the gateway exchanges packets with other nodes. */
 export const tunnelDevice = 'tun0';
 /** The device of slirp4netns. */
@@ -32,7 +33,46 @@ export function isReservedAddress(address: string): boolean {
 export function memberDevice(address: string): string {
   // A name has at most 15 characters.
   if (address.startsWith('10.')) return `m${address.slice('10.'.length)}`;
-  return `f${address.split('.').reduce((sum, byte) => sum * 256 + Number(byte), 0)}`;
+  return `f${numberOf(address)}`;
+}
+
+/**
+ * The commands of ip(8) for a member. Programs such as dnsmasq and gluetun admit only peers in the subnet of
+ * `eth0`. The link has no such peers, so a more specific route leads each half of it through the router.
+ */
+export function interfaceCommands({
+  address,
+  addresses = [],
+  prefix_length: fixedLength = 32,
+}: LocalMember): string[] {
+  const isFixed = addresses.length > 0;
+  const halves = [
+    ...halvesOf(routerAddress, projectPrefixLength),
+    ...(isFixed ? halvesOf(address, fixedLength) : []),
+  ];
+  return [
+    'link set dev lo up',
+    `address add ${address}/${isFixed ? fixedLength : projectPrefixLength} broadcast + dev eth0`,
+    'link set dev eth0 up',
+    ...(isFixed ? [`route replace ${projectSubnet} dev eth0`] : []),
+    ...['default', ...new Set(halves)].map(
+      (target) => `route append ${target} via ${routerAddress}`,
+    ),
+  ];
+}
+
+function halvesOf(address: string, prefixLength: number): string[] {
+  if (prefixLength === 32) return [];
+  const size = 2 ** (32 - prefixLength);
+  const first = numberOf(address) - (numberOf(address) % size);
+  return [first, first + size / 2].map(
+    (start) =>
+      `${[24, 16, 8, 0].map((shift) => (start >>> shift) & 255).join('.')}/${prefixLength + 1}`,
+  );
+}
+
+function numberOf(address: string): number {
+  return address.split('.').reduce((sum, byte) => sum * 256 + Number(byte), 0);
 }
 
 /**

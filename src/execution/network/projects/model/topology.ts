@@ -1,8 +1,8 @@
 /**
  * The addresses in a project network, and one node's view of the project.
  *
- * Addresses are hashes, so every node derives the same ones without coordination, and they survive
- * restarts. Only the addresses in use are routed, so the rest of 10.0.0.0/8 stays reachable.
+ * Every project has the same subnet, because projects are not routed to each other. Addresses are hashes, so
+ * they survive restarts. Only the addresses in use lead to the project, so other hosts in it stay reachable.
  */
 import {
   type ProjectNetwork,
@@ -19,23 +19,52 @@ export const projectResolver = '127.0.0.11';
  */
 export const resolverPort = 61_053;
 
-/** The stable virtual address of a service, in 10.128.0.0/10. */
-export function serviceAddress({
-  project,
-  names,
-}: Pick<ProjectNetwork, 'project' | 'names'>): string {
-  return hashedAddress(128, `${project}/${names[0]?.toLowerCase()}`);
+const prefix = '10.197';
+export const projectPrefixLength = 16;
+export const projectSubnet = `${prefix}.0.0/${projectPrefixLength}`;
+/** The router's address on the link to each member. */
+export const routerAddress = `${prefix}.0.1`;
+
+/** The values of the third byte for each kind of address. */
+const blocks = {
+  service: { first: 1, count: 95 },
+  task: { first: 96, count: 32 },
+  replica: { first: 128, count: 128 },
+};
+type Block = (typeof blocks)[keyof typeof blocks];
+type Taken = Pick<ReadonlySet<string>, 'has'>;
+
+/** The virtual address of a service. Each node translates it for its own members, so nodes need not agree. */
+export function serviceAddress(
+  service: Pick<ProjectNetwork, 'project' | 'names'>,
+  taken?: Taken,
+): string {
+  return hashedAddress(blocks.service, serviceKey(service), taken);
 }
 
-/** The address of an attempt's network interface, in 10.192.0.0/10. */
-export function memberAddress(taskId: string, attempt: number): string {
-  return hashedAddress(192, `${taskId}.${attempt}`);
+/** Identifies a service among those of all projects. */
+export function serviceKey({ project, names }: Pick<ProjectNetwork, 'project' | 'names'>): string {
+  return `${project}/${names[0]?.toLowerCase()}`;
 }
 
-/** Avoids 0 and 255 in the last byte, which some programs reject. */
-function hashedAddress(second: number, text: string): string {
-  const hash = hashOf(text);
-  return [10, second + (hash >>> 26), (hash >>> 18) & 255, 1 + ((hash & 0x3ffff) % 254)].join('.');
+/** The address of a replica's interface. The controller chooses task ids whose addresses differ. */
+export function replicaAddress(taskId: string): string {
+  return hashedAddress(blocks.replica, taskId);
+}
+
+/** The address of another task's interface, which only the members on its node see. */
+export function taskAddress(taskId: string, taken: Taken): string {
+  return hashedAddress(blocks.task, taskId, taken);
+}
+
+/** Takes the next address after a collision. Avoids 0 and 255 in the last byte, which some programs reject. */
+function hashedAddress({ first, count }: Block, text: string, taken?: Taken): string {
+  const [hash, size] = [hashOf(text), count * 254];
+  for (let step = 0; ; step++) {
+    const index = (hash + step) % size;
+    const address = `${prefix}.${first + Math.floor(index / 254)}.${1 + (index % 254)}`;
+    if (!taken?.has(address) || step === size) return address;
+  }
 }
 
 /** FNV-1a with the finaliser of MurmurHash3. Changing it would split the projects of a mixed cluster. */
@@ -90,10 +119,13 @@ export function servicesOf(
     locals.filter((one) => one.project === project).map((one) => [one.address, one]),
   );
   const services = new Map<string, ProjectService>();
+  const taken = new Set<string>();
   const add = (entry: ProjectRoute | LocalMember, members: readonly Member[]) => {
-    const address = serviceAddress(entry);
-    const known = services.get(address);
-    services.set(address, {
+    const known = services.get(serviceKey(entry));
+    // The table lists the oldest service first, so a new one never takes the address of another.
+    const address = known?.address ?? serviceAddress(entry, taken);
+    taken.add(address);
+    services.set(serviceKey(entry), {
       address,
       names: known?.names ?? entry.names.map((name) => name.toLowerCase()),
       networks: known?.networks ?? entry.networks,
@@ -106,12 +138,13 @@ export function servicesOf(
   for (const route of routes.filter((one) => one.project === project)) {
     const members = route.members.flatMap((member): Member[] => {
       const found = {
-        address: member.address ?? memberAddress(member.task_id, member.attempt),
+        address: member.address ?? replicaAddress(member.task_id),
         isReady: member.is_ready,
       };
       if (member.node_id === nodeId) return unlisted.delete(found.address) ? [found] : [];
       const isDuplicate =
-        locals.some((one) => one.address === found.address) || seen.has(found.address);
+        locals.some((one) => one.project === project && one.address === found.address) ||
+        seen.has(found.address);
       seen.add(found.address);
       return isDuplicate || member.gateway === undefined ? [] : [{ ...found, remote: member }];
     });
