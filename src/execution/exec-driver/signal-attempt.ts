@@ -3,6 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import { hasNodeProfile, signalUnconfined } from '../../lib/linux/apparmor.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
@@ -141,6 +142,7 @@ async function signalHandlersFirst(
   attempt: Pick<Attempt, 'hasEnded'>,
   signal: EndSignal,
   table: readonly ProcessStat[],
+  send = signalEach,
 ): Promise<readonly ProcessStat[] | undefined> {
   const [command] = table.toSorted((a, b) => a.startTicks - b.startTicks);
   const workers = new Set(
@@ -159,12 +161,21 @@ async function signalHandlersFirst(
       !savers.includes(command) &&
       isAbove(one.pid),
   );
-  for (const { pid } of waiting) sendSignal(pid, 'SIGSTOP');
+  await send(pidsOf(waiting), 'SIGSTOP');
   const targets = savers.flatMap(({ pid }) => [pid, ...descendants(table, pid)]);
-  for (const pid of new Set(targets).difference(workers)) sendSignal(pid, signal);
-  for (const { pid } of stopped) if (targets.includes(pid)) sendSignal(pid, 'SIGCONT');
+  await send([...new Set(targets).difference(workers)], signal);
+  await send(
+    pidsOf(stopped).filter((pid) => targets.includes(pid)),
+    'SIGCONT',
+  );
   while (!attempt.hasEnded && savers.some(isRunning)) await pause(clock, shutdownPollMs);
   return attempt.hasEnded ? undefined : [...waiting, ...stopped].filter(isRunning);
+}
+
+const pidsOf = (table: readonly ProcessStat[]) => table.map(({ pid }) => pid);
+
+async function signalEach(pids: readonly number[], signal: NodeJS.Signals): Promise<void> {
+  for (const pid of pids) sendSignal(pid, signal);
 }
 
 function isRunning({ pid, startTicks }: ProcessStat): boolean {
@@ -175,6 +186,7 @@ function isRunning({ pid, startTicks }: ProcessStat): boolean {
 /**
  * Signals the programs that a container's first process has started, if that process is a wrapper that would
  * ignore the signal. Resolves with false if the caller must signal the first process as usual.
+ * Rejects if AppArmor denies a signal.
  */
 export async function signalBelowWrapper(
   clock: Clock,
@@ -188,12 +200,13 @@ export async function signalBelowWrapper(
   const { table } = await scanProcesses();
   const pids = new Set([first, ...descendants(table, first)]);
   const inside = table.filter(({ pid, isZombie }) => pids.has(pid) && !isZombie);
-  const waiting = await signalHandlersFirst(clock, { hasEnded: false }, signal, inside);
+  const send = hasNodeProfile() ? signalUnconfined : signalEach;
+  const waiting = await signalHandlersFirst(clock, { hasEnded: false }, signal, inside, send);
   const wrapper = waiting?.find(({ pid }) => pid === first);
   if (wrapper === undefined) return false;
   // Only SIGKILL keeps a PID 1 from running its next command.
   await pause(clock, wrapperKillMs);
-  if (isRunning(wrapper)) sendSignal(first, 'SIGKILL');
+  if (isRunning(wrapper)) await send([first], 'SIGKILL');
   return true;
 }
 

@@ -3,6 +3,7 @@ import { chmodSync, closeSync, mkdirSync, rmSync } from 'node:fs';
 import { release } from 'node:os';
 import { Duplex } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
+import { findBubblewrap } from '../../lib/linux/apparmor.ts';
 import { type Descriptor, descriptor } from '../../lib/linux/mount-api.ts';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import {
@@ -67,10 +68,15 @@ export async function startShareSandbox(
     throw new MusterError('UNSATISFIABLE', `there is no sandbox for ${process.arch}`);
   const bootId = await readBootId();
   const sandbox =
-    'bwrap --unshare-all --cap-drop ALL --seccomp 3 --file 4 /etc/passwd --dev-bind /dev/null /dev/null';
+    '--unshare-all --cap-drop ALL --seccomp 3 --file 4 /etc/passwd --dev-bind /dev/null /dev/null';
   const child = startProgram(
     'setpriv',
-    [...asShareUser(user?.gid, user?.uid), ...sandbox.split(' '), ...args],
+    [
+      ...asShareUser(user?.gid, user?.uid),
+      findBubblewrap() ?? 'bwrap',
+      ...sandbox.split(' '),
+      ...args,
+    ],
     {
       cwd: '/',
       detached: true,

@@ -6,11 +6,12 @@ import { relative } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { findBubblewrap } from '../../lib/linux/apparmor.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Ids } from '../../lib/linux/mount-api.ts';
 import { pathIfTrustedXattr } from '../../lib/linux/special-files.ts';
 import { sendSignal } from '../../lib/system/process-table.ts';
-import { findProgram, startProgram, systemPath } from '../../lib/system/programs.ts';
+import { startProgram, systemPath } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { isSeccompArchitecture, seccompFilter } from '../runtimes/bubblewrap/seccomp.ts';
 
@@ -66,11 +67,12 @@ const notFoundStatus = 127;
 export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): Promise<void> {
   if (!isSeccompArchitecture(process.arch))
     throw new MusterError('UNSATISFIABLE', `there is no sandbox for ${process.arch}`);
-  if (!findProgram('bwrap', systemPath)) throw missingProgram('bubblewrap');
+  const bwrap = findBubblewrap(systemPath);
+  if (!bwrap) throw missingProgram('bubblewrap');
   const { options, wrapper } = sandboxOf(job);
   // A shell reports a missing program with a distinct exit status.
   const command = [...wrapper, 'sh', '-c', 'exec "$@"', 'sh', ...job.command];
-  const child = startProgram('bwrap', ['--args', String(optionsFd), '--', ...command], {
+  const child = startProgram(bwrap, ['--args', String(optionsFd), '--', ...command], {
     cwd: '/',
     env: { PATH: systemPath },
     // A new session has no terminal, and its process group includes a sandbox that is still starting.

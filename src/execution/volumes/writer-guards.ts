@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import { constants } from 'node:fs';
 import { basename, join } from 'node:path';
+import { unconfinedShell } from '../../lib/linux/apparmor.ts';
 import { readControl } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { startSurvivor } from '../../lib/linux/workload-scope.ts';
@@ -61,7 +62,7 @@ async function ensureGuard(directory: Directory, frozenPath: string): Promise<vo
   if (readControl('/proc', `${pid}/environ`)?.includes(join(guardsDirectory, basename(path))))
     return;
   // The paths are not arguments, so that `pkill -f muster` spares the guard.
-  const guard = startSurvivor('sh', ['-c', guardScript], {
+  const guard = startSurvivor(...unconfinedShell('-c', guardScript), {
     cwd: '/',
     env: { PATH: systemPath, directory: path, frozen: frozenPath },
     stdio: 'ignore',
