@@ -13,7 +13,7 @@ import { after, before, describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { FileAttemptDirectories } from '../../src/core/task-files/attempt-directories.ts';
 import { collectFiles } from '../../src/core/task-files/confined/collect-files.ts';
-import { driverLimits } from '../../src/domain/runtimes/limits.ts';
+import { defaultProcessLimit } from '../../src/execution/exec-driver/host/process-limit.ts';
 import { ImageStore } from '../../src/execution/images/image-store.ts';
 import { imageCacheFor } from '../../src/execution/images/testing/image-cache.ts';
 import { LoopbackPorts } from '../../src/execution/network/loopback-ports.ts';
@@ -284,10 +284,13 @@ describe('a container image', { skip: missing ?? false }, () => {
     const nothing = await world.run(['no-such-program'], base);
     assert.equal(nothing.exit.exitCode, 127);
     assert.match(nothing.exit.reason ?? '', /could not be started: .*no-such-program/);
-    await assert.rejects(
-      world.run([], { ...base, env: { A: 'two\nlines' } }),
-      /cannot contain newlines/,
-    );
+    // The second name must not reach the environment of the engine's client.
+    const env = { A: "two\r\n'lines'\n", DOCKER_HOST: 'a\nb', LONG: 'x'.repeat(70_000) };
+    const lines = await world.run(['sh', '-c', 'printf %s "$A$DOCKER_HOST$LONG"'], {
+      ...base,
+      env,
+    });
+    assert.equal(lines.stdout, Object.values(env).join(''));
   });
 
   test('supports exec health checks and reaches services by name', async (t) => {
@@ -365,7 +368,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     await world.driver.signal(graceful.key, 'SIGTERM');
     assert.equal((await graceful.exited).exitCode, 4);
     // The default process limit applies when the task sets none.
-    assert.equal(await graceful.stdout(), `${driverLimits.processesDefault}\nup\nbye\n`);
+    assert.equal(await graceful.stdout(), `${defaultProcessLimit()}\nup\nbye\n`);
   });
 
   test('receives secrets without the engine storing them', async (t) => {

@@ -16,7 +16,7 @@ import { FileAttemptDirectories } from '../../src/core/task-files/attempt-direct
 import { logReader } from '../../src/core/task-files/follow-file.ts';
 import { ProcessWorkFiles } from '../../src/core/task-files/work-files.ts';
 import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
-import { driverLimits } from '../../src/domain/runtimes/limits.ts';
+import { defaultProcessLimit } from '../../src/execution/exec-driver/host/process-limit.ts';
 import type { Launch } from '../../src/execution/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { until } from '../support/until.ts';
@@ -145,8 +145,7 @@ export function defaultLimitTests(subject: DriverSubject, level: IsolationLevel)
     const { stdout } = await world.run(['sh', '-c', 'ulimit -u 2>/dev/null || ulimit -p'], atLevel);
     const processLimit = Number(stdout);
     assert.ok(
-      processLimit >= driverLimits.processesDefault &&
-        processLimit < driverLimits.processesDefault + 10,
+      processLimit >= defaultProcessLimit() && processLimit < defaultProcessLimit() + 10,
       stdout,
     );
   });

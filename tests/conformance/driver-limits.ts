@@ -6,6 +6,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
 import { type IsolationLevel, isSandboxed } from '../../src/domain/runtimes/isolation.ts';
+import { defaultProcessLimit } from '../../src/execution/exec-driver/host/process-limit.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
@@ -110,7 +111,7 @@ export function limitTests(subject: DriverSubject, level: IsolationLevel): void 
     const [soft, hard] = stdout.split(' ').map(Number);
     assert.equal(soft, hard);
     // The limit includes an allowance for the supervisor's processes.
-    assert.ok(soft && soft >= 2048 && soft < 2060, stdout);
+    assert.ok(soft && soft >= defaultProcessLimit() && soft < defaultProcessLimit() + 12, stdout);
   });
 
   // Without a sandbox, /dev/shm belongs to the host.

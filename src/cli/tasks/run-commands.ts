@@ -359,7 +359,7 @@ function defineContainerFlags(command: MusterCommand): void {
     .option('--read-only', 'mount the root file system read-only')
     .option('--init', 'run an init process that forwards signals and reaps processes')
     .option('--stop-signal <signal>', 'signal that stops the container, e.g. SIGINT')
-    .size('--shm-size <size>', 'size of /dev/shm (default: 64m)')
+    .size('--shm-size <size>', 'size of /dev/shm (default: 64m; with a GPU, the memory limit)')
     .repeated('--tmpfs <path[:options]>', 'mount an in-memory file system, e.g. /run:size=64m')
     .repeated('--cap-drop <capability>', 'remove a capability, or ALL')
     .repeated('--ulimit <name=soft[:hard]>', 'resource limit, e.g. nofile=1024:4096')

@@ -31,7 +31,9 @@ const Settings = Type.Object(
       init: flag('run an init process as PID 1, which forwards signals and reaps processes'),
       tty: flag('give the command a pseudo-terminal, which merges stderr into stdout'),
       stop_signal: text(16, 'signal that stops the container, such as SIGINT'),
-      shm_bytes: bytes('size of /dev/shm; default 64 MiB'),
+      shm_bytes: bytes(
+        'size of /dev/shm; default 64 MiB, or with a GPU the memory limit or half of the node’s memory',
+      ),
       tmpfs: Type.Record(
         Type.String(),
         Type.Object(

@@ -5,10 +5,10 @@ export const driverLimits = {
   /** Disk space reserved for each of an attempt's stdout and stderr when it starts. */
   logReserveBytes: 4 << 10,
   /**
-   * Default limit on an attempt's processes and threads. Applies in a sandbox and on nodes that run
-   * as root.
+   * Default limit on an attempt's processes and threads, for each CPU of its node, up to a quarter of the
+   * kernel's limit. Applies in a sandbox and on nodes that run as root.
    */
-  processesDefault: 2048,
+  processesPerCpuDefault: 2048,
   /** Memory of a task in a microVM that sets no memory limit. */
   microvmMemoryBytesDefault: 512 << 20,
   /** Memory that a microVM gets for its kernel, in addition to its task's memory and 1/32 of that. */

@@ -1,13 +1,16 @@
 /** Adds the vendor's driver to launches with GPUs, and tests it in the runtimes. */
 import { hash } from 'node:crypto';
+import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { driverDirectoryName } from '../exec-driver/host/host.ts';
 import { explain, runProbe } from '../exec-driver/host/self-test.ts';
+import { isContainerImage } from '../images/image-store.ts';
 import type { LaunchStep } from '../launch-steps.ts';
 import type { Driver, DriverEvents, GpuTestRequest, Launch, TestGpu } from '../ports.ts';
+import { runtimeFor } from '../runtimes/model/runtimes.ts';
 import { describeDriver, loadUnifiedMemory } from './host-driver.ts';
 import { gpuDirectory, imageBinds } from './model.ts';
 
@@ -27,6 +30,14 @@ const testScript = `try {
   console.log(error.message);
   process.exit(1);
 }`;
+
+/** Gives a container as much /dev/shm as a sandbox has, because PyTorch's data loaders need more than 64 MiB. */
+function withSharedMemory(launch: Launch): Launch {
+  const { image, isolationLevel, container, memoryBytes = Math.floor(totalmem() / 2) } = launch;
+  const { takesContainerSettings } = runtimeFor(isolationLevel, isContainerImage(image));
+  if (image === undefined || !takesContainerSettings || container?.host_ipc) return launch;
+  return { ...launch, container: { shm_bytes: memoryBytes, ...container } };
+}
 
 /** Must be the last step, because its tests use `driver` directly and other steps must not see them. */
 export function gpuStep(
@@ -58,7 +69,7 @@ export function gpuStep(
       }),
     );
     const gpuBinds = [...imageBinds(await Promise.all(saved)), ...(request.gpuBinds ?? [])];
-    await next({ ...request, devices, gpuBinds });
+    await next({ ...withSharedMemory(request), devices, gpuBinds });
   }
 
   async function test({ cudaDevice, ...request }: GpuTestRequest): Promise<string | null> {

@@ -1,5 +1,10 @@
 /** The seccomp profile of containers that can write to a shared host directory. */
-import { creationFlags, modeSyscalls, setuidBits } from '../runtimes/bubblewrap/seccomp.ts';
+import {
+  containerArchitectures,
+  creationFlags,
+  modeSyscalls,
+  setuidBits,
+} from '../runtimes/bubblewrap/seccomp.ts';
 
 /**
  * The system calls of Linux 6.1, apart from `deniedSyscalls`, `modeSyscalls` and obsolete ones. A profile
@@ -36,7 +41,20 @@ setxattr shmat shmctl shmdt shmget shutdown sigaltstack signalfd signalfd4 socke
 splice stat statfs statx symlink symlinkat sync sync_file_range syncfs sysinfo tee tgkill time
 timer_create timer_delete timer_getoverrun timer_gettime timer_settime timerfd_create
 timerfd_gettime timerfd_settime times tkill truncate umask uname unlink unlinkat utime utimensat
-utimes vfork vmsplice wait4 waitid write writev`;
+utimes vfork vmsplice wait4 waitid write writev
+adjtimex clock_adjtime`;
+
+/** The variants of those calls on 32-bit x86 and ARM. */
+const allowed32Bit = `
+_llseek _newselect arm_fadvise64_64 arm_sync_file_range cacheflush chown32 clock_adjtime64
+clock_getres_time64 clock_gettime64 clock_nanosleep_time64 fadvise64_64 fchown32 fcntl64 fstat64
+fstatat64 fstatfs64 ftruncate64 futex_time64 getegid32 geteuid32 getgid32 getgroups32 getresgid32
+getresuid32 getuid32 io_pgetevents_time64 ipc lchown32 lstat64 mmap2 mq_timedreceive_time64
+mq_timedsend_time64 ppoll_time64 pselect6_time64 recv recvmmsg_time64 rt_sigtimedwait_time64
+sched_rr_get_interval_time64 semtimedop_time64 send sendfile64 set_tls setfsgid32 setfsuid32
+setgid32 setgroups32 setregid32 setresgid32 setresuid32 setreuid32 setuid32 sigprocmask sigreturn
+socketcall stat64 statfs64 timer_gettime64 timer_settime64 timerfd_gettime64 timerfd_settime64
+truncate64 ugetrlimit utimensat_time64 waitpid`;
 
 const EPERM = 1;
 const ENOSYS = 38;
@@ -65,8 +83,9 @@ export function setuidProfile() {
   return {
     defaultAction: 'SCMP_ACT_ERRNO',
     defaultErrnoRet: ENOSYS,
+    architectures: containerArchitectures,
     syscalls: [
-      { names: allowed.trim().split(/\s+/), action },
+      { names: (allowed + allowed32Bit).trim().split(/\s+/), action },
       { names: ['clone'], action, args: masked(0, namespaceFlags, 0) },
       { names: ['clone3'], action: 'SCMP_ACT_ERRNO', errnoRet: ENOSYS },
       ...modeRules,

@@ -116,6 +116,7 @@ describe('GPUs in the runtimes', {
         ),
         /nvidia-smi\n\/dev\/nvidia1\n.*online\n\/own:/,
       );
+      assert.ok(Number(await run(`df -m /dev/shm | awk 'END { print $2 }'`)) > 64);
       assert.equal((await node.muster(['run', '--image', image, '--', '/tree/cuda'])).exitCode, 42);
       const addSpec =
         'mkdir -p /run/cdi; mount -t tmpfs cdi /run/cdi; echo "$0" >/run/cdi/gpu.json';

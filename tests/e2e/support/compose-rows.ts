@@ -37,6 +37,9 @@ const succeeds = (script: string) =>
 const status = (field: string) => `awk '/^${field}:/ { print $2 }' /proc/self/status`;
 const cgroup = (v2: string, v1: string) => `cd /sys/fs/cgroup; cat ${v2} ${v1} 2>/dev/null`;
 const sizeOf = (path: string) => `df -k ${path} | awk 'END { print $2 }'`;
+/** An ELF file for 32-bit x86 in Base64: `mov eax, 1; mov ebx, 32; int 0x80`, which exits with status 32. */
+const program32Bit =
+  'f0VMRgEBAQAAAAAAAAAAAAIAAwABAAAAVIAECDQAAAAAAAAAAAAAADQAIAABAAAAAAAAAAEAAAAAAAAAAIAECACABAhgAAAAYAAAAAUAAAAAEAAAuAEAAAC7IAAAAM2A';
 
 export const services: Readonly<Record<string, ServiceRow>> = {
   storage: {
@@ -53,6 +56,10 @@ export const services: Readonly<Record<string, ServiceRow>> = {
       ports: ['8080:8000'],
     },
     inside: {
+      'the subnet of a fixed address': [
+        `ip -o -4 address show eth0 | awk '{ print $4 }'`,
+        '172.29.7.99/24',
+      ],
       'private files': ['cd /private; stat -c "%u:%g %Y" table; cat link', '999:998 1000 row'],
       'writing to a read-only bind': [succeeds('touch /private/new'), 'no'],
       'a mounted file': [
@@ -85,6 +92,14 @@ export const services: Readonly<Record<string, ServiceRow>> = {
       'default capabilities': [status('CapEff'), '00000000a80425fb'],
       'default no_new_privs': [status('NoNewPrivs'), '0'],
       'default shared memory': [sizeOf('/dev/shm'), '65536'],
+      'files that Docker adds': ['ls /.dockerenv; readlink /etc/mtab', '/.dockerenv /proc/mounts'],
+      'reading the state of the clock': [succeeds('adjtimex'), 'yes'],
+      ...(process.arch === 'x64' && {
+        'a 32-bit program': [
+          `echo ${program32Bit} | base64 -d >/old; chmod +x /old; /old; echo $?`,
+          '32',
+        ],
+      }),
       'mounting a file system': [succeeds('mount -t tmpfs a /bare'), 'no'],
       'names of another service': [
         'for name in storage alias fixed linked; do wget -qO- $name:8000; done',
@@ -101,7 +116,7 @@ export const services: Readonly<Record<string, ServiceRow>> = {
       group_add: ['77'],
       working_dir: '/etc',
       hostname: 'box',
-      environment: { A: 'a $$b' },
+      environment: { A: 'a $$b', SERVERS: '8.8.8.8\n1.1.1.1' },
       env_file: 'app.env',
       init: true,
       read_only: true,
@@ -125,6 +140,7 @@ export const services: Readonly<Record<string, ServiceRow>> = {
       'user and group_add': ['id -u; id -G', '33 34 77'],
       'working_dir and hostname': ['pwd; hostname', '/etc box'],
       'environment and env_file': ['echo "$A $B"', 'a $b file'],
+      'a variable with two lines': ['echo "$SERVERS" | grep -n .', '1:8.8.8.8 2:1.1.1.1'],
       init: ['echo $PPID', '1'],
       read_only: ['touch /new', 'touch: /new: Read-only file system'],
       'cap_drop and cap_add': [status('CapBnd'), '0000000000000001'],
@@ -218,6 +234,34 @@ export const privilegedServices: Readonly<Record<string, ServiceRow>> = {
       devices: ['head -c 3 /dev/extra | wc -c; readlink /proc/self/ns/ipc >/out/namespace', '3'],
     },
     outside: { ipc: [succeeds('readlink /proc/self/ns/ipc | cmp - out/namespace'), 'yes'] },
+  },
+  // gluetun admits only the subnets of its on-link routes, and Pi-hole only those of its interfaces.
+  guarded: {
+    keys: { networks: ['back'], cap_add: ['NET_ADMIN'] },
+    inside: {
+      'servers for the local subnet': [
+        succeeds(`subnets=$(ip route | awk '!/via/ { printf "%s,", $1 }')
+          /usr/sbin/nft "add table ip vpn; add chain ip vpn in { type filter hook input priority 0; }
+            add rule ip vpn in tcp dport 8080 ip saddr != { $subnets } drop" && httpd -p 8080 -h /etc &&
+          /usr/sbin/dnsmasq --local-service --no-resolv --user=root --pid-file --address=/pi.hole/192.0.2.1`),
+        'yes',
+      ],
+    },
+  },
+  neighbour: {
+    keys: { networks: ['back'], depends_on: ['guarded'] },
+    inside: {
+      'a firewall for on-link routes': [
+        succeeds(
+          'until [ -e /out/guarded.done ]; do sleep 0.1; done; timeout 20 wget -O- guarded:8080/passwd',
+        ),
+        'yes',
+      ],
+      'dnsmasq with local-service': [
+        'nslookup -type=a pi.hole guarded | grep -o 192.0.2.1',
+        '192.0.2.1',
+      ],
+    },
   },
 };
 

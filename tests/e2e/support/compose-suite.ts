@@ -168,7 +168,8 @@ async function observeRows(
 
 async function observeKeys(t: TestContext, subject: Subject): Promise<Observation[]> {
   const files = { 'filled/file': '', 'bare/file': '', 'work/file': '' };
-  await serveImage(subject.node.machine, await makeImage(t, { files }));
+  const hostPrograms = ['/usr/sbin/dnsmasq', '/usr/sbin/nft'];
+  await serveImage(subject.node.machine, await makeImage(t, { files, hostPrograms }));
   const more = await observeRows(
     subject,
     'more',

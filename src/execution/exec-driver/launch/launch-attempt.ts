@@ -2,7 +2,6 @@
 
 import { isAbsolute, join } from 'node:path';
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
-import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { newGroupName } from '../../../lib/linux/cgroup-freezer.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../../lib/linux/cgroups.ts';
@@ -25,6 +24,7 @@ import type { VolumeDirectories } from '../../volumes/volumes.ts';
 import { attemptName, directoryName } from '../attempt.ts';
 import { diskBytesDefault } from '../disk-usage.ts';
 import type { ExecHost } from '../host/host-types.ts';
+import { defaultProcessLimit } from '../host/process-limit.ts';
 import type { UidKind } from '../host/uid-range.ts';
 import { logBytes } from '../output/oldest-output.ts';
 import type { OutputPipes } from '../output/output-pipes.ts';
@@ -432,7 +432,7 @@ async function processLimits(
   const isCounted = pids === undefined ? ownUid !== undefined || hasOwnProcessCount : !hasGroup;
   if (!isCounted) return { ...size, ...memory };
   const overhead = isSandboxed(isolationLevel) ? sandboxProcesses : 0;
-  const inside = overhead + (pids ?? driverLimits.processesDefault);
+  const inside = overhead + (pids ?? defaultProcessLimit());
   if (hasOwnProcessCount) return { ...size, ...memory, processes: inside };
   const supervisors = runnerProcesses + (leased ? guardProcesses : 0);
   const others =

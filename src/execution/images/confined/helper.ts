@@ -61,6 +61,9 @@ function handlersFor(directory: string): Handlers<typeof imageOperations> {
       );
     for (const mountPoint of imageMountPoints) root.ensure(mountPoint, 'directory');
     for (const file of imageNetworkFiles) root.ensure(file, 'file');
+    // Docker adds these to every container, and programs test for them.
+    root.ensure('/.dockerenv', 'file');
+    root.link('/etc/mtab', '/proc/mounts');
     root.enter(config.config?.WorkingDir ?? '/');
     return { root, path, config };
   }

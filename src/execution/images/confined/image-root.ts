@@ -143,6 +143,14 @@ export class ImageRoot {
     }
   }
 
+  /** Replaces the entry at this path with a symbolic link. */
+  link(path: string, target: string): void {
+    this.ensure(path, 'file');
+    const file = this.#target(Buffer.from(path));
+    this.#remove(file);
+    symlinkSync(target, this.#hostPath(file));
+  }
+
   /** Creates a directory if it is missing, following symbolic links within the image. */
   enter(path: string): void {
     this.#resolveDirectory(componentsOf(Buffer.from(path)));

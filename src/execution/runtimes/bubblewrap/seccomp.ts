@@ -7,6 +7,12 @@ export function isSeccompArchitecture(name: string): name is SeccompArchitecture
   return name === 'x64' || name === 'arm64';
 }
 
+/** The architectures in a container's profile. As under Docker, 32-bit programs such as SteamCMD can run. */
+export const containerArchitectures =
+  process.arch === 'arm64'
+    ? ['SCMP_ARCH_AARCH64', 'SCMP_ARCH_ARM']
+    : ['SCMP_ARCH_X86_64', 'SCMP_ARCH_X86'];
+
 /** A classic BPF instruction: opcode, jump offsets if true and if false, and operand. */
 type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];
 

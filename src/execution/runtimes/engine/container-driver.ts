@@ -49,7 +49,7 @@ import {
   readRecord,
   writeRecord,
 } from './container-record.ts';
-import { environmentFile, withSecretVariables } from './create-arguments.ts';
+import { splitEnvironment, withSecretVariables, withShellVariables } from './create-arguments.ts';
 import { ContainerCreator, keptInfix, nameOf } from './create-container.ts';
 import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
@@ -182,17 +182,20 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const { Config: config = {} } =
       (launch.gpuBinds && (await engine.inspect('image', image))) ?? {};
     const added = gpuVariables(launch.gpuBinds, { ...environmentOf({ config }), ...env });
-    await attemptDirectory.writeFile('environment', environmentFile({ ...env, ...added }), 0o600);
+    const { file, others } = splitEnvironment({ ...env, ...added });
+    await attemptDirectory.writeFile('environment', file, 0o600);
     // Any user in the container may write to work/. The private parent directory keeps host users
     // out.
     await attemptDirectory.chmod('', 0o700);
     if (process.getuid?.() === 0) await giveWorkTo(attemptDirectory, 0);
     await attemptDirectory.chmod('work', 0o777);
-    const created = await this.#creator.create(engine, {
-      ...launch,
-      image,
-      env: { ...env, ...added },
-    });
+    const hasSocket = await engine.hasSocket();
+    const request = hasSocket ? launch : withShellVariables(launch, others);
+    const created = await this.#creator.create(
+      engine,
+      { ...request, image, env: { ...env, ...added } },
+      hasSocket ? others : {},
+    );
     const { name } = created;
     const place = { directory, name, bootId: this.#bootId };
     const attach = ['start', '--attach', ...(stdin ? ['--interactive'] : [])];
@@ -470,11 +473,15 @@ export class ContainerDriver implements Driver, RuntimeImages {
     if (!attempt || this.#isStopped) return;
     const { name, terminal, stopSignal = 'SIGTERM', isService } = attempt.record;
     const signalName = (signal === 'SIGTERM' ? stopSignal : signal).slice(3);
-    const { clock } = this.#options;
+    const { clock, log } = this.#options;
+    const warn = (error: unknown) => {
+      log.warn('cannot signal the processes in a container', { name, problem: String(error) });
+      return false;
+    };
     if (
       !terminal &&
       !isService &&
-      (await signalBelowWrapper(clock, attempt.pid, `SIG${signalName}`))
+      (await signalBelowWrapper(clock, attempt.pid, `SIG${signalName}`).catch(warn))
     )
       return;
     // For a terminal, signal every process in the container. The engine's `kill` signals only the

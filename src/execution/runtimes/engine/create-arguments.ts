@@ -1,7 +1,7 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
 
-import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { defaultProcessLimit } from '../../exec-driver/host/process-limit.ts';
 import { terminalPlaceholder } from '../../exec-driver/launch/launch-script.ts';
 import { secretFiles, secretsMountPath } from '../../exec-driver/launch/secret-files.ts';
 import { commandOf, imageVariableName } from '../../images/model/documents.ts';
@@ -145,7 +145,7 @@ function limitArguments(
       ? []
       : ['--memory', String(memoryBytes), '--memory-swap', String(memoryBytes)]),
     ...(cpus ? cpuLimitOf(cpus, name, cpusWithoutQuota) : []),
-    ...['--pids-limit', String(pids ?? driverLimits.processesDefault)],
+    ...['--pids-limit', String(pids ?? defaultProcessLimit())],
     ...(fileSizeBytes === undefined ? [] : ['--ulimit', `fsize=${fileSizeBytes}`]),
   ];
 }
@@ -250,22 +250,32 @@ function rejectInheritedVariables({ Env: variables }: ImageConfig): void {
   );
 }
 
-/** Formats an `--env-file`, with one variable per line. */
-export function environmentFile(env: Launch['env']): string {
-  const lines = Object.entries(env).map(([name, value]) => {
+/** The engines read an `--env-file` with Go's `bufio.Scanner`, which has this limit. */
+const lineBytesMax = 65_535;
+
+/** Formats an `--env-file`, and returns the variables that do not fit on one of its lines. */
+export function splitEnvironment(env: Launch['env']): { file: string; others: Launch['env'] } {
+  let file = '';
+  const others: Record<string, string> = {};
+  for (const [name, value] of Object.entries(env)) {
     if (!imageVariableName.test(name))
       throw new MusterError('INVALID_ARGUMENT', 'invalid environment variable name', {
         details: name,
       });
-    if (!/[\r\n]/.test(value)) return `${name}=${value}\n`;
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      'container environment variables cannot contain newlines',
-      {
-        details: `${name} contains a newline`,
-        suggestion: 'send the value as a file (--input), or use --isolation sandbox',
-      },
-    );
-  });
-  return lines.join('');
+    const line = `${name}=${value}\n`;
+    if (/[\r\n]/.test(value) || Buffer.byteLength(line) > lineBytesMax) others[name] = value;
+    else file += line;
+  }
+  return { file, others };
+}
+
+/** Has the image's shell set these variables as it sets secrets, for an engine without `addVariables`. */
+export function withShellVariables(launch: Launch, variables: Launch['env']): Launch {
+  const names = Object.keys(variables);
+  const invalid = names.find((name) => !/^[A-Za-z_]\w*$/.test(name));
+  if (invalid !== undefined)
+    throw new MusterError('UNSATISFIABLE', `this engine cannot set ${invalid} to several lines`, {
+      suggestion: 'use only letters, digits and _ in the name, or use --isolation sandbox',
+    });
+  return names.length === 0 ? launch : { ...launch, secrets: { ...variables, ...launch.secrets } };
 }

@@ -42,10 +42,14 @@ export class ContainerCreator {
     this.#volumes = volumes;
   }
 
-  /** Creates the container with its volumes and secrets. Cleans up on failure. */
+  /**
+   * Creates the container with its volumes and secrets. Cleans up on failure.
+   * @param variables See `Engine.addVariables`.
+   */
   async create(
     engine: Engine,
     launch: Launch & { readonly image: string },
+    variables: Launch['env'],
   ): Promise<
     Pick<
       ContainerRecord,
@@ -127,6 +131,7 @@ export class ContainerCreator {
           ...(secretsDirectory !== undefined && { secretsDirectory }),
         };
         await engine.request(createArguments(launch, place, config));
+        await engine.addVariables(name, variables);
         return mounts.writable;
       };
       writable = await create(mounter.seesStage).catch((error: unknown) => {

@@ -8,7 +8,7 @@ import { PassThrough, pipeline, Readable } from 'node:stream';
 import type { CheckConfig } from '../../../domain/runtimes/image-check.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { startSurvivor } from '../../../lib/linux/workload-scope.ts';
-import { sendRequest } from '../../../lib/net/http-request.ts';
+import { type HttpRequest, sendRequest } from '../../../lib/net/http-request.ts';
 import {
   describeFailure,
   findProgram,
@@ -66,6 +66,9 @@ interface InspectResults {
     readonly Healthcheck?: unknown;
   };
   readonly container: {
+    readonly Id: string;
+    readonly Config: ImageConfig & { readonly Hostname: string };
+    readonly HostConfig: unknown;
     readonly GraphDriver?: { readonly Data?: { readonly UpperDir?: string } | null };
     readonly Mounts?: readonly { readonly Destination: string }[] | null;
     readonly NetworkSettings?: { readonly Networks: Readonly<Record<string, BridgeLink>> };
@@ -272,19 +275,61 @@ export class Engine {
     }
   }
 
+  async hasSocket(): Promise<boolean> {
+    return (await (this.#socketPath ??= this.#findSocket())) !== undefined;
+  }
+
+  /**
+   * Replaces a container that has not started with one that also has these variables. Requires `hasSocket`.
+   *
+   * The CLI takes a value with several lines only from its arguments, which every user can read, or from its
+   * own environment, where a name such as LD_PRELOAD would run code on the host.
+   */
+  async addVariables(name: string, variables: Readonly<Record<string, string>>): Promise<void> {
+    const added = Object.entries(variables).map((entry) => entry.join('='));
+    if (added.length === 0) return;
+    const draft = await this.inspect('container', name).finally(() => this.remove(name));
+    const socketPath = await this.#socketPath;
+    if (!draft || !socketPath) throw engineError(this.program, `cannot inspect ${name}`);
+    const { Id, Config, HostConfig } = draft;
+    const kept = (Config.Env ?? []).filter(
+      (it) => !Object.hasOwn(variables, it.replace(/=.*/s, '')),
+    );
+    const { status, body } = await this.#send(socketPath, {
+      method: 'POST',
+      path: `/containers/create?name=${encodeURIComponent(name)}`,
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({
+        ...Config,
+        Env: [...kept, ...added],
+        // The engine has filled in these two, and rejects them in the network of another container.
+        Hostname: Config.Hostname === Id.slice(0, 12) ? '' : Config.Hostname,
+        ExposedPorts: null,
+        HostConfig,
+      }),
+    });
+    if (status !== 201) throw engineError(this.program, body);
+  }
+
   /** Resolves with the response body, or with an empty string unless the status is 200. */
   async #requestSocket(socketPath: string, method: string, path: string): Promise<string> {
+    const { status, body } = await this.#send(socketPath, { method, path });
+    return status === 200 ? String(body) : '';
+  }
+
+  async #send(
+    socketPath: string,
+    request: Pick<HttpRequest, 'method' | 'path' | 'headers' | 'body'>,
+  ) {
     const limits = { timeoutMs: socketTimeoutMs, responseBytesMax };
     try {
-      const { status, body } = await sendRequest({
+      return await sendRequest({
         protocol: 'http:',
         socketPath,
-        method,
-        path,
         agent: false,
+        ...request,
         ...limits,
       });
-      return status === 200 ? String(body) : '';
     } catch (error) {
       throw engineError(this.program, error);
     }

@@ -3,7 +3,6 @@
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { type ImageCheck, imageCheckOf } from '../../../domain/runtimes/image-check.ts';
-import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { type OciFeature, ociRequirements } from '../../../domain/runtimes/oci-features.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { newGroupName } from '../../../lib/linux/cgroup-freezer.ts';
@@ -16,6 +15,7 @@ import {
 import { runProgram } from '../../../lib/system/programs.ts';
 import { attemptName } from '../../exec-driver/attempt.ts';
 import type { ExecHost, OciPrograms } from '../../exec-driver/host/host-types.ts';
+import { defaultProcessLimit } from '../../exec-driver/host/process-limit.ts';
 import { terminalPlaceholder } from '../../exec-driver/launch/launch-script.ts';
 import { giveWorkTo } from '../../exec-driver/launch/prepare-directory.ts';
 import { shellQuote } from '../../exec-driver/runner/runner.ts';
@@ -173,7 +173,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
         groupName: newGroupName(attemptName(launch.key)),
         memoryBytes: launch.memoryBytes,
         cpus: launch.cpus,
-        pids: launch.pids ?? driverLimits.processesDefault,
+        pids: launch.pids ?? defaultProcessLimit(),
         fileSizeBytes: launch.fileSizeBytes,
       },
     }),

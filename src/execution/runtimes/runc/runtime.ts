@@ -1,11 +1,11 @@
 /** The runtime that runs an image as an OCI container, with runc. */
 
 import { join } from 'node:path';
-import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { helperEnvironment } from '../../../lib/system/programs.ts';
 import { type Attempt, supervisorPid } from '../../exec-driver/attempt.ts';
 import { scanProcesses } from '../../exec-driver/attempt-processes.ts';
+import { defaultProcessLimit } from '../../exec-driver/host/process-limit.ts';
 import { noSupport } from '../../exec-driver/host/self-test.ts';
 import { readError } from '../../exec-driver/launch/start-errors.ts';
 import { effectiveSignal, signalAttempt } from '../../exec-driver/signal-attempt.ts';
@@ -97,7 +97,7 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
 
 /** Adds the threads and memory of `runc run` and one `runc exec`, which share the attempt's cgroup. */
 function withOverhead(launch: Launch): Launch {
-  const { pids = driverLimits.processesDefault, memoryBytes } = launch;
+  const { pids = defaultProcessLimit(), memoryBytes } = launch;
   return {
     ...launch,
     pids: pids + 32,

@@ -1,5 +1,5 @@
-/** Builds a container's seccomp profile, which denies the same system calls as a sandbox's filter. */
-import { deniedSyscalls } from '../bubblewrap/seccomp.ts';
+/** Builds a container's seccomp profile, from the system calls that a sandbox's filter denies. */
+import { containerArchitectures, deniedSyscalls } from '../bubblewrap/seccomp.ts';
 
 /** The system calls that a capability enables, as in Docker. */
 const enabledBy: Readonly<Record<string, string>> = {
@@ -7,8 +7,8 @@ const enabledBy: Readonly<Record<string, string>> = {
   SYS_ADMIN:
     'bpf fanotify_init fsconfig fsmount fsopen fspick lookup_dcookie mount mount_setattr move_mount ' +
     'name_to_handle_at open_tree perf_event_open quotactl quotactl_fd setdomainname sethostname setns ' +
-    'syslog umount2 unshare',
-  SYS_TIME: 'adjtimex clock_adjtime clock_settime settimeofday',
+    'syslog umount umount2 unshare',
+  SYS_TIME: 'clock_settime clock_settime64 settimeofday stime',
   SYS_MODULE: 'delete_module finit_module init_module',
   SYS_BOOT: 'reboot',
   SYS_PACCT: 'acct',
@@ -20,13 +20,20 @@ const enabledBy: Readonly<Record<string, string>> = {
   PERFMON: 'perf_event_open',
 };
 
+/** These also read the state of the clock. The kernel itself requires CAP_SYS_TIME for a change. */
+const alwaysEnabled = ['adjtimex', 'clock_adjtime'];
+/** The calls to deny that only 32-bit architectures have. */
+const denied32Bit = ['clock_settime64', 'stime', 'umount', 'vm86', 'vm86old'];
+
 const CLONE_NEWUSER = 0x1000_0000;
 const ENOSYS = 38;
 
 /** Returns `linux.seccomp` of the OCI configuration. */
 export function seccompProfile(capabilities: readonly string[]) {
   const enabled = capabilities.flatMap((name) => enabledBy[name]?.split(' ') ?? []);
-  const names = Object.keys(deniedSyscalls).filter((name) => !enabled.includes(name));
+  const names = [...Object.keys(deniedSyscalls), ...denied32Bit].filter(
+    (name) => !enabled.includes(name) && !alwaysEnabled.includes(name),
+  );
   const action = 'SCMP_ACT_ERRNO';
   const newUser = { value: CLONE_NEWUSER, valueTwo: CLONE_NEWUSER, op: 'SCMP_CMP_MASKED_EQ' };
   const userNamespaces = [
@@ -36,6 +43,7 @@ export function seccompProfile(capabilities: readonly string[]) {
   ];
   return {
     defaultAction: 'SCMP_ACT_ALLOW',
+    architectures: containerArchitectures,
     syscalls: [{ names, action }, ...(capabilities.includes('SYS_ADMIN') ? [] : userNamespaces)],
   };
 }
