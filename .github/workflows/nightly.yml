@@ -23,6 +23,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/prepare-container
       - uses: ./.github/actions/setup
       - run: npm run ${{ matrix.script }}
   audit:

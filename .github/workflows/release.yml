@@ -40,9 +40,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/prepare-container
       - name: Install the build tools
         run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
           apt-get install -y --no-install-recommends podman runc
           npm ci --include=dev

@@ -13,6 +13,8 @@ const packages = [
   ['x64', 'amd64', '3a9445d4560ad6de1c375756b2a17d97713df44cbd20a658c871fe108af7ef5d'],
   ['arm64', 'arm64', '821e59be145fa42bd72b3e003d275640947c3d824b4c06b1ed2a01a631d555a1'],
 ] as const;
+/** A mirror drops a package when Debian rebuilds it. Debian's snapshots keep every version. */
+const snapshot = 'https://snapshot.debian.org/archive/debian/20250520T000000Z';
 
 export const etcdComponent = {
   'bom-ref': `etcd@${bundledEtcdVersion}`,
@@ -38,9 +40,11 @@ export async function downloadEtcd(): Promise<void> {
   const scratch = await mkdtemp(join(tmpdir(), 'muster-etcd-'));
   try {
     for (const [name, architecture, sha256] of packages) {
-      const url = `${mirror}/pool/main/e/etcd/etcd-server_${etcdRevision}_${architecture}.deb`;
+      const path = `pool/main/e/etcd/etcd-server_${etcdRevision}_${architecture}.deb`;
       const file = join(scratch, 'etcd.deb');
-      const response = await fetch(url);
+      const current = await fetch(`${mirror}/${path}`);
+      const response = current.status === 404 ? await fetch(`${snapshot}/${path}`) : current;
+      const { url } = response;
       if (!response.ok)
         throw new Error(`${url} returned status ${response.status}; set DEBIAN_MIRROR`);
       const content = await response.bytes();

@@ -6,7 +6,6 @@ runs:
   steps:
     - shell: bash
       run: |
-        git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update
         apt-get install -y --no-install-recommends podman python3-pip runc
         npm ci --include=dev

@@ -1,5 +1,5 @@
 /** A test machine's own disk: an ext4 image that the machine mounts through a loop device. */
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { cutPowerCommand } from '../../../src/platform/store/testing/disk.ts';
@@ -12,10 +12,25 @@ import { execute } from './execute.ts';
  */
 const mountOptions = 'loop,commit=600';
 
-/** Only cgroup v1 can throttle all writes to a device. */
-const throttle = '/sys/fs/cgroup/blkio/blkio.throttle';
+const cgroups = '/sys/fs/cgroup';
+const throttleV1 = `${cgroups}/blkio/blkio.throttle`;
+const slowRates = { bps: 10_000_000, iops: 500 };
+
+/** The control files and values that set a limit. In cgroup v2, only the children of the root have limits. */
+function throttleSettings(isSlow: boolean): (readonly [path: string, value: string])[] {
+  const groups = existsSync(cgroups) ? readdirSync(cgroups) : [];
+  return Object.entries(slowRates)
+    .flatMap(([unit, rate]) => [
+      [`${throttleV1}.write_${unit}_device`, String(isSlow ? rate : 0)] as const,
+      ...groups.map(
+        (name) => [join(cgroups, name, 'io.max'), `w${unit}=${isSlow ? rate : 'max'}`] as const,
+      ),
+    ])
+    .filter(([path]) => existsSync(path));
+}
+
 export const throttleSkipReason =
-  !existsSync(`${throttle}.write_bps_device`) && 'needs the blkio controller of cgroup v1';
+  throttleSettings(true).length === 0 && 'needs the cgroup controller io or blkio';
 
 /**
  * The disk is mounted only in the machine's mount namespace, so it is released when the machine
@@ -63,13 +78,9 @@ export class Disk {
   }
 
   async #throttle(isSlow: boolean): Promise<void> {
-    if (throttleSkipReason) return;
-    for (const [unit, rate] of Object.entries({ bps: 10_000_000, iops: 500 }))
-      await writeFile(
-        `${throttle}.write_${unit}_device`,
-        `${this.#device} ${isSlow ? rate : 0}`,
-      ).catch((error: unknown) => {
-        if (isSlow) throw error;
+    for (const [path, value] of throttleSettings(isSlow))
+      await writeFile(path, `${this.#device} ${value}`).catch((error: unknown) => {
+        if (isSlow && existsSync(path)) throw error;
       });
   }
 
