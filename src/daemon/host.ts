@@ -6,7 +6,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
-import type { OfferVirtualIp } from '../apps/gateway/ports.ts';
+import type { OfferVirtualIp, SetPublishedPorts } from '../apps/gateway/ports.ts';
 import type { HostAccounts } from '../cluster/accounts/ports.ts';
 import { remoteUpgradeObstacle, runUpgradeStep } from '../cluster/install/remote-upgrade.ts';
 import { runSuspendCommand } from '../core/sleep/suspend.ts';
@@ -58,6 +58,7 @@ export interface Host {
   /** See `SleepAdapters`. */
   suspend(this: void): Promise<void>;
   readonly offerVirtualIp: OfferVirtualIp;
+  readonly setPublishedPorts: SetPublishedPorts;
   /** Applies `controllers.write_cache_max`. Rejects if a limit is needed but cannot be set. */
   limitWriteCache(this: void, isSlow?: boolean): Promise<void>;
   readonly servers: ServerLauncher;
@@ -94,6 +95,11 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
   const connection = new PrivilegedConnection(home, clock);
   const facts = await connection.facts();
   const config = loadConfig({ flags, env: process.env, file: facts.configFile });
+  let published: Parameters<SetPublishedPorts>[0] | undefined;
+  connection.onReconnect(async (channel) => {
+    // A slow firewall must not delay the adoption of attempts.
+    if (published) void channel.call('node.setPublishedPorts', published).catch(() => {});
+  });
   return {
     isPrivileged: true,
     facts,
@@ -108,6 +114,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     markLent: () => connection.call('node.markLent', {}),
     suspend: async () => await (await connection.channel()).call('node.suspend', {}),
     offerVirtualIp: () => connection.call('node.offerVirtualIp', {}),
+    setPublishedPorts: (ports) => connection.call('node.setPublishedPorts', (published = ports)),
     limitWriteCache: (isSlow) =>
       connection.call('node.limitWriteCache', isSlow === undefined ? {} : { isSlow }),
     servers: {
@@ -180,6 +187,8 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
     suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
     offerVirtualIp: () =>
       Promise.reject(new MusterError('UNSATISFIABLE', 'the node must be started as root')),
+    // Only root can change a firewall.
+    setPublishedPorts: async () => {},
     limitWriteCache: (isSlow) => limitWriteCache(home, writeCacheBytesOf(config), isSlow),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     hasRegionFiles: () => hasRegionFiles(home),

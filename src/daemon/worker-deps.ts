@@ -119,6 +119,7 @@ export async function createWorkerDeps(
     archives: workerArchives(home, context.membership().cluster.id, context.config),
     watcher: createWatcherAdapters(home, clock),
     offerVirtualIp: host.offerVirtualIp,
+    setPublishedPorts: host.setPublishedPorts,
     acceptRelay: (leader, relayId, gateway) => acceptRelay(leader, credentials(), relayId, gateway),
     dial: createTlsDialer(credentials),
     controllerServer: (target) =>

@@ -23,6 +23,7 @@ import type { ImageCheck } from '../domain/runtimes/image-check.ts';
 import { type IsolationLevel, isolationNames } from '../domain/runtimes/isolation.ts';
 import { networkModes } from '../domain/runtimes/network-mode.ts';
 import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
+import type { StorageTest } from '../domain/runtimes/self-test.ts';
 import type { Assignment } from '../domain/tasks/assignment.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
@@ -185,6 +186,10 @@ export const privilegedOperations = {
   'node.startRegistryProcess': operation(
     fields({ name: Text, login: Type.Optional(nullable(Text)), socket }),
   ).returns<void>(),
+  /** Opens these ports in the firewall while the gateway listens on them, if the owner has allowed that. */
+  'node.setPublishedPorts': operation(
+    fields({ tcp: Type.Array(Port), udp: Type.Array(Port) }),
+  ).returns<void>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),
 
@@ -245,6 +250,7 @@ export const privilegedOperations = {
   'driver.setWriterGuards': operation(
     fields({ guards: Type.Array(WriterGuard, { maxItems: 10_000 }) }),
   ).returns<void>(),
+  'driver.testStorage': operation(Nothing).returns<StorageTest[]>(),
   'driver.containerLevel': operation(fields({ id: Name })).returns<IsolationLevel | null>(),
   'driver.pruneContainers': operation(fields({ kept: Type.Array(Name) })).returns<boolean>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),

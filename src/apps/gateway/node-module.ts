@@ -13,6 +13,7 @@ import type { ControllerTarget } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { defaultMemoryPort } from '../memory/ports.ts';
+import type { ServiceRoute } from './model/routes.ts';
 import { controllerAbsentMs } from './model/sleeping.ts';
 import { CertificatePrefetch } from './node/certificate-prefetch.ts';
 import { watchVirtualIp } from './node/virtual-ip.ts';
@@ -23,6 +24,7 @@ import type {
   GatewayStore,
   OfferVirtualIp,
   ServiceKeys,
+  SetPublishedPorts,
 } from './ports.ts';
 
 export interface GatewayNodeAdapters {
@@ -32,6 +34,7 @@ export interface GatewayNodeAdapters {
   /** Absent if the redirect is turned off. */
   readonly consoleRedirect?: ConsoleRedirect | undefined;
   readonly offerVirtualIp: OfferVirtualIp;
+  readonly setPublishedPorts: SetPublishedPorts;
   /** Absent on Windows and macOS. */
   readonly setProjectRoutes?: SetProjectRoutes;
   /** Connects the leader's relay to the local gateway. */
@@ -58,6 +61,7 @@ export function gatewayModule(
     setProjectRoutes,
     acceptRelay,
     offerVirtualIp,
+    setPublishedPorts,
     isPortable,
   }: GatewayNodeAdapters,
   { link, worker, apiTarget, isOutbound }: GatewayModuleDeps,
@@ -78,6 +82,18 @@ export function gatewayModule(
     tunnel: authFailureReporter(context, 'tunnel', () => link),
     gateway: authFailureReporter(context, 'gateway', () => link),
   };
+  let lastPorts = '';
+  async function updateFirewall(routes: readonly ServiceRoute[]): Promise<void> {
+    const portsOf = (wanted: string) =>
+      routes.flatMap((route) => ((route.protocol ?? 'tcp') === wanted ? (route.port ?? []) : []));
+    const ports = { tcp: portsOf('tcp'), udp: portsOf('udp') };
+    if (JSON.stringify(ports) === lastPorts) return;
+    lastPorts = JSON.stringify(ports);
+    await setPublishedPorts(ports).catch((error: unknown) => {
+      lastPorts = '';
+      log.warn('failed to update the firewall', { problem: String(error) });
+    });
+  }
   const gateway: NodeGateway = new NodeGateway({
     store: gatewayStore,
     consoleRedirect,
@@ -102,6 +118,7 @@ export function gatewayModule(
       else link.send({ message_type: 'service_used', data: { name } });
     },
     idleChanged: (services) => worker.setIdleServices(services),
+    servicesChanged: (routes) => void updateFirewall(routes),
     projectsChanged: (routes) =>
       void setProjectRoutes?.({ nodeId: identity.nodeId, routes }).catch((error: unknown) => {
         log.warn('failed to update the project networks', { problem: String(error) });
@@ -172,7 +189,10 @@ export function gatewayModule(
       gateway.credentialsChanged();
       prefetch.invalidate();
     },
-    endWorkloads: () => gateway.end(),
+    async endWorkloads() {
+      gateway.end();
+      await updateFirewall([]);
+    },
   };
   return { ...module, gateway };
 }

@@ -64,6 +64,8 @@ export interface NodeGatewayDeps {
   certify(service: string): Promise<ServiceCertificate>;
   /** Called with the project routes of each new table. */
   projectsChanged?(routes: readonly ProjectRoute[]): void;
+  /** Called with the public routes of each new table. */
+  servicesChanged?(routes: ServiceRoutes['services']): void;
   /** Called with the services of each new table that scale to zero, and the tasks that may wake them. */
   idleChanged?(taskIds: ReadonlyMap<string, readonly string[]>): void;
   /** Called when the gateway listens on a different port than before. */
@@ -221,6 +223,7 @@ export class NodeGateway {
       ([name, replicas]) => [name, replicas.map(({ id }) => id.replace(/\/.*/, ''))] as const,
     );
     this.#deps.idleChanged?.(new Map(taskIds));
+    if (!this.#isStopped) this.#deps.servicesChanged?.(this.#routes.services);
     this.#deps.projectsChanged?.(this.#routes.projects ?? []);
     void this.#enqueue(async () => {
       const routes = this.#currentRoutes();

@@ -43,6 +43,9 @@ export interface GatewayListenAddress {
  */
 export type OfferVirtualIp = () => Promise<boolean>;
 
+/** Reports the published ports to the firewall of the machine. See `NodeFirewall`. */
+export type SetPublishedPorts = (ports: { tcp: number[]; udp: number[] }) => Promise<void>;
+
 /** The daemon's listener on port 443, which is open only while there is no gateway. */
 export interface ConsoleRedirect {
   /** Does nothing if the port is unavailable. Idempotent, and never rejects. */

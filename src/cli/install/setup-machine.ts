@@ -1,13 +1,19 @@
 /** Plans the changes of `muster setup` to the operating system: packages, AppArmor and the firewall. */
-import { existsSync, realpathSync } from 'node:fs';
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { networkInterfaces } from 'node:os';
 import { basename, dirname } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import {
-  firewalldRules,
+  readConsent,
+  withdrawConsent,
+  writeConsent,
+} from '../../cluster/install/firewall-consent.ts';
+import {
+  type ApprovedNetwork,
+  type FirewallConsent,
   localNetwork,
-  type Reversible,
-  ufwRules,
+  rulesFor,
 } from '../../cluster/install/model/firewall.ts';
 import {
   aptInstall,
@@ -19,6 +25,12 @@ import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { isLoopback } from '../../lib/ip-address.ts';
 import {
+  appArmorFiles,
+  bubblewrapCopy,
+  profilePath,
+  restrictsSandboxes,
+} from '../../lib/linux/apparmor.ts';
+import {
   describeFailure,
   findProgram,
   findSftpServer,
@@ -28,7 +40,7 @@ import {
 import { type Config, configuredReach, textOf } from '../../platform/config/model/config.ts';
 import { inboundPorts } from '../../platform/config/model/inbound-ports.ts';
 import type { Cli } from '../cli.ts';
-import { recordedUndos, recordUndo, runUndo } from './setup-record.ts';
+import { runUndo, setupRecord } from './setup-record.ts';
 
 /** One step of the plan. Planning changes nothing, and every step can be repeated. */
 export interface Change {
@@ -36,14 +48,6 @@ export interface Change {
   /** Called after `apply`. Returns whether a running daemon must restart. */
   needsRestart?(): boolean;
   apply(): Promise<unknown>;
-}
-
-export async function applyReversible({
-  apply: [program, ...args],
-  undo,
-}: Reversible): Promise<void> {
-  await recordUndo(undo);
-  await runProgram(program, args);
 }
 
 /** The versions in BusyBox do not count, because they lack options that Muster needs. */
@@ -124,73 +128,94 @@ export async function packageChanges(
   ];
 }
 
-const profilePath = '/etc/apparmor.d/muster';
-/** The profile is attached to the unit. On bubblewrap, it would lift the restriction for all users. */
-const appArmorFiles = {
-  [profilePath]: 'abi <abi/4.0>,\n\nprofile muster flags=(unconfined) {\n  userns,\n}\n',
-  '/etc/systemd/system/muster.service.d/muster-apparmor.conf':
-    '[Service]\nAppArmorProfile=-muster\n',
-};
-
-/** Ubuntu 24.04 moves a program into the profile `unprivileged_userns` if it creates a user namespace. */
-export async function appArmorChanges(): Promise<readonly Change[]> {
-  if (!existsSync('/etc/apparmor.d/unprivileged_userns')) return [];
-  if (!(await succeeds(runProgram('aa-enabled', [])))) return [];
-  const missing = Object.entries(appArmorFiles).filter(([path]) => !existsSync(path));
+export function appArmorChanges(): readonly Change[] {
+  if (!restrictsSandboxes()) return [];
+  const outdated = Object.entries(appArmorFiles)
+    .map(([path, text]) => [path, `# Written by \`muster setup\`.\n${text}`] as const)
+    .filter(([path, text]) => !existsSync(path) || readFileSync(path, 'utf8') !== text);
   const apply = async () => {
-    for (const [path, text] of missing) {
-      await recordUndo(['rm', '-f', path]);
+    await setupRecord.record(['rm', '-rf', dirname(bubblewrapCopy)]);
+    for (const [path, text] of outdated) {
+      await setupRecord.record(['rm', '-f', path]);
       await mkdir(dirname(path), { recursive: true });
-      await writeFile(path, `# Written by \`muster setup\`.\n${text}`, { mode: 0o644 });
+      await writeFile(path, text, { mode: 0o644 });
     }
-    await applyReversible({
+    await setupRecord.apply({
       apply: ['apparmor_parser', '--replace', profilePath],
       undo: ['apparmor_parser', '--remove', profilePath],
     });
   };
-  const description = `allow user namespaces for the node, with the AppArmor profile ${profilePath}`;
-  return [{ description, needsRestart: () => missing.length > 0, apply }];
+  const description = `allow the node's sandboxes, with the AppArmor profile ${profilePath} and a copy of bubblewrap`;
+  return [{ description, needsRestart: () => outdated.length > 0, apply }];
 }
 
 /** Adds rules only to a firewall that is active, and removes the rules for earlier networks and ports. */
 export async function firewallChanges(cli: Cli, config: Config): Promise<readonly Change[]> {
-  const query = async (program: string, arg: string) =>
-    (await runProgram(program, [arg]).catch(() => '')).trim();
-  const hasUfw = (await query('ufw', 'status')).startsWith('Status: active');
-  if (!hasUfw && (await query('firewall-cmd', '--state')) !== 'running') return [];
-  const zoneOf = async (name: string) =>
-    (await query('firewall-cmd', `--get-zone-of-interface=${name}`)) ||
-    (await query('firewall-cmd', '--get-default-zone'));
-  const ports = inboundPorts(config);
-  const changes: Change[] = [];
+  const consent = await proposeConsent(cli.home, config);
+  if (consent === undefined) return [];
+  const { firewall, networks, ports } = consent;
   const wanted = new Set<string>();
-  for (const [name, addresses = []] of servedInterfaces(config)) {
-    for (const network of new Set(
-      addresses.flatMap(({ cidr }) => localNetwork(name, cidr ?? '') ?? []),
-    )) {
-      const rules = hasUfw
-        ? ufwRules(network, ports)
-        : firewalldRules(network, ports, await zoneOf(name));
-      for (const { undo } of rules) wanted.add(shellWords(undo));
-      changes.push({
-        description: `allow ${network} in ${hasUfw ? 'ufw' : 'firewalld'}: ${ports.join(' ')}`,
-        async apply() {
-          for (const rule of rules) await applyReversible(rule);
-        },
-      });
-    }
-  }
-  if (changes.length === 0 && !isUnexposed(config))
+  const changes = networks.map((network): Change => {
+    const rules = rulesFor[firewall](network, ports);
+    for (const { undo } of rules) wanted.add(shellWords(undo));
+    return {
+      description: `allow ${network.subnet} in ${firewall}: ${ports.join(' ')}`,
+      async apply() {
+        for (const rule of rules) await setupRecord.apply(rule);
+      },
+    };
+  });
+  if (networks.length === 0 && !isUnexposed(config))
     await cli.note(
       `this machine is on no private network, so no port is opened; other nodes need: ${ports.join(' ')}`,
     );
-  const obsolete = (await recordedUndos())
+  const obsolete = (await setupRecord.lines())
     .filter((line) => /^(ufw|firewall-cmd) /.test(line) && !wanted.has(line))
     .map((line) => ({
       description: `remove an earlier rule: ${line}`,
       apply: () => runUndo(cli, line),
     }));
-  return [...obsolete, ...changes];
+  return [...obsolete, ...changes, ...(await consentChanges(cli, consent))];
+}
+
+/** Resolves with undefined if no firewall is active. */
+async function proposeConsent(home: string, config: Config): Promise<FirewallConsent | undefined> {
+  const query = async (program: string, arg: string) =>
+    (await runProgram(program, [arg]).catch(() => '')).trim();
+  const hasUfw = (await query('ufw', 'status')).startsWith('Status: active');
+  if (!hasUfw && (await query('firewall-cmd', '--state')) !== 'running') return undefined;
+  const zoneOf = async (name: string) =>
+    (await query('firewall-cmd', `--get-zone-of-interface=${name}`)) ||
+    (await query('firewall-cmd', '--get-default-zone'));
+  const networks: ApprovedNetwork[] = [];
+  for (const [name, addresses = []] of servedInterfaces(config)) {
+    const subnets = new Set(addresses.flatMap(({ cidr }) => localNetwork(name, cidr ?? '') ?? []));
+    for (const subnet of subnets)
+      networks.push(hasUfw ? { subnet } : { subnet, zone: await zoneOf(name) });
+  }
+  return { home, firewall: hasUfw ? 'ufw' : 'firewalld', networks, ports: inboundPorts(config) };
+}
+
+async function consentChanges(cli: Cli, consent: FirewallConsent): Promise<readonly Change[]> {
+  const { home, firewall, networks } = consent;
+  const before = await readConsent(home);
+  const needsRestart = () => !isDeepStrictEqual(before, consent);
+  if (networks.length === 0) {
+    const description = `close the ports that services publish in ${firewall}`;
+    const apply = () => runUndo(cli, shellWords(withdrawConsent));
+    return before ? [{ description, needsRestart, apply }] : [];
+  }
+  const subnets = networks.map(({ subnet }) => subnet).join(', ');
+  return [
+    {
+      description: `let the node open a port in ${firewall} while a service publishes it, only to ${subnets}`,
+      needsRestart,
+      async apply() {
+        await setupRecord.record(withdrawConsent);
+        await writeConsent(consent);
+      },
+    },
+  ];
 }
 
 /** OpenRC's counterpart of the systemd unit. Workloads stop only when the machine shuts down. */
@@ -219,9 +244,9 @@ stop() {
 /** Installs and starts the service. The node must not be running. */
 export async function installOpenRc(home: string, command: readonly string[]): Promise<void> {
   const path = '/etc/init.d/muster';
-  await recordUndo(['rm', '-f', path]);
+  await setupRecord.record(['rm', '-f', path]);
   await writeFile(path, openRcScript(command, home), { mode: 0o755 });
-  await applyReversible({
+  await setupRecord.apply({
     apply: ['rc-update', 'add', 'muster', 'default'],
     undo: ['rc-update', 'del', 'muster', 'default'],
   });

@@ -76,7 +76,7 @@ export async function setup(
     ...(isInPackage
       ? []
       : [...(await packageRepairs(cli)), ...(await packageChanges(cli, { hasVirtualIp }))]),
-    ...(await appArmorChanges()),
+    ...appArmorChanges(),
     ...(await firewallChanges(cli, config)),
   ];
   const node: Change[] = [];
@@ -182,12 +182,6 @@ async function startChange(
       if (isActive && (hasChanged || (await isServiceOutdated()))) await restartService(cli);
       await removeOriginal(cli.home);
       if (user) await ensureOwnerLogin(cli);
-      // On a slow machine, `doctor` would report a node that is still busy starting as not running.
-      const client = await cli.localClient();
-      await Promise.allSettled([
-        client.request('GET /node/self-test'),
-        client.request('GET /network'),
-      ]);
     },
   };
 }

@@ -1,11 +1,14 @@
 /** Lists the listening sockets in /proc/net. */
 import { readFile } from 'node:fs/promises';
+import { ipToText } from '../../lib/ip-address.ts';
 
 export const tcpTables = ['tcp', 'tcp6'] as const;
 /** Socket states in /proc/net: listening for TCP, and unconnected for UDP. */
 const openStates = ['0A', '07'];
 
 export interface Socket {
+  readonly address: string;
+  readonly port: number;
   /** The socket's owner. */
   readonly uid: number;
   /** Identifies the socket among the file descriptors of processes. */
@@ -26,8 +29,11 @@ export async function socketsAt(
   const lines = tables.flatMap((table) => table.split('\n').slice(1));
   return lines.flatMap((line) => {
     const [, local = '', , state = '', , , , uid, , inode] = line.trim().split(/\s+/);
-    const port = Number.parseInt(local.split(':')[1] ?? '', 16);
-    const isMatch = openStates.includes(state) && ports.includes(port);
-    return isMatch ? [{ uid: Number(uid), inode: Number(inode) }] : [];
+    const [hexAddress = '', hexPort = ''] = local.split(':');
+    const port = Number.parseInt(hexPort, 16);
+    if (!openStates.includes(state) || !ports.includes(port)) return [];
+    // The kernel prints an address as little-endian words.
+    const address = ipToText(Buffer.from(hexAddress, 'hex').swap32());
+    return address === undefined ? [] : { address, port, uid: Number(uid), inode: Number(inode) };
   });
 }

@@ -2,6 +2,7 @@
 
 import { keepalivedFor } from '../../apps/gateway/keepalived.ts';
 import { PamAccounts } from '../../cluster/accounts/pam/pam-accounts.ts';
+import { NodeFirewall } from '../../cluster/install/node-firewall.ts';
 import { readMachineIds } from '../../cluster/membership/identity/read-machine-ids.ts';
 import { runSuspendCommand } from '../../core/sleep/suspend.ts';
 import { isInside } from '../../domain/nodes/shares.ts';
@@ -25,6 +26,8 @@ import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 /** Shared by all sessions, so that a daemon that reconnects does not start a second keepalived. */
 let offerVirtualIp: (() => Promise<boolean>) | undefined;
+/** Outlives a session, as the gateway does. */
+let firewall: NodeFirewall | undefined;
 
 export function hostHandlers(
   { home, config, attemptsDirectory, clock, log, workloads, sockets }: SessionContext,
@@ -57,6 +60,8 @@ export function hostHandlers(
       config['gateway.virtual_ip'].text,
       clock,
     )),
+    'node.setPublishedPorts': (ports) =>
+      (firewall ??= new NodeFirewall(home, clock)).setPublishedPorts(ports, log),
     'node.limitWriteCache': ({ isSlow }) =>
       limitWriteCache(home, writeCacheBytesOf(config), isSlow),
     'node.suspend': async () => {

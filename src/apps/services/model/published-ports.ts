@@ -94,8 +94,13 @@ export function firewallWarnings(
     firewalld: `sudo firewall-cmd --permanent --add-port=${first} && sudo firewall-cmd --reload`,
   };
   return Object.entries(commands).flatMap(([firewall, command]) => {
-    const names = nodes.filter(({ tags }) => [...tags].includes(firewall)).map(({ name }) => name);
-    if (names.length === 0) return [];
-    return `${firewall} on ${some(names)} may block ${some(ports)}; to open a port to every network, run there: ${command}`;
+    const affected = nodes.filter(({ tags }) => [...tags].includes(firewall));
+    const groups = Map.groupBy(affected, ({ tags }) => [...tags].includes('opens-ports'));
+    return [...groups].map(([opensPorts, group]) => {
+      const effect = opensPorts
+        ? `admits only the local networks to ${some(ports)}`
+        : `may block ${some(ports)} until sudo muster setup admits the local networks`;
+      return `${firewall} on ${some(group.map(({ name }) => name))} ${effect}; to open a port to every network, run there: ${command}`;
+    });
   });
 }

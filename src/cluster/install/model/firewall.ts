@@ -1,5 +1,5 @@
 /** Builds the ufw and firewalld commands that open a node's ports to its local networks. */
-import { ipToBytes, ipToText } from '../../../lib/ip-address.ts';
+import { ipToBytes, ipToText, isLoopback } from '../../../lib/ip-address.ts';
 
 export type Command = readonly [program: string, ...args: string[]];
 
@@ -33,12 +33,93 @@ export function localNetwork(interfaceName: string, cidr: string): string | unde
   return `${ipToText(masked)}/${bits}`;
 }
 
-/** @param ports For example, `7443/tcp`. */
-export function ufwRules(network: string, ports: readonly string[]): readonly Reversible[] {
+/** What the owner approved in `muster setup`. */
+export interface FirewallConsent {
+  /** The data directory of the node that may change the firewall. */
+  readonly home: string;
+  readonly firewall: 'ufw' | 'firewalld';
+  readonly networks: readonly ApprovedNetwork[];
+  /** The node's own ports, such as `7443/tcp`, which the setup has opened. */
+  readonly ports: readonly string[];
+}
+
+export interface ApprovedNetwork {
+  readonly subnet: string;
+  /** The zone of its interface. Only firewalld has zones. */
+  readonly zone?: string;
+}
+
+/** A socket of the gateway on a published port. */
+export interface Listener {
+  readonly port: number;
+  readonly protocol: 'tcp' | 'udp';
+  readonly address: string;
+}
+
+/**
+ * Returns the rules for the published ports. A rule covers only the address of its listener, because another
+ * program may have the same port on another address.
+ */
+export function publishingRules(
+  { firewall, networks, ports: open }: FirewallConsent,
+  listeners: readonly Listener[],
+): readonly Reversible[] {
+  const closed = listeners.filter(
+    ({ port, protocol, address }) => !isLoopback(address) && !open.includes(`${port}/${protocol}`),
+  );
+  return [...Map.groupBy(closed, ({ address }) => address)].flatMap(([address, group]) => {
+    const destination = address === '::' || address === '0.0.0.0' ? undefined : address;
+    const ranges = rangesOf(group);
+    return networks
+      .filter(({ subnet }) => address === '::' || subnet.includes(':') === address.includes(':'))
+      .flatMap((network) =>
+        ranges.flatMap((range) => rulesFor[firewall](network, [range], destination)),
+      );
+  });
+}
+
+/** Merges consecutive ports, as in `6881-6889/udp`, because each rule takes a slow command. */
+function rangesOf(listeners: readonly Listener[]): string[] {
+  return [...Map.groupBy(listeners, ({ protocol }) => protocol)].flatMap(([protocol, group]) => {
+    const ports = new Set(group.map(({ port }) => port));
+    return [...ports]
+      .filter((port) => !ports.has(port - 1))
+      .map((first) => {
+        let last = first;
+        while (ports.has(last + 1)) last++;
+        return `${first}${last > first ? `-${last}` : ''}/${protocol}`;
+      });
+  });
+}
+
+/** Each function takes ports such as `7443/tcp` or `6881-6889/udp`. */
+export const rulesFor = { ufw: ufwRules, firewalld: firewalldRules };
+
+/** ufw deletes a rule only if its comment matches too. */
+const ufwComment = ['comment', 'Muster'];
+
+function ufwRules(
+  { subnet }: ApprovedNetwork,
+  ports: readonly string[],
+  destination = 'any',
+): readonly Reversible[] {
   return [...Map.groupBy(ports, (port) => port.slice(-3))].map(([protocol, group]) => {
-    const list = group.map((port) => Number.parseInt(port, 10)).join();
-    const rule = ['allow', 'from', network, 'to', 'any', 'port', list, 'proto', protocol];
-    return { apply: ['ufw', ...rule, 'comment', 'Muster'], undo: ['ufw', 'delete', ...rule] };
+    const list = group.map((port) => port.slice(0, -4).replace('-', ':')).join();
+    const traffic = ['from', subnet, 'to', destination, 'port', list, 'proto', protocol];
+    const rule = ['allow', ...traffic, ...ufwComment];
+    return { apply: ['ufw', ...rule], undo: ['ufw', 'delete', ...rule] };
+  });
+}
+
+/**
+ * Whether the owner has a rule for exactly the same traffic. ufw would replace that rule, even a denial.
+ * @param added The output of `ufw show added`.
+ */
+export function replacesOwnersRule({ apply }: Reversible, added: string): boolean {
+  const traffic = apply.slice(apply.indexOf('from'), -ufwComment.length).join(' ');
+  return added.split('\n').some((line) => {
+    const [, matched, comment] = /^ufw \w+ (?:log\S* )?(.+?)(?: comment '(.*)')?$/.exec(line) ?? [];
+    return matched === traffic && comment !== ufwComment[1];
   });
 }
 
@@ -46,15 +127,16 @@ export function ufwRules(network: string, ports: readonly string[]): readonly Re
  * Changes the running and the permanent configuration, because a reload would discard other programs' rules.
  * The priority lets the owner's rules take precedence, and distinguishes these rules from them.
  */
-export function firewalldRules(
-  network: string,
+function firewalldRules(
+  { subnet, zone }: ApprovedNetwork,
   ports: readonly string[],
-  zone: string,
+  destination?: string,
 ): readonly Reversible[] {
-  const family = network.includes(':') ? 'ipv6' : 'ipv4';
+  const family = subnet.includes(':') ? 'ipv6' : 'ipv4';
+  const target = destination === undefined ? '' : ` destination address="${destination}"`;
   const rules = ports.map((text) => {
     const [port, protocol] = text.split('/');
-    return `rule priority="7443" family="${family}" source address="${network}" port port="${port}" protocol="${protocol}" accept`;
+    return `rule priority="7443" family="${family}" source address="${subnet}"${target} port port="${port}" protocol="${protocol}" accept`;
   });
   return [[], ['--permanent']].map((scope) => {
     const command = (verb: string): Command => [

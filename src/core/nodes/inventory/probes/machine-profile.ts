@@ -7,10 +7,12 @@ import { constants } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { cpus, release, totalmem } from 'node:os';
 import { join } from 'node:path';
+import { consentPath } from '../../../../cluster/install/firewall-consent.ts';
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import type { MachineProfile } from '../../../../domain/nodes/inventory.ts';
 import { succeeds } from '../../../../lib/errors.ts';
 import type { KernelFiles } from '../../../../lib/linux/kernel-files.ts';
+import { serviceUids } from '../../../../lib/system/service-users.ts';
 import { bytesOf, nameOf } from '../../../../lib/text-fields.ts';
 import { boardOf, virtualizationOf } from '../model/platform-detection.ts';
 import { parseCpuInfo, parseOsRelease } from '../model/procfs.ts';
@@ -55,13 +57,22 @@ export async function readMachineProfile(
   };
 }
 
-/** The firewalls' own commands need root, so this reads files that every user can see. */
+/**
+ * The firewalls' own commands need root, so this reads files that every user can see. `opens-ports` means that
+ * the node may change the firewall.
+ */
 async function activeFirewalls(files: KernelFiles): Promise<string[]> {
+  const opensPorts =
+    process.getuid?.() === serviceUids.daemon && (await files.exists(consentPath.slice(1)));
   const hasUfw = /^ENABLED=yes/m.test((await files.read('etc/ufw/ufw.conf')) ?? '');
   const hasFirewalld = await files.exists(
     'etc/systemd/system/multi-user.target.wants/firewalld.service',
   );
-  return [...(hasUfw ? ['ufw'] : []), ...(hasFirewalld ? ['firewalld'] : [])];
+  return [
+    ...(hasUfw ? ['ufw'] : []),
+    ...(hasFirewalld ? ['firewalld'] : []),
+    ...(opensPorts ? ['opens-ports'] : []),
+  ];
 }
 
 function unnamedSystem(): MachineProfile['os'] {
