@@ -37,6 +37,7 @@ export function portableAdapters(
     runtimeImages: { pullImage: unavailable('a container image') },
     // This system never has a volume, a cache or a container.
     housekeeping: {
+      testStorage: async () => [],
       removeVolume: async () => {},
       removeCache: async () => {},
       containerLevel: async () => null,

@@ -19,7 +19,7 @@ export async function runSelfTest(): Promise<SelfTest> {
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(() => removeTree(home));
   await chmod(home, 0o711);
-  const { driver } = createWorkloads({
+  const { driver, housekeeping } = createWorkloads({
     home,
     attemptsDirectory: join(home, 'attempts'),
     config: loadConfig({ flags: {}, env: { MUSTER_WORKER_ISOLATION_MAX: 'sandbox' }, file: null }),
@@ -27,7 +27,8 @@ export async function runSelfTest(): Promise<SelfTest> {
     log: { debug() {}, info() {}, warn() {}, error() {} },
   });
   cleanup.defer(() => driver.stop());
-  const found = selfTestOf(await driver.start({ started() {}, exited() {} }));
+  const capabilities = await driver.start({ started() {}, exited() {} });
+  const found = { ...selfTestOf(capabilities), storage: await housekeeping.testStorage() };
   const engine = found.has_own_uids ? await findEngine(userEnvironment(), home) : null;
   if (engine === null) return found;
   return typeof engine === 'string'

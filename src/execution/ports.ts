@@ -10,6 +10,7 @@ import type { MicrovmMode } from '../domain/runtimes/microvm.ts';
 import type { NetworkFeature, NetworkMode } from '../domain/runtimes/network-mode.ts';
 import type { OciFeature } from '../domain/runtimes/oci-features.ts';
 import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
+import type { StorageTest } from '../domain/runtimes/self-test.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
@@ -504,6 +505,8 @@ export interface RuntimeImages {
 
 /** Manages the files that outlive attempts. */
 export interface Housekeeping {
+  /** Tries backups, replication and served shares. Unlike the driver's self-test, it runs only on request. */
+  testStorage(): Promise<StorageTest[]>;
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
   removeVolume(name: string): Promise<void>;
   /** The level of the runtime that has the files of this `Launch.containerId`, or null if none has. */

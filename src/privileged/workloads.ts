@@ -38,6 +38,7 @@ import { HelperPtys, loginCommand } from '../execution/pty/helper-pty.ts';
 import { HostTerminals } from '../execution/pty/host-terminals.ts';
 import { ContainerDriver } from '../execution/runtimes/engine/container-driver.ts';
 import { routedDriver, routedImages } from '../execution/runtimes/engine/routed-driver.ts';
+import { testStorage } from '../execution/volumes/storage-test.ts';
 import { SandboxedVolumeJobs } from '../execution/volumes/volume-jobs.ts';
 import { VolumeDirectories } from '../execution/volumes/volumes.ts';
 import { MusterError } from '../lib/errors.ts';
@@ -116,6 +117,7 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
     driver,
     runtimeImages: container ? unlessLent(routedImages(exec, container), isLent) : exec,
     housekeeping: {
+      testStorage,
       removeVolume: (name) => volumes.remove(name),
       removeCache: (cache) => volumes.removeCache(cache),
       containerLevel: async (id) => volumes.layers.levelOf(id),

@@ -4,6 +4,7 @@ import { hostname } from 'node:os';
 import { setTimeout as after } from 'node:timers/promises';
 import type { RunningNodeView } from '../../cluster/membership/discovery/api.ts';
 import type { LocalReplicasView } from '../../core/worker/api.ts';
+import type { SelfTest } from '../../domain/runtimes/self-test.ts';
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { version } from '../../lib/version.ts';
@@ -14,8 +15,10 @@ import type { Cli } from '../cli.ts';
 import type { Paint, Tone } from '../output.ts';
 import { columnsOf, type View } from '../render/column.ts';
 
-/** A node that does not respond within this time is treated as not running. */
-const responseTimeoutMs = 3000;
+/** How long the local node gets to respond. A small board can take this long just after its start. */
+const nodeTimeoutMs = 20_000;
+/** How much longer the requests that need a controller may take. */
+const controllerTimeoutMs = 3000;
 
 const findingView: View<Finding> = {
   id: ({ check, level }) => `${check}=${level}`,
@@ -34,7 +37,10 @@ export async function runDoctorCommand(
   options: { readonly report?: boolean },
 ): Promise<number> {
   const { runDiagnostics: run } = await cli.daemonCode.commands();
-  const report = await run(() => queryNode(cli));
+  const client = await cli.localClient();
+  // The node is queried repeatedly, but this request starts programs.
+  const selfTest = client.request('GET /node/self-test', { storage: true }).catch(() => null);
+  const report = await run(() => queryNode(cli, selfTest));
   if (cli.format === 'json') {
     await cli.writeJson(report);
   } else if (cli.format === 'table' && !cli.quiet) {
@@ -59,22 +65,24 @@ async function writeReport(cli: Cli, { findings }: DoctorReport): Promise<void> 
   await cli.note(`wrote ${path}; read it before you attach it to a bug report`);
 }
 
-/** Queries the local node. Returns null if it does not respond. */
-async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
+/** Queries the local node. Returns null if it accepts no connection. */
+async function queryNode(
+  cli: Cli,
+  selfTestRequest: Promise<SelfTest | null>,
+): Promise<RunningNodeView | 'slow' | null> {
   const client = await cli.localClient();
-  const timeout = after(responseTimeoutMs, null, { ref: false });
   // These promises never reject, so it is safe to leave them unawaited.
   const statusRequest = client.request('GET /status').then(() => 'ok' as const, toMusterError);
   // Only the owner of the node may list its replicas.
   const replicasRequest = client.request('GET /node/replicas').catch(() => null);
-  const selfTestRequest = client.request('GET /node/self-test').catch(() => null);
   const controllersRequest = client.request('GET /controllers').catch(() => null);
   try {
     const requests = Promise.all([client.request('GET /members'), client.request('GET /network')]);
-    const responses = await Promise.race([requests, timeout]);
-    if (responses === null) return null;
+    const responses = await Promise.race([requests, after(nodeTimeoutMs, null, { ref: false })]);
+    if (responses === null) return 'slow';
     const [members, network] = responses;
-    const selfTest = await Promise.race([selfTestRequest, timeout]);
+    const selfTest = await selfTestRequest;
+    const timeout = after(controllerTimeoutMs, null, { ref: false });
     const status = await Promise.race([statusRequest, timeout]);
     // On a worker, this error comes from a controller that has accepted the node's certificate.
     if (status === 'ok' || status?.reason?.code === 'not_signed_in') {
@@ -100,8 +108,8 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
       offlineControllerIds: [],
       outage: outageOf(status, await Promise.race([replicasRequest, timeout])),
     };
-  } catch {
-    return null;
+  } catch (error) {
+    return toMusterError(error).code === 'TIMEOUT' ? 'slow' : null;
   }
 }
 

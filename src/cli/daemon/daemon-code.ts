@@ -85,7 +85,7 @@ interface CommandsModule {
     onHeard: (found: DiscoveryView) => void,
   ): Promise<DiscoveryView>;
   /** @param queryNode Returns the state of the local node, or null if it is not running. */
-  runDiagnostics(queryNode: () => Promise<RunningNodeView | null>): Promise<DoctorReport>;
+  runDiagnostics(queryNode: () => Promise<RunningNodeView | 'slow' | null>): Promise<DoctorReport>;
 }
 
 interface ConfigModule {

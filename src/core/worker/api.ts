@@ -38,6 +38,11 @@ export const localReplicas = defineEndpoints('node', {
     summary: 'Show the latest results of the self-test of this node',
     description: 'The result is null if the node is not a worker, or is still starting.',
     role: 'local',
+    input: {
+      storage: Type.Optional(
+        Type.Boolean({ description: 'true: also try backups, replication and served shares' }),
+      ),
+    },
     output: nullable(SelfTest),
   }),
   list: endpoint({

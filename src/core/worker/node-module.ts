@@ -198,7 +198,8 @@ export function tasksModule(
     onHeartbeat: () => void freeDiskSpace().then(() => metricsSampler.measure()),
     endWorkloads: () => worker.endAll(),
   };
-  return { ...module, worker, blobSender, applyLending, pruneCachedFiles };
+  const testStorage = () => adapters.housekeeping.testStorage();
+  return { ...module, worker, blobSender, applyLending, pruneCachedFiles, testStorage };
 }
 
 /** Converts the lending state to the form that the executor uses. */

@@ -58,7 +58,7 @@ export class Node implements Host {
   localWork(): LocalWork {
     const { tasks, controlLink } = this.worker ?? {};
     const isConnected = controlLink?.isConnected() ?? this.#deps.controller() !== null;
-    return { worker: tasks?.worker ?? null, isConnected };
+    return { worker: tasks?.worker ?? null, testStorage: tasks?.testStorage, isConnected };
   }
 
   promote(request: PromotionRequest): Promise<PromotionView> {

@@ -2,6 +2,9 @@
 import { Texts, Type, type Wire } from '../../lib/schema.ts';
 import { GpuTest } from './gpu-runtimes.ts';
 
+const StorageTest = Type.Object({ feature: Type.String(), problems: Texts });
+export type StorageTest = Wire<typeof StorageTest>;
+
 export const SelfTest = Type.Object({
   isolation_levels: Texts,
   has_own_uids: Type.Boolean({ description: 'whether each attempt runs as a separate user' }),
@@ -9,6 +12,7 @@ export const SelfTest = Type.Object({
   network_features: Texts,
   oci_features: Texts,
   gpus: Type.Optional(Type.Array(Type.Object({ name: Type.String(), tests: Type.Array(GpuTest) }))),
+  storage: Type.Optional(Type.Array(StorageTest)),
   notes: Type.Array(Type.String(), { description: 'why features are missing, as `TOPIC: REASON`' }),
 });
 export type SelfTest = Wire<typeof SelfTest>;

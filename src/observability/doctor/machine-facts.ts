@@ -3,7 +3,9 @@
 import { constants } from 'node:fs';
 import { access, open, readFile, statfs } from 'node:fs/promises';
 import { connect } from 'node:net';
-import { arch, platform, release } from 'node:os';
+import { arch, networkInterfaces, platform, release } from 'node:os';
+import { readConsent } from '../../cluster/install/firewall-consent.ts';
+import { localNetwork } from '../../cluster/install/model/firewall.ts';
 import { hasTaskUids } from '../../cluster/install/model/uid-map.ts';
 import type { ServerFacts } from '../../cluster/membership/gossip/model/doctor-query.ts';
 import { MachineGpus } from '../../core/nodes/inventory/probes/machine-gpus.ts';
@@ -18,7 +20,7 @@ import { portableSystem } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { findProgram, findSftpServer, runProgram, systemPath } from '../../lib/system/programs.ts';
+import { findProgram, runProgram } from '../../lib/system/programs.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import { portTable } from '../../platform/config/model/inbound-ports.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
@@ -47,14 +49,9 @@ export async function readMachineFacts(
     defaultDropChains(),
     readText('/proc/self/uid_map'),
   ]);
-  const programs = Object.fromEntries(
-    programNames.map((name) => [
-      name,
-      (name === 'sftp-server'
-        ? findSftpServer()
-        : (findProgram(name) ?? findProgram(name, systemPath))) !== undefined,
-    ]),
-  );
+  const starts = async (name: string) =>
+    [name, await succeeds(runProgram(name, ['--help']))] as const;
+  const programs = Object.fromEntries(await Promise.all(programNames.map(starts)));
   const pci = await new PciGpus(new KernelFiles()).find().catch(() => []);
   return {
     sandboxSettings: await blockingSysctls(),
@@ -73,7 +70,18 @@ export async function readMachineFacts(
     gpuDriver: /Kernel Module\s+(?:for \S+\s+)?(\S+)/.exec(driver ?? '')?.[1] ?? null,
     gpuProblems,
     defaultDropChains: chains,
+    firewallConsent: await findFirewallConsent(home),
   };
+}
+
+async function findFirewallConsent(home: string) {
+  const consent = await readConsent(home);
+  if (consent === null) return null;
+  const current = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
+    addresses.flatMap(({ cidr }) => localNetwork(name, cidr ?? '') ?? []),
+  );
+  const approved = new Set(consent.networks.map(({ subnet }) => subnet));
+  return { ...consent, newSubnets: [...new Set(current).difference(approved)] };
 }
 
 async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFacts['microvm']> {

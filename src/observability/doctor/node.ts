@@ -85,8 +85,8 @@ export interface DoctorTools {
   queryTimeServer(
     host: string,
   ): Promise<{ readonly offsetMs: number; readonly roundTripMs: number }>;
-  /** Returns the status of the local node, or null if it is not running. */
-  queryNode(this: void): Promise<RunningNodeView | null>;
+  /** Returns the status of the local node, `slow` if it does not respond, or null if it is not running. */
+  queryNode(this: void): Promise<RunningNodeView | 'slow' | null>;
   /** Runs `gatherNetwork` in a process without privileges. */
   probeNetwork(query: NetworkQuery): Promise<NetworkFacts>;
 }
@@ -120,19 +120,22 @@ export async function runDoctorChecks(
   machine: ClusterDeps,
   tools: DoctorTools,
 ): Promise<DoctorReport> {
-  const live = await tools.queryNode();
+  const node = await tools.queryNode();
+  const live = node === 'slow' ? null : node;
   const { joined, problem: readError } = await tools.readJoinedNode();
   // A follower that cannot open its store keeps running as a worker, and the leader lists it as offline.
   const isRunningNormally =
-    live && !live.offlineControllerIds.includes(joined?.identity.nodeId ?? '');
-  const found = readError ?? (isRunningNormally ? live.refusal : await tools.stateProblem(joined));
+    node && !live?.offlineControllerIds.includes(joined?.identity.nodeId ?? '');
+  const found =
+    readError ?? (isRunningNormally ? (live?.refusal ?? null) : await tools.stateProblem(joined));
   const problem = found && identityProblem(found);
   const isOtherUser = problem?.isForbidden === true;
   // A running node's own results count, because its unit and its user can differ from this command's.
-  const selfTest = live || isOtherUser ? (live?.selfTest ?? null) : await tools.runSelfTest();
+  const selfTest = node || isOtherUser ? (live?.selfTest ?? null) : await tools.runSelfTest();
   const [machineFacts, clock, network, controllers] = await Promise.all([
     gatherMachine(machine, tools, joined, {
-      isDaemonRunning: live !== null,
+      isDaemonRunning: node !== null,
+      isDaemonSlow: node === 'slow',
       identityProblem: problem,
     }),
     gatherClock(machine, tools, joined),
@@ -179,7 +182,7 @@ async function gatherMachine(
   { config }: ClusterDeps,
   tools: DoctorTools,
   joined: JoinedNode | null,
-  known: Pick<MachineFacts, 'isDaemonRunning' | 'identityProblem'>,
+  known: Pick<MachineFacts, 'isDaemonRunning' | 'isDaemonSlow' | 'identityProblem'>,
 ): Promise<MachineFacts> {
   const isController = joined?.membership.node.roles.includes('controller') ?? true;
   const facts = await tools.readMachine(isController);
@@ -244,7 +247,7 @@ async function probeUntilSettled(
     membership: stored.membership,
   };
   const deadline = clock.now() + multicastWaitMs;
-  for (let live = initial; ; live = await tools.queryNode()) {
+  for (let live = initial; ; ) {
     const isLast = clock.now() >= deadline;
     const facts = await tools.probeNetwork({ live, joined, snapshotText });
     const lacksMulticast = facts.peers.some(
@@ -254,6 +257,9 @@ async function probeUntilSettled(
     );
     if (isLast || live === null || !facts.areBeaconsEnabled || !lacksMulticast) return facts;
     await new Promise<void>((resolve) => void clock.after(multicastPollMs, resolve));
+    const latest = await tools.queryNode();
+    if (latest === 'slow') return facts;
+    live = latest;
   }
 }
 

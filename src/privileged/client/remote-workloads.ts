@@ -26,6 +26,7 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     housekeeping: {
       removeVolume: (name) => connection.call('driver.removeVolume', { name }),
       removeCache: (name) => connection.call('driver.removeCache', { name }),
+      testStorage: () => connection.call('driver.testStorage', {}),
       containerLevel: (id) => connection.call('driver.containerLevel', { id }),
       pruneContainers: (kept) => connection.call('driver.pruneContainers', { kept: [...kept] }),
     },

@@ -148,6 +148,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       );
       return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
     },
+    'driver.testStorage': () => housekeeping.testStorage(),
     'driver.containerLevel': ({ id }) => housekeeping.containerLevel(id),
     'driver.pruneContainers': ({ kept }) => housekeeping.pruneContainers(kept),
     'driver.removeCache': ({ name }) => housekeeping.removeCache(name),

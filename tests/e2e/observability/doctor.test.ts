@@ -196,6 +196,17 @@ describe('muster doctor', () => {
     await fresh.powerOff();
   });
 
+  test('tries the sandbox of backups, and does not take a slow node for a dead one', async (t) => {
+    const report = await runDoctor(box);
+    for (const check of ['volume backups', 'replication', 'served shares'])
+      assert.equal(finding(report, check).level, 'ok', JSON.stringify(finding(report, check)));
+    await box.pause();
+    t.after(() => box.resume());
+    const slow = await runDoctor(box);
+    assert.match(finding(slow, 'daemon').summary, /running but has not responded/);
+    assert.ok(slow.healthy, JSON.stringify(slow));
+  });
+
   test('reports a second machine with the same identity', async () => {
     const twin = await bed.node('twin');
     await box.stop();

@@ -1,6 +1,6 @@
 /** Handlers for the endpoints of the replicas on this node. */
 
-import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
+import type { SelfTest, StorageTest } from '../../../domain/runtimes/self-test.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { DriverCapabilities } from '../../../execution/ports.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -12,6 +12,7 @@ import type { Worker } from './worker.ts';
 export interface LocalWork {
   /** Null before the worker starts, and on a node without the worker role. */
   readonly worker: Pick<Worker, 'replicas' | 'readLog' | 'capabilities' | 'gpuTests'> | null;
+  readonly testStorage?: (() => Promise<StorageTest[]>) | undefined;
   readonly isConnected: boolean;
 }
 
@@ -33,11 +34,11 @@ export function localReplicaOperations(
   local: () => LocalWork,
 ): Operations<typeof localReplicas, unknown> {
   return {
-    selfTest() {
-      const { worker } = local();
-      return worker?.capabilities
-        ? { ...selfTestOf(worker.capabilities), gpus: worker.gpuTests }
-        : null;
+    async selfTest({ storage }) {
+      const { worker, testStorage } = local();
+      if (!worker?.capabilities) return null;
+      const found = { ...selfTestOf(worker.capabilities), gpus: worker.gpuTests };
+      return storage && testStorage ? { ...found, storage: await testStorage() } : found;
     },
     list() {
       const { worker, isConnected } = local();

@@ -41,14 +41,7 @@ const healthyFacts: Facts = {
     home: '/var/lib/muster',
     homeProblem: null,
     diskFreeBytes: 2 ** 40,
-    programs: {
-      unshare: true,
-      bwrap: true,
-      restic: true,
-      rsync: true,
-      sshfs: true,
-      'sftp-server': true,
-    },
+    programs: { unshare: true },
     canOpenTun: true,
     microvm: { kernel: '/boot/vmlinuz-6.1.0', hasKvm: true },
     sandboxSettings: [],
@@ -161,10 +154,40 @@ test('a feature that fails its self-test is reported with the reason and a remed
     ['containers', noSandbox, {}, /images cannot run/],
     ['containers', noEngine, {}, /"ok".*in runc containers/],
     ['containers', { ...noEngine, notes: ['container: podman: x'] }, {}, /podman: x.*repair/],
+    [
+      'replication',
+      { storage: [{ feature: 'replication', problems: ['denied'] }] },
+      {},
+      /cannot work.*denied.*muster setup/,
+    ],
     ['microvm', { ...noEngine, notes: ['microvm: no boot'] }, {}, /note.*no boot/],
   ];
   for (const [check, selfTest, machine, expected] of cases)
     assert.match(JSON.stringify(findingFor(check, { selfTest, machine })), expected);
+});
+
+test('a slow node is reported as running, and not as a second machine with its identity', () => {
+  const { healthy, findings } = diagnose({
+    ...healthyFacts,
+    machine: { ...healthyFacts.machine, isDaemonSlow: true },
+    network: { ...healthyFacts.network, duplicateAddress: '10.0.0.1' },
+  });
+  assert.ok(healthy);
+  assert.match(JSON.stringify(findings), /running but has not responded/);
+});
+
+test('a firewall that the setup has opened needs attention only on a new network', () => {
+  const consent = {
+    home: '',
+    firewall: 'ufw',
+    networks: [{ subnet: '10.0.0.0/24' }],
+    ports: [],
+  } as const;
+  const levelWith = (...newSubnets: string[]) =>
+    findingFor('firewall', {
+      machine: { defaultDropChains: ['input'], firewallConsent: { ...consent, newSubnets } },
+    }).level;
+  assert.deepEqual([levelWith(), levelWith('10.0.1.0/24')], ['ok', 'note']);
 });
 
 test('an unusable GPU is named, and the suggestion depends on the cause', () => {

@@ -41,7 +41,8 @@ export function diagnose({
       ({ check }) => check !== irrelevant,
     ),
     ...diagnoseClock(clock, network.peers),
-    ...diagnoseReach(outbound, machine, network),
+    // Without the node's own view, its beacons and ports would look like those of another machine.
+    ...(machine.isDaemonSlow ? [] : diagnoseReach(outbound, machine, network)),
     ...(controllers ? diagnoseControllers(controllers) : []),
     ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
@@ -235,7 +236,7 @@ function portableFinding(system: PortableSystem): Finding {
 
 function diagnoseLinux({ machine, selfTest, inboundPorts }: MachineInput): readonly Finding[] {
   return [
-    ...diagnoseFeatures(selfTest, machine),
+    ...(machine.isDaemonSlow ? [] : diagnoseFeatures(selfTest, machine)),
     ...gpuFindings(machine),
     ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin, machine.isRoot)]),
     firewallFinding(machine, inboundPorts),
@@ -248,7 +249,16 @@ function identityFinding({ message, details, suggestion, isForbidden }: Identity
   return issue('warning', 'identity', summary, 'run muster doctor as the daemon user');
 }
 
-function daemonFinding({ isDaemonRunning }: MachineFacts): Finding {
+function daemonFinding({ isDaemonRunning, isDaemonSlow }: MachineFacts): Finding {
+  if (isDaemonSlow) {
+    const summary = 'the node is running but has not responded, so some checks were skipped';
+    return issue(
+      'warning',
+      'daemon',
+      summary,
+      'check the load of the machine, and run muster doctor again',
+    );
+  }
   if (isDaemonRunning) return ok('daemon', 'the node is running');
   return issue('warning', 'daemon', 'the node is not running', 'start it: muster up');
 }
@@ -314,14 +324,30 @@ function portsFinding({ takenPorts }: MachineFacts): Finding {
   return issue('blocker', 'ports', summary, 'stop those processes, or configure other ports');
 }
 
-function firewallFinding({ defaultDropChains }: MachineFacts, ports: readonly string[]): Finding {
+function firewallFinding(
+  { defaultDropChains, firewallConsent }: MachineFacts,
+  ports: readonly string[],
+): Finding {
+  if (firewallConsent && defaultDropChains?.length !== 0) {
+    const { firewall, networks, newSubnets, ports: open } = firewallConsent;
+    const closed = [...newSubnets, ...ports.filter((port) => !open.includes(port))];
+    const subnets = networks.map(({ subnet }) => subnet).join(', ');
+    return closed.length === 0
+      ? ok('firewall', `the node may open its published ports in ${firewall} to ${subnets}`)
+      : issue(
+          'note',
+          'firewall',
+          `${firewall} has no rule of Muster for ${closed.join(', ')}`,
+          'run: sudo muster setup',
+        );
+  }
   if (defaultDropChains === null) {
     return ok('firewall', 'firewall rules were not checked (requires root and nft)');
   }
   if (defaultDropChains.length === 0)
     return ok('firewall', 'no firewall chain drops inbound traffic by default');
   const summary = `the firewall drops inbound traffic by default: ${defaultDropChains.join(', ')}`;
-  const fix = `allow inbound ${ports.join(', ')} (sudo muster setup does this for ufw and firewalld), and the ports that services publish`;
+  const fix = `allow inbound ${ports.join(', ')}, and the ports that services publish; sudo muster setup does this for ufw and firewalld`;
   return issue('note', 'firewall', summary, fix);
 }
 

@@ -1,6 +1,7 @@
 /** The input to `diagnose`. */
 
 import type { HostSigninFacts } from '../../../cluster/accounts/model/host-signin.ts';
+import type { FirewallConsent } from '../../../cluster/install/model/firewall.ts';
 import type { PeerFacts } from '../../../cluster/membership/gossip/model/doctor-query.ts';
 import type { Validity } from '../../../domain/cluster/certificates.ts';
 import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
@@ -34,15 +35,7 @@ export interface ControllerFacts {
 }
 
 /** The programs that the self-test does not cover. */
-export const programNames = [
-  'unshare',
-  'bwrap',
-  'restic',
-  'rsync',
-  'keepalived',
-  'sshfs',
-  'sftp-server',
-] as const;
+export const programNames = ['unshare', 'keepalived'] as const;
 type ProgramName = (typeof programNames)[number];
 
 export interface MachineFacts {
@@ -63,7 +56,7 @@ export interface MachineFacts {
   readonly microvm:
     | { readonly problem: string; readonly packages: readonly string[] }
     | { readonly kernel: string; readonly hasKvm: boolean };
-  /** Whether each executable is installed. */
+  /** Whether each program starts. */
   readonly programs: Readonly<Partial<Record<ProgramName, boolean>>>;
   /**
    * Sysctls that currently block sandboxes. Each is given as `name=value`, with the value to set.
@@ -84,10 +77,14 @@ export interface MachineFacts {
   /** State of PAM sign-in for host accounts, or null if it is disabled. */
   readonly hostSignin: HostSigninFacts | null;
   readonly isDaemonRunning: boolean;
+  /** True if the daemon accepts connections, but has not responded in time. */
+  readonly isDaemonSlow?: boolean;
   /** Why the node cannot start with its stored identity. Null if it can, or if it has none. */
   readonly identityProblem: IdentityProblem | null;
   /** Configured ports that are in use although the daemon is not running. */
   readonly takenPorts: readonly string[];
+  /** What `muster setup` has opened, and the private subnets that the machine has joined since. */
+  readonly firewallConsent?: (FirewallConsent & { readonly newSubnets: readonly string[] }) | null;
   /** Firewall chains that drop inbound traffic by default, or null if they cannot be read. */
   readonly defaultDropChains: readonly string[] | null;
 }

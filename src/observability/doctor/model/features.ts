@@ -2,7 +2,7 @@
 
 import { tooFewUids } from '../../../cluster/install/model/uid-map.ts';
 import { gpuFailures, gpuRuntimeText } from '../../../domain/runtimes/gpu-runtimes.ts';
-import type { SelfTest } from '../../../domain/runtimes/self-test.ts';
+import type { SelfTest, StorageTest } from '../../../domain/runtimes/self-test.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import type { MachineFacts } from './facts.ts';
 import { type Finding, issue, ok } from './finding.ts';
@@ -41,28 +41,22 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
         [reason],
       ),
     ),
-    programFinding(machine, 'volume backups', ['bwrap', 'restic', 'rsync']),
-    programFinding(machine, 'replication', ['bwrap', 'rsync']),
-    ...(test.has_own_uids
-      ? [programFinding(machine, 'served shares', ['bwrap', 'sshfs', 'sftp-server'])]
-      : []),
-    ...(machine.hasVirtualIp
-      ? [programFinding(machine, 'virtual IP', ['keepalived'], 'warning')]
-      : []),
+    ...(test.storage ?? []).map(storageFinding),
+    ...(machine.hasVirtualIp ? [virtualIpFinding(machine)] : []),
     microvmFinding(test, machine),
   ];
 }
 
-function programFinding(
-  { programs }: MachineFacts,
-  feature: string,
-  needed: readonly (keyof MachineFacts['programs'])[],
-  level: 'note' | 'warning' = 'note',
-): Finding {
-  const missing = needed.filter((name) => !programs[name]);
-  return missing.length === 0
-    ? ok(feature, `${feature}: found ${needed.join(', ')}`)
-    : issue(level, feature, `${feature} cannot work without ${missing.join(', ')}`, setup);
+function storageFinding({ feature, problems }: StorageTest): Finding {
+  return problems.length === 0
+    ? ok(feature, `${feature}: the programs run in their sandbox`)
+    : issue('note', feature, `${feature} cannot work`, setup, problems);
+}
+
+function virtualIpFinding({ programs }: MachineFacts): Finding {
+  return programs.keepalived
+    ? ok('virtual IP', 'virtual IP: keepalived runs')
+    : issue('warning', 'virtual IP', 'virtual IP cannot work without keepalived', setup);
 }
 
 function notesOn({ notes }: SelfTest, topic: string): string[] {
