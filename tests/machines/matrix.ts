@@ -86,22 +86,13 @@ export const matrix = {
     engine: 'podman',
     outcomes: {},
   },
-  'restricted-namespaces': {
+  ufw: {
     ...debian,
-    title: 'Restricted user namespaces',
-    description:
-      'ufw, and stand-ins for AppArmor that make `bwrap` and `unshare` fail without a profile',
-    imitates: 'Ubuntu 24.04',
-    customise: `for program in /usr/bin/bwrap /usr/bin/unshare; do
-        dpkg-divert --rename $program
-        install /srv/guest/restricted.sh $program
-      done
-      install -D /dev/null /etc/apparmor.d/unprivileged_userns
-      install /srv/guest/apparmor-parser.sh /usr/local/bin/apparmor_parser
-      ln -s /bin/true /usr/local/bin/aa-enabled`,
+    title: 'ufw',
+    description: 'ufw is active',
     packages: [...helperPackages, 'ufw'],
     firewall: {
-      enable: 'ufw allow 23,8080/tcp; ufw default reject; ufw logging off; ufw --force enable',
+      enable: 'ufw allow 23/tcp; ufw default reject; ufw logging off; ufw --force enable',
       list: 'ufw status',
     },
     outcomes: {},
@@ -131,7 +122,7 @@ export const matrix = {
     imitates: 'Alpine',
     packages: [...helperPackages, 'busybox', 'firewalld', 'netbase'],
     firewall: {
-      enable: `firewall-offline-cmd --add-port=23/tcp --add-port=8080/tcp
+      enable: `firewall-offline-cmd --add-port=23/tcp
         systemctl enable --now firewalld; firewall-cmd --reload`,
       list: 'firewall-cmd --list-all; firewall-cmd --permanent --list-all',
     },

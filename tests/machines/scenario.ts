@@ -163,13 +163,14 @@ async function checkAuth(owner: Owner): Promise<void> {
 async function compose(owner: Owner): Promise<void> {
   const output = await owner.request('muster deploy -f /srv/guest/compose.yaml');
   assert.equal(
-    /on box may block 8080\/tcp/.test(output),
+    /on box admits only the local networks to 8080/.test(output),
     owner.kind.firewall !== undefined,
     output,
   );
   assert.equal(await query(owner, 'SET+saved+apples'), 'OK');
   assert.equal(await query(owner, 'SAVE'), 'OK');
   if (owner.kind.engine) assert.match(await owner.run(`${owner.kind.engine} ps`), /database/);
+  if (owner.kind.firewall) await checkFirewall(owner, owner.kind.firewall.list);
   if (owner.kind.installation === 'user')
     assert.match(
       await deployOther(owner, { user: '999' }),
@@ -178,6 +179,23 @@ async function compose(owner: Owner): Promise<void> {
   if (owner.kind.packages.join() !== 'docker.io') return;
   assert.match(output, /uses Docker’s networks/);
   await checkEngineNetworks(owner);
+}
+
+/** Publishes a range, a loopback port and a port of another program, and removes them again. */
+async function checkFirewall(owner: Owner, list: string): Promise<void> {
+  const untilRules = (description: string, check: (rules: string) => boolean) =>
+    owner.machine.until(description, async () => check(await owner.run(list)));
+  assert.match(await owner.run('muster doctor'), /^ok +the node may open .* to 10\.45\.0\.0\/24/m);
+  await owner.run('systemd-run --unit private /usr/local/lib/busybox httpd -f -p 8095');
+  await owner.run(`muster deploy more --detach --image ${image} --publish 8090:90/udp --publish 8091:91/udp \\
+    --publish 127.0.0.1:8093:93 --publish 8095:95 --publish 10.45.0.2:8097:97 -- database`);
+  for (const rule of [/8090.8091.*udp/, /10\.45\.0\.2\b.*8097/])
+    await untilRules(`a rule matches ${rule.source}`, (rules) => rule.test(rules));
+  const rules = await owner.run(list);
+  assert.doesNotMatch(rules, /809[35]/);
+  for (const rule of rules.match(/.*80[89]\d.*/g) ?? []) assert.match(rule, /10\.45\.0\.0\/24/);
+  await owner.run('muster services remove more --yes; systemctl stop private');
+  await untilRules('the ports are closed', (left) => !/809\d/.test(left));
 }
 
 /** Tries to deploy a second project, whose `db` has these settings, and returns the output. */
@@ -333,7 +351,7 @@ async function uninstall(owner: Owner): Promise<void> {
   if (owner.kind.host !== 'vm')
     assert.doesNotMatch(
       (await owner.machine.run('root', systemState(owner))).output,
-      /etc.*muster|7443|loaded-profile/,
+      /etc.*muster|7443|8080/,
     );
   if (owner.kind.engine) assert.equal(await owner.run(`${owner.kind.engine} ps --all --quiet`), '');
 }

@@ -51,7 +51,7 @@ const hardware = {
 
 /** Kernel parameters that skip work which is slow under emulation. */
 const fastBoot =
-  'quiet mitigations=off cryptomgr.notests lsm=landlock,yama,apparmor ' +
+  'quiet mitigations=off norandmaps init_on_alloc=0 tsc=reliable cryptomgr.notests lsm=landlock,yama,apparmor ' +
   'initcall_blacklist=tracer_init_tracefs,trace_eval_init,ftrace_check_for_weak_functions';
 
 /** Writes a disk, and an initramfs with only the drivers for that disk and the LAN. */
@@ -59,6 +59,8 @@ const diskScript = `
   modules=$(find "$kernel" -type d -path '*/lib/modules')
   version=$(ls "$modules")
   cp -a "$modules" "$root/usr/lib"
+  # Since Debian 14, the package has the kernel beside its modules.
+  cp "$modules/$version/vmlinuz" "$root.kernel" || cp "$kernel"/boot/vmlinuz-* "$root.kernel"
   depmod -b "$root" "$version"
   # The generators run at every reload of systemd, which is slow under emulation. None is needed here.
   rm -r "$root/usr/lib/systemd/system-generators"
@@ -68,7 +70,7 @@ const diskScript = `
   cd "$root.initramfs"
   cp "$kernel/bin/busybox" . || cp "$kernel/usr/bin/busybox" .
   echo '#!/busybox sh' >init
-  modprobe -d "$root" -S "$version" --show-depends -a virtio_pci virtio_{blk,net} crc32c_generic ext4 |
+  modprobe -d "$root" -S "$version" --show-depends -a virtio_pci virtio_{blk,net} crypto-crc32c ext4 |
     while read -r action module _; do
       name=$(basename "$module")
       [ "$action" = insmod ] && [ ! -e "$name" ] || continue
@@ -88,7 +90,7 @@ async function prepareVm({ distribution }: MachineKind, root: string): Promise<s
   return `[ -e /sys/class/net/vm ] || ip tuntap add vm mode tap
     ip link set vm up master lan
     exec ${qemu} -accel tcg -icount 0 -m 1024 -nodefaults -no-reboot -display none -serial stdio \\
-      -kernel ${quote(kernel)}/boot/vmlinuz-* -initrd ${quote(root)}.cpio \\
+      -kernel ${quote(root)}.kernel -initrd ${quote(root)}.cpio \\
       -append 'console=${terminal} panic=-1 ${fastBoot}' \\
       -drive file=${quote(root)}.disk,format=raw,if=virtio,cache=unsafe -device virtio-rng-pci \\
       -netdev tap,id=lan,ifname=vm,script=no,downscript=no -device virtio-net-pci,netdev=lan,romfile=`;

@@ -61,10 +61,13 @@ async function install({ distribution, packages }: MachineKind, root: string): P
     'utf8',
   );
   const recommended = /^Recommends: (.*)/m.exec(control)?.[1]?.split(', ') ?? [];
-  const base = await installedSystem(distribution, basePackages, [
-    availablePackages,
-    ['--install-recommends', ...recommended],
-  ]);
+  // Only one machine has Debian testing, so its packages can be part of the cached base.
+  const base = await (distribution.suite === 'forky'
+    ? installedSystem(distribution, [...basePackages, ...packages], [])
+    : installedSystem(distribution, basePackages, [
+        availablePackages,
+        ['--install-recommends', ...recommended],
+      ]));
   await shell('cp -a "$base" "$root"', { base, root });
   await runIn(
     root,
