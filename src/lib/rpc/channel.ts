@@ -61,6 +61,8 @@ export class RpcChannel<Remote extends Operations> {
   readonly #closed = Promise.withResolvers<void>();
   #isClosed = false;
   #lastId = 0;
+  /** Small frames wait here until the current task ends, so that a burst costs one write. */
+  readonly #unsent: Uint8Array[] = [];
 
   constructor(options: ChannelOptions) {
     this.#options = options;
@@ -116,6 +118,7 @@ export class RpcChannel<Remote extends Operations> {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#flush();
     // Resolve `closed` before rejecting the calls, so that the channel's owner can replace it
     // before a rejected caller retries.
     this.#closed.resolve();
@@ -144,8 +147,15 @@ export class RpcChannel<Remote extends Operations> {
 
   #send(message: Message, bytes?: Uint8Array): void {
     if (this.#isClosed) return;
-    this.#options.output.write(encodeFrameHead(message, bytes?.length ?? 0));
-    if (bytes !== undefined) this.#options.output.write(bytes);
+    const isFirst = this.#unsent.push(encodeFrameHead(message, bytes?.length ?? 0)) === 1;
+    if (bytes !== undefined) {
+      this.#flush();
+      this.#options.output.write(bytes);
+    } else if (isFirst) process.nextTick(() => this.#flush());
+  }
+
+  #flush(): void {
+    if (this.#unsent.length > 0) this.#options.output.write(Buffer.concat(this.#unsent.splice(0)));
   }
 
   #receive(message: Message, bytes: Buffer): void {
