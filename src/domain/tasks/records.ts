@@ -57,6 +57,10 @@ export interface TaskRecord extends Owned {
   assignedAt: number | null;
   /** The role with which that attempt was assigned. The owner's role may have changed since. */
   assignedRole?: ApiRole;
+  /** Attempts that waited in a bundle and were given back without having started. Absent means none. */
+  givenBack?: number;
+  /** The bundle of the latest attempt, if it had other tasks. */
+  bundle?: string;
   startedAt: number | null;
   endedAt: number | null;
   /** Outcome of the last attempt that ended, or null if none has. */
@@ -153,9 +157,10 @@ export function assignedSpec({ spec, group }: Pick<TaskRecord, 'spec' | 'group'>
 export function seriesOf({
   group,
   attempt,
+  givenBack = 0,
   spec,
-}: Pick<TaskRecord, 'group' | 'attempt' | 'spec'>): string | undefined {
-  const isRetry = attempt > 1 || (group?.generation ?? 0) > 0;
+}: Pick<TaskRecord, 'group' | 'attempt' | 'givenBack' | 'spec'>): string | undefined {
+  const isRetry = attempt - givenBack > 1 || (group?.generation ?? 0) > 0;
   const needsOwn = spec.fresh_sandbox || spec.reuse || (spec.verify ?? spec.nodes) !== undefined;
   return group?.index === undefined || isRetry || needsOwn ? undefined : group.id;
 }

@@ -52,6 +52,8 @@ export const taskColumns = [
   'finished_at',
   'rank',
   'assigned_role',
+  'given_back',
+  'bundle',
   'spec',
   'origin',
   'owner_id',
@@ -84,7 +86,7 @@ export const auditColumns = [
 /**
  * Encodes a write. The cells for each kind are:
  * - `task.insert`: `taskColumns`
- * - `task.update`: id, then `taskColumns` from state to assigned_role
+ * - `task.update`: id, then `taskColumns` from state to bundle
  * - `task.delete`: id
  * - `attempt.put`: `attemptColumns`
  * - `document.put`: collection, id, body
@@ -149,6 +151,8 @@ function encodeProgress(task: TaskRecord): Cell[] {
     optionalInteger(finishedAt),
     optionalInteger(task.rank),
     task.assignedRole ?? null,
+    optionalInteger(task.givenBack ?? null),
+    task.bundle ?? null,
   ];
 }
 
@@ -205,6 +209,8 @@ type TaskRow = readonly [
   finishedAt: number | null,
   rank: number | null,
   assignedRole: NonNullable<TaskRecord['assignedRole']> | null,
+  givenBack: number | null,
+  bundle: string | null,
   spec: string,
   origin: string | null,
   ownerId: string,
@@ -214,8 +220,8 @@ export function decodeTask(row: Row): TaskRecord {
   const [id, owner, , priority, createdAt, ...more] = row as TaskRow; // Written by `encodeTask`.
   const [groupId, generation, element, ...progress] = more;
   const [state, reason, cancelReason, attempt, nodeId, retries, losses, ...ends] = progress;
-  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, assignedRole, ...fixed] = ends;
-  const [spec, origin, ownerId] = fixed;
+  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, assignedRole, ...rest] = ends;
+  const [givenBack, bundle, spec, origin, ownerId] = rest;
   return {
     id,
     owner,
@@ -238,6 +244,8 @@ export function decodeTask(row: Row): TaskRecord {
     outcome: decodeOutcome(outcome),
     rank,
     ...(assignedRole !== null && { assignedRole }),
+    ...(givenBack !== null && { givenBack }),
+    ...(bundle !== null && { bundle }),
     ...(origin !== null && { origin: JSON.parse(origin) as NonNullable<TaskRecord['origin']> }), // Written by `encodeTask`.
   };
 }

@@ -41,6 +41,8 @@ export function finishedTask(n: number, changes: Partial<TaskRecord> = {}): Task
     notBefore: firstDayMs + n + 5,
     assignedAt: firstDayMs + n + 9,
     assignedRole: 'operator',
+    givenBack: 1,
+    bundle: 'b.1',
     startedAt: firstDayMs + n + 10,
     endedAt: firstDayMs + n + 20,
     outcome: {

@@ -29,6 +29,8 @@ create table muster.tasks (
   finished_at bigint,
   rank bigint,
   assigned_role text,
+  given_back bigint,
+  bundle text,
   spec text not null,
   -- The request that created the task, with its trace context, as JSON.
   origin text,
@@ -182,11 +184,11 @@ begin
     with inserted as (
       insert into muster.tasks (id, owner, name, priority, created_at, group_id, generation, element, state,
         reason, cancel_reason, attempt, node_id, retries, losses, not_before, assigned_at, started_at,
-        ended_at, outcome, finished_at, rank, assigned_role, spec, origin, owner_id)
+        ended_at, outcome, finished_at, rank, assigned_role, given_back, bundle, spec, origin, owner_id)
       select r->>1, r->>2, r->>3, (r->>4)::bigint, (r->>5)::bigint, r->>6, (r->>7)::bigint, (r->>8)::bigint,
         r->>9, r->>10, r->>11, (r->>12)::bigint, r->>13, (r->>14)::bigint, (r->>15)::bigint,
         (r->>16)::bigint, (r->>17)::bigint, (r->>18)::bigint, (r->>19)::bigint, r->>20, (r->>21)::bigint,
-        (r->>22)::bigint, r->>23, r->>24, r->>25, r->>26
+        (r->>22)::bigint, r->>23, (r->>24)::bigint, r->>25, r->>26, r->>27, r->>28
       from jsonb_array_elements(writes) with ordinality as input(r, n) order by n
       on conflict (id) do nothing returning id
     ) select coalesce(array_agg(id), '{}') into ids from inserted;
@@ -200,7 +202,8 @@ begin
     update muster.tasks set state = r->>2, reason = r->>3, cancel_reason = r->>4, attempt = (r->>5)::bigint,
       node_id = r->>6, retries = (r->>7)::bigint, losses = (r->>8)::bigint, not_before = (r->>9)::bigint,
       assigned_at = (r->>10)::bigint, started_at = (r->>11)::bigint, ended_at = (r->>12)::bigint,
-      outcome = r->>13, finished_at = (r->>14)::bigint, rank = (r->>15)::bigint, assigned_role = r->>16
+      outcome = r->>13, finished_at = (r->>14)::bigint, rank = (r->>15)::bigint, assigned_role = r->>16,
+      given_back = (r->>17)::bigint, bundle = r->>18
     from jsonb_array_elements(writes) r where id = r->>1;
     get diagnostics written = row_count;
     if written < jsonb_array_length(writes) then perform muster.raise_missing(writes); end if;

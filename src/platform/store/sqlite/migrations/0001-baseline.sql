@@ -30,7 +30,10 @@ create table tasks (
   rank integer,
   -- When the current or last attempt was assigned to its node, and with which role.
   assigned_at integer,
-  assigned_role text
+  assigned_role text,
+  -- The attempts that waited in a bundle and never started.
+  given_back integer,
+  bundle text
 ) strict;
 
 -- Every index slows down commits, so only frequent filters have one.
