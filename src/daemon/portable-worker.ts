@@ -8,6 +8,7 @@ import { workDirectoriesStep } from '../core/task-files/launch-step.ts';
 import { pathStorage, startInDaemon } from '../core/task-files/path-directory.ts';
 import { ProcessWorkFiles } from '../core/task-files/work-files.ts';
 import { defaultTiming } from '../domain/tasks/timing.ts';
+import { bundleStep } from '../execution/bundle-step.ts';
 import { withLaunchSteps } from '../execution/launch-steps.ts';
 import { PortableDriver } from '../execution/runtimes/portable/portable-driver.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
@@ -33,7 +34,7 @@ export function portableAdapters(
   const driver = new PortableDriver({ attemptsDirectory: root, clock, env });
   return {
     isPortable: true,
-    driver: withLaunchSteps(driver, [workDirectoriesStep(directories)]),
+    driver: withLaunchSteps(driver, [bundleStep(clock), workDirectoriesStep(directories)]),
     runtimeImages: { pullImage: unavailable('a container image') },
     // This system never has a volume, a cache or a container.
     housekeeping: {

@@ -249,6 +249,8 @@ function ownControllerOf({ modules }: Controller, nodeId: string): OwnController
   return {
     storeOutput: async (taskId, content) =>
       (await files.storeOutput({ nodeId }, taskId, undefined, content)).sha256,
+    readSmallInputs: (hashes) => files.readSmallInputs({ nodeId }, hashes),
+    storeSmallOutputs: (outputs) => files.storeSmallOutputs({ nodeId }, outputs),
   };
 }
 

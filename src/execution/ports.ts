@@ -15,6 +15,7 @@ import type { Usage } from '../domain/tasks/outcome.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
+import type { SmallInput } from './model/small-files.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 import type { VolumeJob, WriterGuard } from './volumes/model/jobs.ts';
@@ -240,7 +241,8 @@ export interface JoinedNetwork {
 export interface Launch {
   readonly key: AttemptKey;
   /**
-   * The attempt directory, which exists and is private to the daemon's user. Its `work/`
+   * The attempt directory, which is private to the daemon's user. It exists unless the attempt is
+   * in the `ItemLedger`. Its `work/`
    * subdirectory holds the inputs and is the working directory. The driver creates stdin (a FIFO),
    * stdout, stderr and its own state files. An attempt with its own uid cannot replace any of them.
    */
@@ -263,9 +265,18 @@ export interface Launch {
   readonly trees?: readonly string[];
   /**
    * Set for the items of a job array that may run one after another in one sandbox, and equal for those of
-   * one array. The driver may report such an attempt's start up to 25 ms late.
+   * one array. The driver may report such an attempt's start up to 50 ms late.
    */
   readonly series?: string;
+  /**
+   * Launches with the same value run one at a time; see bundle-step.ts. One that is signalled while it waits,
+   * or waits too long, rejects with the reason `given_back`. An exit may be reported without a start.
+   */
+  readonly bundle?: string;
+  /** Files to create in the working directory. Requires the level `sandbox`, and no image. */
+  readonly inputs?: readonly SmallInput[];
+  /** Called when `inputs` have been written. Only `workDirectoriesStep` sets it. */
+  readonly onInputsPlaced?: () => void;
   /** May be empty if there is an image, in which case the image's default command runs. */
   readonly command: readonly string[];
   /** Overrides the image's entrypoint. */
@@ -410,6 +421,10 @@ export interface DriverExit {
   readonly isolationLevel: IsolationLevel;
   /** Other attempts of the same `Launch.series` may have used the sandbox. */
   readonly isSandboxShared?: boolean;
+  /** The process exited before any `signal`, although the report may have been held until after one. */
+  readonly wasUnsignalled?: boolean;
+  /** It was still waiting in its bundle when the driver's process crashed. */
+  readonly isGivenBack?: boolean;
 }
 
 export interface DriverEvents {
@@ -439,8 +454,9 @@ export interface Driver {
    * Adopts an attempt that an earlier daemon launched. Resolves with `running` if events will
    * follow as for a normal launch (including `exited` if it has already ended), or `unknown` if it
    * was never started.
+   * @param bundle See `Launch.bundle`.
    */
-  adopt(key: AttemptKey, directory: string): Promise<'running' | 'unknown'>;
+  adopt(key: AttemptKey, directory: string, bundle?: string): Promise<'running' | 'unknown'>;
   /**
    * Resolves once the launch has begun. Later failures are reported through `exited`, with a
    * reason. If it rejects, the command never runs.

@@ -53,6 +53,7 @@ export interface ErrorReason {
 export const reasonCodes = [
   'admin_required',
   'disk_full',
+  'given_back',
   'image_volumes',
   'invalid_field',
   'invalid_key',

@@ -25,6 +25,7 @@ import { networkModes } from '../domain/runtimes/network-mode.ts';
 import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
 import type { StorageTest } from '../domain/runtimes/self-test.ts';
 import type { Assignment } from '../domain/tasks/assignment.ts';
+import { taskLimits } from '../domain/tasks/limits.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import { Digest } from '../execution/images/model/documents.ts';
@@ -89,6 +90,16 @@ const launch = fields({
     shareRights: Text,
     trees: Type.Array(Name, { minItems: 1, maxItems: 64 }),
     series: Text,
+    bundle: Text,
+    inputs: Type.Array(
+      fields({
+        path: Text,
+        mode: upTo(0o777),
+        base64: Type.String({ maxLength: 2 * taskLimits.smallFilesBytesMax }),
+        ...optional({ modifiedAt: Type.Number() }),
+      }),
+      { maxItems: taskLimits.smallFilesMax },
+    ),
     entrypoint: Texts,
     container: ContainerOptions,
     privileged: Flag,
@@ -135,7 +146,10 @@ const launch = fields({
   }),
   // The daemon must not choose a namespace to join, files of the host, or the owner's caps.
 } satisfies Record<
-  Exclude<keyof Launch, 'joinedNetwork' | 'joinNetwork' | 'gpuBinds' | 'totalLimits'>,
+  Exclude<
+    keyof Launch,
+    'joinedNetwork' | 'joinNetwork' | 'gpuBinds' | 'totalLimits' | 'onInputsPlaced'
+  >,
   TSchema
 >);
 
@@ -224,7 +238,9 @@ export const privilegedOperations = {
       ...optional({ image }),
     }),
   ).returns<string | null>(),
-  'driver.adopt': operation(fields({ key, directory })).returns<'running' | 'unknown'>(),
+  'driver.adopt': operation(fields({ key, directory, ...optional({ bundle: Text }) })).returns<
+    'running' | 'unknown'
+  >(),
   'driver.stdin': operationWithBody(fields({ key })).returns<void>(),
   'driver.signal': operation(
     fields({

@@ -15,10 +15,12 @@ import type { DiskUsage } from '../core/task-files/ports/disk-usage.ts';
 import { highestLevel } from '../core/worker/model/isolation-settings.ts';
 import { isAtLeast } from '../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
+import { bundleStep } from '../execution/bundle-step.ts';
 import { ExecDriver } from '../execution/exec-driver/exec-driver.ts';
+import { ItemLedger } from '../execution/exec-driver/items/item-ledger.ts';
 import { gpuStep } from '../execution/gpu/launch-step.ts';
 import { throwImageNotFound } from '../execution/images/model/image-errors.ts';
-import { withLaunchSteps } from '../execution/launch-steps.ts';
+import { type LaunchStep, withLaunchSteps } from '../execution/launch-steps.ts';
 import { remoteMountsStep } from '../execution/mounts/remote-mounts.ts';
 import { ShareServers } from '../execution/mounts/share-server.ts';
 import { AttemptNetworks } from '../execution/network/network-namespaces.ts';
@@ -74,7 +76,13 @@ export interface WorkloadSettings {
   readonly log: Log;
 }
 
-export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
+/** What the privileged process adds, because it does not trust the daemon. */
+interface RootChecks {
+  readonly items: ItemLedger;
+  stepFor(sharedDirectories: SharedDirectories): LaunchStep;
+}
+
+export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks): LocalWorkloads {
   const { home, attemptsDirectory, config, clock, log } = settings;
   const levelMax = highestLevel(config);
   const common = {
@@ -83,8 +91,10 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
     volumes: new VolumeDirectories(attemptsDirectory),
     networks: new AttemptNetworks(home),
   };
+  const items = checks?.items ?? new ItemLedger(attemptsDirectory);
   const exec = new ExecDriver({
     ...common,
+    items,
     attemptsDirectory,
     levelMax,
     microvmKernel: config['worker.microvm_kernel'].text ?? undefined,
@@ -104,9 +114,12 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
   });
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
   const isLent = () => isLentMachine(home);
-  const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock });
+  const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock, items });
+  const sharedDirectories = new HostDirectories([home, attemptsDirectory], { isLent });
   const driver = withLaunchSteps(routed, [
-    // First, so that the outputs are lent only after the other steps have finished with an exit.
+    bundleStep(clock),
+    ...(checks ? [checks.stepFor(sharedDirectories)] : []),
+    // The outputs must be lent only after the steps below have finished with an exit.
     workDirectoriesStep(directories),
     remoteMountsStep(routed, clock),
     projectNetworks,
@@ -159,7 +172,7 @@ export function createWorkloads(settings: WorkloadSettings): LocalWorkloads {
         await container?.images?.prune(kept);
       },
     },
-    sharedDirectories: new HostDirectories([home, attemptsDirectory], { isLent }),
+    sharedDirectories,
   };
 }
 

@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import { chown, mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { chmod, chown, mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { accountPathOf, canMountTrees } from '../../src/execution/mounts/work-overlay.ts';
 import type { Launch } from '../../src/execution/ports.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
+import { temporaryDirectory } from '../../src/platform/store/testing/sqlite-store.ts';
 import { until } from '../support/until.ts';
 import { recordOf } from './driver-exec.ts';
 import { memoryEater } from './driver-limits.ts';
@@ -102,6 +103,29 @@ export function sharingTests(subject: DriverSubject): void {
     await untilNoneWith(seconds);
   });
 
+  sharing('items share a mount until its source is replaced', async (run, _world, t) => {
+    const parent = temporaryDirectory(t);
+    await chmod(parent, 0o755);
+    const source = join(parent, 'data');
+    await mkdir(join(source, 'old'), { recursive: true });
+    const list = () => run('ls /data; ! touch /data/x', { mounts: { '/data': source } });
+    const [first, second] = [await list(), await list()];
+    assert.deepEqual(
+      [second.stdout, second.exit.exitCode, second.exit.isSandboxShared],
+      ['old\n', 0, true],
+    );
+    assert.equal(await sandboxOf(second), await sandboxOf(first));
+    await rename(source, `${source}.old`);
+    await mkdir(join(source, 'new'), { recursive: true });
+    assert.equal((await list()).stdout, 'new\n');
+  });
+
+  sharing('an item is killed when its lease expires', async (run) => {
+    assert.ok((await run('true', { leased: true, leaseMs: 3000 })).exit.isSandboxShared);
+    const { exit } = await run('sleep 600', { leased: true, leaseMs: 3000 });
+    assert.deepEqual([exit.interrupted, exit.reason], [true, 'the lease of the attempt expired']);
+  });
+
   sharing('an item can neither kill nor impersonate the item runner', async (run) => {
     const script = `kill -KILL 1; kill -STOP 1; kill -TERM 1; true >>/run/muster/start && echo script
       for fd in 0 1 4; do true >>/proc/1/fd/$fd && echo $fd; done; true </proc/1/mem && echo memory; exit 9`;
@@ -111,11 +135,11 @@ export function sharingTests(subject: DriverSubject): void {
   });
 
   sharing('other arrays, accounts and limits get other sandboxes', async (run) => {
-    const others = [{}, { series: 'g2' }, { account: 'ben' }, { pids: 50 }];
+    const others = [{}, { series: 'g2' }, { account: 'ben' }, { pids: 50 }, { leased: true }];
     const sandboxes = new Set<string | undefined>();
     for (const other of others) sandboxes.add(await sandboxOf(await run('true', other)));
     assert.equal(sandboxes.size, others.length);
-    for (const own of [{ leased: true }, { secrets: { RANDOM: 'x' } }, { env: { OLDPWD: '/' } }])
+    for (const own of [{ secrets: { RANDOM: 'x' } }, { env: { OLDPWD: '/' } }])
       assert.equal((await run('true', own)).exit.isSandboxShared, undefined, Object.keys(own)[0]);
   });
 

@@ -497,7 +497,9 @@ test('a task makes at most three calls to the privileged process, and gets its r
   for (const id of tasks) rig.acknowledge(id);
   await until(
     'all are retired',
-    async () => (await readdir(join(attemptsDirectory, 'active'))).length === 0,
+    async () =>
+      calls.includes('files.retire') &&
+      (await readdir(join(attemptsDirectory, 'active'))).length === 0,
   );
   const { reply = [], ...counts } = Object.groupBy(calls, (name) => name);
   assert.deepEqual(

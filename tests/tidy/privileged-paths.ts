@@ -22,6 +22,10 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'runs only on Windows and macOS, with the same rights as a task',
   'src/execution/exec-driver/host/host.ts':
     "creates the driver's own directory and checks its ancestors",
+  'src/execution/exec-driver/items/item-ledger.ts':
+    'changes only directories that no task can write',
+  'src/execution/exec-driver/items/small-trees.ts':
+    'acts on single names in directories that it holds open',
   'src/execution/mounts/check-mounts.ts':
     'inspects a path in a shared directory, asynchronously because the file system may hang',
   'src/execution/mounts/mount-stage.ts':

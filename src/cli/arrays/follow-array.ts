@@ -306,6 +306,7 @@ async function printResult(
     ['stderr', stderr, cli.err],
   ] as const;
   for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
+    if (size === 0) continue;
     const bytes = Buffer.from(tail, 'base64');
     // The result includes only the tail of long output, so read the log in that case.
     const content = Readable.from(bytes.length >= size ? [bytes] : logOf(client, task.id, stream));

@@ -52,6 +52,13 @@ export type OwnerOf = (owner: string) => TaskOwner & {
 /** The default `OwnerOf`: each owner gets a separate account and the `submitter` role. */
 export const separateOwner: OwnerOf = (account) => ({ account, role: 'submitter' });
 
+/** The settings of a job array that affect placement. */
+export interface ArrayTerms {
+  readonly id: string;
+  readonly maxRunning: number | null;
+  readonly failFast: boolean;
+}
+
 const noVotes: readonly Vote[] = [];
 
 /** An unfinished task: its record, and transient state that only the dispatcher needs. */
@@ -61,6 +68,8 @@ export class ActiveTask implements ReadyTask {
   readonly account: string;
   demand: Demand;
   demandKey: string;
+  /** Undefined unless the task is an element of a job array. */
+  readonly array: ArrayTerms | undefined;
   /** Number of queue slots that the task occupies. */
   readonly slotCount: number;
   /** Whether the task has been inserted into the store. */
@@ -109,10 +118,15 @@ export class ActiveTask implements ReadyTask {
     isStored: boolean,
     order = 0,
     owner = separateOwner(record.owner),
-    { policy, history }: { policy?: ClusterPolicy | null; history?: RunHistory } = {},
+    {
+      policy,
+      history,
+      array,
+    }: { policy?: ClusterPolicy | null; history?: RunHistory; array?: ArrayTerms | undefined } = {},
   ) {
     this.record = record;
     this.order = order;
+    this.array = array;
     this.account = owner.account;
     const { group } = record;
     // By default, a service's replicas are spread across nodes, and a job array's elements are not.
@@ -127,7 +141,7 @@ export class ActiveTask implements ReadyTask {
       policy?.forTask(record.spec, record.owner, placementRole(record.spec, owner.role)),
       history?.profileOf(owner.account, record.spec),
     );
-    this.demandKey = demandKey(this.demand, record.priority);
+    this.demandKey = this.#demandKey();
     this.slotCount = slotsOf(record.spec);
     this.isStored = isStored;
   }
@@ -140,19 +154,25 @@ export class ActiveTask implements ReadyTask {
 
   /** Evaluates a new policy for the task. The caller must rebuild the ready queue. */
   setPolicy(policy: ClusterPolicy | null): void {
-    const { owner, priority } = this.record;
+    const { owner } = this.record;
     this.demand = {
       ...this.demand,
       policy: policy?.forTask(timedSpec(this.record), owner, this.demand.role) ?? null,
     };
-    this.demandKey = demandKey(this.demand, priority);
+    this.demandKey = this.#demandKey();
   }
 
   /** Replaces the votes, and excludes their nodes from placement. The task must not be queued. */
   setVotes(votes: readonly Vote[]): void {
     this.votes = votes;
     this.demand = { ...this.demand, voters: votes.map(({ nodeId }) => nodeId) };
-    this.demandKey = demandKey(this.demand, this.record.priority);
+    this.demandKey = this.#demandKey();
+  }
+
+  /** An array that is at its limit must not block other tasks with the same requirements. */
+  #demandKey(): string {
+    const key = demandKey(this.demand, this.record.priority);
+    return this.array?.maxRunning ? `${key} ${this.array.id}` : key;
   }
 
   get id(): string {

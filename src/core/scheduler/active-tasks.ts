@@ -21,8 +21,8 @@ import { canTransition, isTerminal, type TaskState } from '../../domain/tasks/st
 import type { Moment, Timing } from '../../domain/tasks/timing.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Heap } from '../../lib/heap.ts';
-import { ActiveTask, type OwnerOf, slotLength, slotsOf } from './active-task.ts';
-import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
+import { ActiveTask, type ArrayTerms, type OwnerOf, slotLength, slotsOf } from './active-task.ts';
+import { type AttemptEnd, afterAttempt, backOffMsMax, isGivenBack } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
 import { afterGangAttempt, isHeld } from './gang.ts';
 import type { Batch, Outbox } from './outbox.ts';
@@ -75,6 +75,7 @@ export class ActiveTasks {
   readonly #groups = new Map<string, Set<ActiveTask>>();
   readonly #ownerOf: OwnerOf;
   readonly history = new RunHistory();
+  arrayOf: (id: string) => ArrayTerms | undefined = () => undefined;
   #count = 0;
   #slots = 0;
 
@@ -256,6 +257,7 @@ export class ActiveTasks {
     const task = new ActiveTask(record, isStored, this.#count++, this.#ownerOf(record.owner), {
       policy: this.#policy,
       history: this.history,
+      array: record.group?.kind === 'array' ? this.arrayOf(record.group.id) : undefined,
     });
     this.#add(task);
     return task;
@@ -311,12 +313,15 @@ export class ActiveTasks {
     // The outcome of a process that ran is not retained, because it holds the tails of the output.
     task.previousCause = record.outcome?.stdout === undefined ? record.outcome : null;
     this.#transition(at.wallMs, task, 'assigned', null);
+    // A task that joins a bundle is still in the queue.
+    this.#ready.markRemoved(task);
     const waitMs = Math.max(0, at.wallMs - (task.queuedAt ?? record.createdAt));
     this.#outbox.emit({ type: 'assigned', waitMs });
     record.attempt += 1;
     record.nodeId = nodeId;
     record.assignedAt = at.wallMs;
     record.assignedRole = task.demand.role;
+    if (record.bundle !== undefined) delete record.bundle;
     record.startedAt = null;
     record.outcome = null;
     task.readiness = null;
@@ -407,12 +412,13 @@ export class ActiveTasks {
   ): void {
     const { record } = task;
     const assignedAt = record.assignedAt ?? record.createdAt;
-    if (outcome && record.startedAt === null) {
+    if (outcome && record.startedAt === null && !isGivenBack(state, outcome)) {
       // Use the controller's clock, and round because the node may report fractional milliseconds.
       const startedAt = Math.round(at.wallMs - outcome.execution_ms);
       record.startedAt = Math.max(assignedAt, startedAt);
     }
     const endedAt = outcome ? endOf(record, outcome, at) : at.wallMs;
+    if (isGivenBack(state, outcome)) record.givenBack = (record.givenBack ?? 0) + 1;
     record.outcome = outcome;
     task.isUnreachable = false;
     task.preemptionReason = null;

@@ -5,6 +5,7 @@
 
 import { gossipLossMs, gossipSuspicionMs } from '../../domain/nodes/liveness.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { AttemptState } from '../../domain/tasks/states.ts';
 import { writesToShare } from '../../domain/tasks/storage-spec.ts';
@@ -73,6 +74,11 @@ export function afterAttempt(
     return { ...unchanged, state: end };
   const delayMs = taskBackOffMs(spec.retry_delay_ms ?? retryDelayMs, retries, timing);
   return { ...unchanged, state: 'pending', retries: retries + 1, delayMs };
+}
+
+/** Whether the attempt waited in a bundle, and its node has returned it without starting it. */
+export function isGivenBack(end: AttemptEnd, outcome: AttemptOutcome | null): boolean {
+  return end === 'returned' && outcome?.reason_code === 'given_back';
 }
 
 /** A lost attempt may have started without a report, whereas a rejection is itself a report. */

@@ -28,6 +28,7 @@ import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/m
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
 import { ActiveTasks } from './active-tasks.ts';
 import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after-attempt.ts';
+import { Bundles } from './bundles.ts';
 import { Shares } from './fair-share.ts';
 import { chooseDistinct, isHeld, rendezvousOf, stopsJob } from './gang.ts';
 import type { AttemptSummary } from './link-messages.ts';
@@ -128,9 +129,12 @@ export class Dispatcher {
   readonly #preemption: Preemption;
   /** The nodes on which a claim has ended since the last placement pass began. */
   readonly #unclaimed = new Set<SchedulerNode>();
+  /** The assignments of the current placement pass. They are sent once their bundles are complete. */
+  readonly #unsent = new Map<ActiveTask, SchedulerNode>();
   readonly #ownerOf: OwnerOf;
   readonly #peers: PeerContact;
   readonly #metering = new Metering();
+  readonly #bundles = new Bundles((id) => this.#tasks.tasksInGroup(id));
   /** The pools that can add nodes. They affect only explanations, never placement. */
   elasticCapacity: ElasticCapacity = noElasticCapacity;
 
@@ -145,7 +149,10 @@ export class Dispatcher {
     this.#timing = timing;
     this.#ownerOf = ownerOf;
     this.#tasks = new ActiveTasks(timing, this.#outbox, ownerOf);
-    this.#reservation = new Reservation((id) => this.#tasks.get(id), this.#shares);
+    this.#reservation = new Reservation(
+      (id) => this.#tasks.get(id),
+      (task) => this.#isAtLimit(task),
+    );
     this.#preemption = new Preemption(
       (id) => this.#tasks.get(id),
       (node) => this.#unclaimed.add(node),
@@ -162,12 +169,18 @@ export class Dispatcher {
       tasks: this.#tasks,
       nodeSet: this.#nodes,
       shares: this.#shares,
+      bundles: this.#bundles,
       reservation: this.#reservation,
       preemption: this.#preemption,
       outbox: this.#outbox,
       ownerOf,
       elasticCapacity: () => this.elasticCapacity,
     });
+  }
+
+  /** Sets the source of the settings of job arrays. Call it before `restore`. */
+  useArrays(arrayOf: ActiveTasks['arrayOf']): void {
+    this.#tasks.arrayOf = arrayOf;
   }
 
   /**
@@ -340,8 +353,21 @@ export class Dispatcher {
       if (this.#nodes.takeResized()) this.#shares.measure(this.#nodes.values());
       do this.#placeAll(at);
       while (this.#reservation.needsRelease || this.#unclaimed.size > 0);
+      this.#sendAssignments(at);
     }
     return this.#outbox.drain();
+  }
+
+  #sendAssignments(at: Moment): void {
+    // A task on a reserved node is backfill, which was admitted only for its own timeout.
+    const placed = [...this.#unsent].flatMap(([task, node]) => {
+      const waiting = this.#reservation.taskFor(node);
+      return waiting === null || waiting.array?.id === task.array?.id ? task : [];
+    });
+    for (const [task, node] of this.#bundles.fill(placed, () => this.#nodes.values()))
+      this.#assign(at, task, node);
+    for (const [task, node] of this.#unsent) this.#send(node, this.#assignment(task, node));
+    this.#unsent.clear();
   }
 
   #placeAll(at: Moment): void {
@@ -371,7 +397,7 @@ export class Dispatcher {
    * if no resources are freed.
    */
   #place(at: Moment, task: ActiveTask, demand: Demand): SchedulerNode | SchedulerNode[] | number {
-    if (this.#shares.reachedLimitOf(task.account, demand) !== null) {
+    if (this.#isAtLimit(task)) {
       this.#preemption.release(task);
       return 0;
     }
@@ -395,6 +421,13 @@ export class Dispatcher {
     // A task with volumes can become placeable when a volume is released or moved, even if no node
     // changes. Return 0, so that the task is tried in every placement pass.
     return demand.volumes.length > 0 ? 0 : retryAtMs;
+  }
+
+  #isAtLimit(task: ActiveTask): boolean {
+    return (
+      (this.#shares.reachedLimitOf(task.account, task.demand) ??
+        this.#bundles.reachedLimitOf(task)) !== null
+    );
   }
 
   /** Claims a node for a task, and stops tasks there. Returns false if no node can be freed. */
@@ -421,14 +454,20 @@ export class Dispatcher {
     // For a restored or re-adopted attempt, part of the CPU time has already been charged. Null makes
     // its next report the baseline.
     task.meteredCpuMs = sentMs === null ? null : 0;
+    if (sentMs === null) this.#bundles.rejoin(task);
     node.hold(task.id, task.demand, sentMs);
+    if (node.allocation.waiting.has(task.id)) return;
+    this.#bundles.open(at, task, node);
     this.#shares.hold(task.account, task.demand);
     this.#preemption.hold(node, task);
   }
 
   #free(node: SchedulerNode, task: ActiveTask): void {
     this.#preemption.free(node, task);
-    if (node.release(task.id, task.demand)) this.#shares.release(task.account, task.demand);
+    this.#bundles.leave(task);
+    const isWaiting = node.allocation.waiting.has(task.id);
+    if (node.release(task.id, task.demand) && !isWaiting)
+      this.#shares.release(task.account, task.demand);
   }
 
   /**
@@ -477,7 +516,8 @@ export class Dispatcher {
     node.orphans.delete(task.ref);
     this.#hold(at, node, task, at.nowMs);
     this.#nodes.sweepBefore(at.nowMs + this.#timing.resendMs);
-    this.#send(node, this.#assignment(task, node));
+    if (this.#bundles.mayGrow(task)) this.#unsent.set(task, node);
+    else this.#send(node, this.#assignment(task, node));
   }
 
   #assignment(
@@ -836,6 +876,8 @@ export class Dispatcher {
       return this.#endAttempt(at, task, 'preempted', task.preemptionReason, outcome);
     const ran = this.#nodes.get(task.record.nodeId ?? '');
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
+    if (outcome && (state === 'completed' || state === 'failed'))
+      this.#bundles.finish(at, task, outcome.execution_ms);
     if (ran) this.#free(ran, task);
     ran?.observations.recordAttempt(state === 'lost');
     if (ran && state === 'lost') this.#nodes.measured(ran);

@@ -79,6 +79,10 @@ export const taskMessages = defineMessages({
         ),
         /** The attempt may share a sandbox with others that have the same value and account. */
         series: Type.Optional(text(64)),
+        /** Attempts with the same value share one reservation, and must run one at a time. */
+        bundle: Type.Optional(text(96)),
+        /** How many earlier attempts of the task were given back without having started. */
+        given_back: Type.Optional(SafeCount),
         /** Present for a rank of a multi-node job. */
         rendezvous: Type.Optional(Rendezvous),
         /** The role of the task's owner. Absent means submitter. */
@@ -127,7 +131,8 @@ export const taskMessages = defineMessages({
       /**
        * How the attempt ended. `lost` means that the outcome is unknown, because the attempt's
        * supervisor process was killed, the lease expired or the machine restarted. `returned` means
-       * that the machine's owner stopped lending it to the cluster. `preempted` follows `task_preempt`.
+       * that the machine's owner stopped lending it to the cluster, or that the attempt waited too long in
+       * its bundle. `preempted` follows `task_preempt`.
        */
       status: Type.Enum([
         'completed',

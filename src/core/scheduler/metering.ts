@@ -17,7 +17,9 @@ export class Metering {
    */
   charge(nowMs: number, node: SchedulerNode, task: ActiveTask, cpuMs: number | undefined): void {
     const { resources, gpus } = task.demand;
-    const elapsedMs = Math.max(0, nowMs - task.meteredMs);
+    const elapsedMs = node.allocation.waiting.has(task.id)
+      ? 0
+      : Math.max(0, nowMs - task.meteredMs);
     const meteredCpuMs = task.meteredCpuMs ?? cpuMs ?? 0;
     // Cap the reported CPU time at the node's capacity, with some allowance for late reports.
     const cpuMsMax = ((elapsedMs + sampleGapMsMax) * node.capacity.milliCpus) / 1000;

@@ -13,6 +13,8 @@ export class NodeAllocation {
    * once the node has accepted it.
    */
   readonly tasks = new Map<string, number | null>();
+  /** The tasks that wait for the reservation of another task in their bundle. */
+  readonly waiting = new Set<string>();
   reserved: Resources = noResources;
   /** Whether a task has been assigned to the node since this controller started. */
   hasHadTask = false;
@@ -35,7 +37,7 @@ export class NodeAllocation {
     this.#memoryBytes.set(taskId, demand.resources.memoryBytes);
     this.#countGroup(demand, 1);
     this.#touchCaches(demand);
-    this.reserved = addResources(this.reserved, demand.resources);
+    if (!this.waiting.has(taskId)) this.reserved = addResources(this.reserved, demand.resources);
   }
 
   /** Returns false if the node did not hold the task. */
@@ -43,7 +45,8 @@ export class NodeAllocation {
     if (!this.tasks.delete(taskId)) return false;
     this.#memoryBytes.delete(taskId);
     this.#countGroup(demand, -1);
-    this.reserved = subtractResources(this.reserved, demand.resources);
+    if (!this.waiting.delete(taskId))
+      this.reserved = subtractResources(this.reserved, demand.resources);
     return true;
   }
 

@@ -234,6 +234,8 @@ export function assignDraft(
         ...(hostPaths && { host_paths: { ...hostPaths, existing: [...hostPaths.existing] } }),
         ...(rendezvous && { rendezvous }),
         ...(series !== undefined && { series }),
+        ...(record.bundle !== undefined && { bundle: record.bundle }),
+        ...(record.givenBack && { given_back: record.givenBack }),
         account,
         ...(shareRights && { share_rights: shareRights }),
         role,

@@ -116,6 +116,7 @@ export class Preemption {
   /** The tasks on the node that are being preempted or cancelled. */
   stoppingOn(node: SchedulerNode): readonly ActiveTask[] {
     return [...node.allocation.tasks.keys()]
+      .filter((id) => !node.allocation.waiting.has(id))
       .flatMap((id) => this.#taskOf(id) ?? [])
       .filter(isStopping);
   }

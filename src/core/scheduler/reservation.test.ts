@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defaultTiming } from '../../domain/tasks/timing.ts';
 import { ActiveTask } from './active-task.ts';
-import { Shares } from './fair-share.ts';
 import { Reservation } from './reservation.ts';
 import { SchedulerNode } from './scheduler-node.ts';
 import { newRecord, registration } from './testing/cluster.ts';
@@ -16,7 +15,10 @@ test('releasing a reservation triggers a placement pass only if it blocked anoth
     new ActiveTask(newRecord(id, { resources: { cpus } }), true);
   const large = task('large', 4);
   const small = task('small', 1);
-  const reservation = new Reservation(() => undefined, new Shares());
+  const reservation = new Reservation(
+    () => undefined,
+    () => false,
+  );
   const late = { nowMs: 1e6, wallMs: 1e6 };
   const needsAnotherPass = (isTried: boolean) => {
     large.record.state = 'queued';

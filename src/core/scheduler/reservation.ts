@@ -6,7 +6,7 @@
 import { timedSpec } from '../../domain/tasks/assignment.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import type { ActiveTask } from './active-task.ts';
-import type { Shares } from './fair-share.ts';
+
 import { addResources, noResources } from './placement/candidate.ts';
 import { rules } from './placement/rules.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
@@ -43,7 +43,7 @@ export class Reservation {
   #hasBlocked = false;
   readonly #taskOf: (id: string) => ActiveTask | undefined;
 
-  readonly #shares: Shares;
+  readonly #isAtLimit: (task: ActiveTask) => boolean;
   #scans = 0;
   /**
    * Caches the resource requests (by `demandKey`) that no node could satisfy even with a
@@ -51,9 +51,12 @@ export class Reservation {
    */
   readonly #unhostable = new Map<string, number>();
 
-  constructor(taskOf: (id: string) => ActiveTask | undefined, shares: Shares) {
+  constructor(
+    taskOf: (id: string) => ActiveTask | undefined,
+    isAtLimit: (task: ActiveTask) => boolean,
+  ) {
     this.#taskOf = taskOf;
-    this.#shares = shares;
+    this.#isAtLimit = isAtLimit;
   }
 
   /**
@@ -66,12 +69,12 @@ export class Reservation {
 
   /**
    * Whether the task that holds the reservation no longer needs it: the task has been placed or has
-   * ended, or its account has reached one of its quotas.
+   * ended, or its account or job array has reached a limit.
    */
   get #isObsolete(): boolean {
     if (this.#reserved === null) return false;
-    const { isReady, account, demand } = this.#reserved.task;
-    return !isReady || this.#shares.reachedLimitOf(account, demand) !== null;
+    const { task } = this.#reserved;
+    return !task.isReady || this.#isAtLimit(task);
   }
 
   /** Whether no node is reserved, so that a task that has waited long enough may reserve one. */

@@ -262,8 +262,9 @@ export class SchedulerNode implements RankedNode {
     return this.registration !== null;
   }
 
+  /** Counts each bundle as one attempt. */
   get attemptCount(): number {
-    return this.allocation.tasks.size;
+    return this.allocation.tasks.size - this.allocation.waiting.size;
   }
 
   /**

@@ -5,6 +5,7 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import type { ActiveTask, AttemptRef, OwnerOf } from './active-task.ts';
 import type { ActiveTasks } from './active-tasks.ts';
+import type { Bundles } from './bundles.ts';
 import type { Shares } from './fair-share.ts';
 import { chooseDistinct } from './gang.ts';
 import type { NodeSet } from './node-set.ts';
@@ -36,6 +37,7 @@ interface DispatcherState {
   readonly tasks: ActiveTasks;
   readonly nodeSet: NodeSet;
   readonly shares: Shares;
+  readonly bundles: Bundles;
   readonly reservation: Reservation;
   readonly preemption: Preemption;
   readonly outbox: Pick<Outbox, 'undrained'>;
@@ -89,15 +91,11 @@ export class DispatcherView {
   /** Counts the queued tasks of each kind that wait only for a node, oldest kind first. */
   waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
     const kinds = new Map<string, { readonly demand: Demand; count: number }>();
-    for (const {
-      record,
-      account,
-      demand,
-      demandKey: key,
-      awaitsLookup,
-    } of this.#state.tasks.values()) {
+    for (const task of this.#state.tasks.values()) {
+      const { record, account, demand, demandKey: key, awaitsLookup } = task;
       if (record.state !== 'queued' || awaitsLookup) continue;
       if (this.#state.shares.reachedLimitOf(account, demand) !== null) continue;
+      if (this.#state.bundles.reachedLimitOf(task) !== null) continue;
       const kind = kinds.get(key) ?? { demand, count: 0 };
       kind.count += 1;
       kinds.set(key, kind);
@@ -108,6 +106,16 @@ export class DispatcherView {
   /** Returns the unfinished tasks of a group. */
   tasksInGroup(groupId: string): readonly Readonly<ActiveTask>[] {
     return [...this.#state.tasks.tasksInGroup(groupId)];
+  }
+
+  /** Whether the task is assigned, but waits on its node for an earlier task of its bundle. */
+  waitsInBundle({ id, nodeId }: Pick<TaskRecord, 'id' | 'nodeId'>): boolean {
+    return this.node(nodeId ?? '')?.allocation.waiting.has(id) ?? false;
+  }
+
+  /** How many tasks a job array currently needs for one slot. See bundles.ts. */
+  bundleSizeOf(arrayId: string): number {
+    return this.#state.bundles.sizeOf(arrayId);
   }
 
   /** Returns the tasks that have ended and that the next `drain` will store. */
@@ -313,7 +321,9 @@ export class DispatcherView {
       nodes: [...this.#state.nodeSet.values()],
       reservation: this.#state.reservation,
       claimOn: (node: SchedulerNode) => this.#state.preemption.blockerOf(claimant, node),
-      reachedLimit: this.#state.shares.reachedLimitOf(owner.account, demandOf(spec)),
+      reachedLimit:
+        (active && this.#state.bundles.reachedLimitOf(active)) ??
+        this.#state.shares.reachedLimitOf(owner.account, demandOf(spec)),
       taskOf: (id: string) => this.#state.tasks.get(id),
       wallMs,
     };

@@ -19,6 +19,7 @@ import {
 } from '../../domain/tasks/log-times.ts';
 import { progressFile } from '../../domain/tasks/mount-points.ts';
 import type { OutputTail } from '../../domain/tasks/outcome.ts';
+import type { ItemEnd, ItemLedger } from '../../execution/exec-driver/items/item-ledger.ts';
 import {
   firstRetainedOffset,
   isLogFile,
@@ -38,7 +39,7 @@ import type { Ending } from '../scheduler/attempt-result.ts';
 import { AccountDirectories } from './account-directories.ts';
 import { type AttemptStorage, confinedStorage, type DirectoryHandle } from './attempt-storage.ts';
 import type { HoldQuery } from './hold-files.ts';
-import { endsWithFiles, startsWithFiles } from './model/work-use.ts';
+import { endsWithFiles, mayLackDirectory, startsWithFiles } from './model/work-use.ts';
 import type {
   AttemptDirectories,
   ExitSummary,
@@ -64,6 +65,8 @@ const setupMarkName = 'before-setup';
 const recordBytesMax = 64 << 20;
 /** How long the report of an exit waits for the working directory to change its owner. */
 const lendOutputsMsMax = 1000;
+/** The usual unit in which files take disk space. */
+const blockBytes = 4096;
 const snapshotLimits = {
   name: "the process that reads the task's files",
   memoryBytesMax: 512 << 20,
@@ -76,6 +79,8 @@ export interface FileAttemptDirectoriesDeps {
   readonly clock: Clock;
   /** Defaults to `confinedStorage`. */
   readonly storage?: AttemptStorage;
+  /** Shared with the exec driver. If absent, every attempt gets its directory at once. */
+  readonly items?: ItemLedger;
   readonly endedMax?: number;
   readonly endedBytesMax?: number;
 }
@@ -91,6 +96,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
   readonly #clock: Clock;
   readonly #storage: AttemptStorage;
+  readonly #items: ItemLedger | undefined;
   readonly #ended: RetainedLogs;
   readonly #retainedWork: RetainedWork;
   readonly accounts: AccountDirectories;
@@ -109,6 +115,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const { storage = confinedStorage } = deps;
     this.#storage = storage;
     this.#root = deps.root;
+    this.#items = deps.items;
     this.#clock = deps.clock;
     const discard = (path: string) => this.#discard(path);
     this.accounts = new AccountDirectories({ root: deps.root, storage, discard });
@@ -140,6 +147,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // Make the trash private. A discarded working directory is still owned by its uid, which a
     // later attempt may reuse.
     await root.chmod('trash', 0o700);
+    await this.#items?.recover();
     await this.accounts.start();
     await this.#ended.start();
     await this.#retainedWork.start();
@@ -148,6 +156,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   stop(): void {
+    this.#items?.close();
     this.#retainedWork.stop();
     this.accounts.stop();
     if (this.#cancelEmptying) void this.#emptyTrash();
@@ -195,6 +204,9 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async create(assignment: Assignment): Promise<string> {
     const directory = this.#active(assignment);
+    const { spec, account = '' } = assignment;
+    if (this.#isWritable && mayLackDirectory(assignment) && this.#items?.add(directory, assignment))
+      return directory;
     const name = this.#nameOf(directory);
     try {
       await this.reclaimSpace();
@@ -202,7 +214,6 @@ export class FileAttemptDirectories implements AttemptDirectories {
       if (root.stat(name)) await this.#reset(directory);
       await root.makeDirectory(`${name}/work`, 0o700);
       await root.writeFile(`${name}/assignment.json`, JSON.stringify(assignment), 0o600);
-      const { spec, account = '' } = assignment;
       if (startsWithFiles(spec)) await this.accounts.lend(directory, account);
       if (endsWithFiles(spec)) this.#withOutputs.set(directory, account);
       return directory;
@@ -224,6 +235,16 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async unfinished() {
     const found: UnfinishedAttempt[] = [];
     using root = this.#storage.open(this.#root);
+    for (const [directory, item] of this.#items?.entries() ?? []) {
+      const assignment = item.assignment as Assignment; // Written by `create`.
+      found.push({
+        assignment,
+        directory,
+        pauses: { totalMs: 0, ranMs: null },
+        isInSetup: false,
+        isUnstarted: !item.spare,
+      });
+    }
     for (const name of await root.list('active')) {
       const directory = join(this.#root, 'active', name);
       const assignment = await readAssignment(root, `active/${name}`);
@@ -260,6 +281,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async saveEnding(directory: string, ending: Ending): Promise<void> {
+    // It has no process that could react to the signal.
+    if (this.#items?.isWaiting(directory) || this.#items?.get(directory)?.end) return;
     using attempt = this.#open(directory);
     await attempt.replaceFile('ending.json', JSON.stringify(ending), 0o600);
   }
@@ -279,6 +302,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async locate(key: AttemptKey): Promise<string | undefined> {
+    this.ensure(this.#active(key));
     return [this.#active(key), this.#endedDirectory(key)].find((directory) => this.#has(directory));
   }
 
@@ -323,9 +347,15 @@ export class FileAttemptDirectories implements AttemptDirectories {
     if (this.accounts.isLent(directory)) await this.accounts.recall(directory);
   }
 
+  /** Creates the directory if `create` has put that off. */
+  ensure(directory: string): void {
+    this.#items?.giveDirectory(directory);
+  }
+
   recordLaunch(directory: string): void {
+    const checked = this.#items?.get(directory) ? directory : this.#checked(directory);
     // Round up, because file times have fractions of a millisecond.
-    this.#launchedAt.set(this.#checked(directory), this.#clock.wallNow() + 1);
+    this.#launchedAt.set(checked, this.#clock.wallNow() + 1);
   }
 
   async #releaseWork(directory: string): Promise<void> {
@@ -363,6 +393,9 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async summarize(directory: string): Promise<ExitSummary> {
+    const { end } = this.#items?.get(directory) ?? {};
+    if (end)
+      return { ...summaryOf(end), hasRoom: end.files.length === 0 || (await this.reclaimSpace()) };
     const [written, stdout, stderr] = await Promise.all([
       this.#writtenIn(directory),
       this.tail(directory, 'stdout'),
@@ -408,6 +441,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async clearWork(directory: string): Promise<void> {
+    if (this.#items?.get(directory)) return;
     await this.#releaseWork(this.#checked(directory));
     await Promise.all(
       ['work', 'tmp', writableCopiesDirectory].map((name) => this.#discard(join(directory, name))),
@@ -415,6 +449,15 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async retire(key: AttemptKey, keep: RetainedParts): Promise<void> {
+    const directory = this.#active(key);
+    const isUnneeded =
+      this.#items?.isWaiting(directory) ||
+      (this.#items?.get(directory)?.end && !keep.output && !keep.work);
+    if (isUnneeded) {
+      this.#launchedAt.delete(directory);
+      return this.#items?.remove(directory);
+    }
+    this.ensure(directory);
     await this.#retire(key, keep);
     // The attempt may have filled the disk. Free space now, so that the next task is not rejected.
     await this.reclaimSpace();
@@ -472,8 +515,12 @@ export class FileAttemptDirectories implements AttemptDirectories {
     }
   }
 
-  /** Returns the path relative to the root. Throws unless it is the path of an attempt's directory. */
+  /**
+   * Returns the path relative to the root, for a caller that needs the directory. Throws unless it is the
+   * path of an attempt's directory.
+   */
   #nameOf(directory: string): string {
+    this.ensure(directory);
     const name = relative(this.#root, directory);
     if (/^(active|ended)\/[\w-]+\.\d+$/.test(name) && join(this.#root, name) === directory)
       return name;
@@ -548,6 +595,18 @@ function nameOf({ taskId, attempt }: AttemptKey): string {
     });
   }
   return `${taskId}.${attempt}`;
+}
+
+function summaryOf({ stdout, stderr, files: all, inputs }: ItemEnd): Omit<ExitSummary, 'hasRoom'> {
+  const sizeOf = (base64 = '') => Buffer.byteLength(base64, 'base64');
+  const tailOf = (base64: string) => ({ size_bytes: sizeOf(base64), tail_base64: base64 });
+  const files = all.filter(({ path, base64 }) => base64 !== undefined && !inputs.includes(path));
+  const written = {
+    files: files.map(({ path }) => ({ path, mayBeInput: false })),
+    count: files.length,
+    diskBytes: all.reduce((sum, { base64 }) => sum + sizeOf(base64) + blockBytes, 0),
+  };
+  return { stdout: tailOf(stdout), stderr: tailOf(stderr), written, files };
 }
 
 function notRetained(): MusterError {

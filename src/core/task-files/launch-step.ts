@@ -10,7 +10,10 @@ import type { FileAttemptDirectories } from './attempt-directories.ts';
  * again after the exit if it has outputs. The daemon then needs no separate calls for either step.
  */
 export function workDirectoriesStep(
-  directories: Pick<FileAttemptDirectories, 'recallWork' | 'recordLaunch' | 'lendOutputs'>,
+  directories: Pick<
+    FileAttemptDirectories,
+    'ensure' | 'recallWork' | 'recordLaunch' | 'lendOutputs'
+  >,
 ): LaunchStep {
   return {
     start: (next, events) =>
@@ -25,9 +28,14 @@ export function workDirectoriesStep(
     async launch(next, launch) {
       if (launch.trees && !runtimeFor(launch.isolationLevel).mountsTrees)
         throw new MusterError('INVALID_ARGUMENT', 'this runtime cannot mount cached files');
-      await directories.recallWork(launch.directory);
-      directories.recordLaunch(launch.directory);
-      await next(launch);
+      const { directory, isolationLevel, mountOptions = {}, inputs } = launch;
+      // Only the exec driver can start an attempt without a directory, and no later step may need one.
+      const isRemote = Object.values(mountOptions).some(({ remote }) => remote);
+      if (isolationLevel !== 'sandbox' || launch.project || isRemote) directories.ensure(directory);
+      await directories.recallWork(directory);
+      const recordLaunch = () => directories.recordLaunch(directory);
+      recordLaunch();
+      await next(inputs ? { ...launch, onInputsPlaced: recordLaunch } : launch);
     },
     async adopt(next, key, directory) {
       // The attempt may have exited already. The driver then ends it again, and needs its files.

@@ -29,6 +29,10 @@ export interface Assignment {
   readonly hostPaths?: HostPathTerms;
   /** The attempt may share a sandbox with others that have the same value and account. */
   readonly series?: string;
+  /** Attempts with the same value share one reservation, and run one at a time. */
+  readonly bundle?: string;
+  /** See `TaskRecord.givenBack`. */
+  readonly givenBack?: number;
   /** Present for a rank of a multi-node job. */
   readonly rendezvous?: Rendezvous;
   /** The API request that created the task. */

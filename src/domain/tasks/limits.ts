@@ -154,6 +154,14 @@ export const taskLimits = {
    * it.
    */
   outputTailBytesMax: 8 << 10,
+  /** Short tasks of a job array that a node receives together, and runs in one slot. */
+  bundleTasksMax: 64,
+  /** How long a task waits on a node for earlier tasks of its bundle. It is then queued again. */
+  bundleWaitMsMax: 1200,
+  /** Files and directories of a task that travel with its bundle. More are transferred one by one. */
+  smallFilesMax: 16,
+  /** Total size of those files. */
+  smallFilesBytesMax: 64 << 10,
   /** Size of one command argument or environment variable value. */
   argumentBytesMax: 128 << 10,
   /** Environment variables per task. */

@@ -67,11 +67,17 @@ export type Transfers = Static<typeof Transfers>;
 
 /**
  * The causes of an attempt's failure that other code treats specially:
+ * - `given_back`: the attempt waited in its bundle, and never started.
  * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
  * - `not_started`: the command could not be executed.
  * - `setup_failed`: the setup command failed, and the exit status and output are those of that command.
  */
-export const attemptReasonCodes = ['image_volumes', 'not_started', 'setup_failed'] as const;
+export const attemptReasonCodes = [
+  'given_back',
+  'image_volumes',
+  'not_started',
+  'setup_failed',
+] as const;
 export type AttemptReasonCode = (typeof attemptReasonCodes)[number];
 
 /** Bounds `volume_paths`, so that the result fits into one message of the control link. */

@@ -20,6 +20,7 @@ import type { RunnerPool } from './runner/runner-pool.ts';
 import { exitReport, settleAttempt } from './settle-attempt.ts';
 import {
   finishMoves,
+  overlayStageOf,
   reclaimDirectories,
   releaseSandbox,
   sandboxDirectoryOf,
@@ -112,7 +113,7 @@ async function detachSandbox({ host }: AttemptEndingDeps, { facts: { record, run
   if (!record.sharedSandbox) return;
   const directory = sandboxDirectoryOf(host, record.runner);
   if (!runner?.sandbox) await releaseSandbox(directory, record.sharedSandbox.secretsDirectory);
-  else if (record.sharedSandbox.hasTrees) MountStage.withdraw(directory);
+  else if (record.sharedSandbox.hasTrees) MountStage.withdraw(overlayStageOf(directory));
 }
 
 /** Separates an item's files from its shared sandbox, or else ends the sandbox. */
@@ -190,7 +191,10 @@ function hasChildren(pid: number): boolean {
  * Returns the attempt's CPU time and OOM kills, as the change in its uid's cgroup counters since
  * launch. Undefined if there are no such counters.
  */
-function readMeter({ host }: AttemptEndingDeps, attempt: Attempt): UidMeter | undefined {
+export function readMeter(
+  { host }: Pick<AttemptEndingDeps, 'host'>,
+  attempt: Attempt,
+): UidMeter | undefined {
   const { uid, record, runner } = attempt.facts;
   const before = record.meteredBefore;
   const total =

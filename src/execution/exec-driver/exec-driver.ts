@@ -18,6 +18,7 @@ import type {
   Driver,
   DriverCapabilities,
   DriverEvents,
+  DriverExit,
   DriverLoad,
   Launch,
   RuntimeImages,
@@ -46,6 +47,8 @@ import { DiskUsageMonitor } from './disk-usage.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
 import { prepareHost } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
+import { ItemLedger } from './items/item-ledger.ts';
+import { SandboxItems } from './items/sandbox-items.ts';
 import {
   checkLaunch,
   networkOf,
@@ -53,7 +56,6 @@ import {
   type PrepareDeps,
   type PreparedAttempt,
   prepareAttempt,
-  prepareItem,
   traitsOf,
   uidKindOf,
 } from './launch/launch-attempt.ts';
@@ -75,7 +77,7 @@ import { RunnerHomeSweep } from './runner/runner-homes.ts';
 import { type NetworkSource, RunnerPool } from './runner/runner-pool.ts';
 import { RuntimeSupport } from './runtime-support.ts';
 import { outputReason } from './settle-attempt.ts';
-import { hasMovableInputs } from './shared-sandbox.ts';
+import { hasMovableInputs, sandboxDirectoryOf } from './shared-sandbox.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
 import type { AttemptSignal } from './signal-attempt.ts';
 import { stdinDisconnected } from './stdin-stream.ts';
@@ -85,9 +87,9 @@ const linkMsMax = 5000;
 const linkPollMs = 10;
 /**
  * How long the start of an attempt in a series is held back. If it ends sooner, its start and its exit cost
- * one message and one commit instead of two.
+ * one message and one commit instead of two, and it needs no directory.
  */
-const holdStartMs = 25;
+const holdStartMs = 50;
 
 export interface ExecDriverOptions {
   /**
@@ -97,6 +99,8 @@ export interface ExecDriverOptions {
   readonly attemptsDirectory: string;
   /** Volume storage shared with other drivers. By default the driver creates its own. */
   readonly volumes?: VolumeDirectories;
+  /** The attempts that have no directory yet. By default, every attempt has one. */
+  readonly items?: ItemLedger;
   readonly clock: Clock;
   readonly log: Log;
   /** The highest isolation level that the node's owner allows. Defaults to `sandbox`. */
@@ -138,6 +142,7 @@ interface Parts {
   /** Undefined if the C library cannot be loaded. */
   readonly outputs: OutputPipes | undefined;
   readonly ending: AttemptEndingDeps;
+  readonly sandboxItems: SandboxItems;
 }
 
 /**
@@ -160,9 +165,10 @@ export class ExecDriver implements Driver, RuntimeImages {
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #volumes: VolumeDirectories;
+  readonly #items: ItemLedger;
   readonly #attempts = new Map<string, Attempt>();
-  /** False once the total limits are known to be unset, which saves system calls for each launch. */
-  #mayBeLimited = true;
+  /** The total limits that were last set, as JSON, which saves system calls for each launch. */
+  #totalLimits = '';
   /** Names of attempts that are being launched or adopted. */
   readonly #starting = new Set<string>();
   /** Cleanup that is still in progress for ended attempts. */
@@ -174,6 +180,7 @@ export class ExecDriver implements Driver, RuntimeImages {
     this.#options = options;
     this.#clock = options.clock;
     this.#log = options.log;
+    this.#items = options.items ?? new ItemLedger(options.attemptsDirectory);
     this.#volumes = options.volumes ?? new VolumeDirectories(resolve(options.attemptsDirectory));
   }
 
@@ -198,6 +205,7 @@ export class ExecDriver implements Driver, RuntimeImages {
     }
     this.#partsOrNull = this.#createParts(host, events);
     this.#isStopped = false;
+    this.#totalLimits = '';
     await this.#recoverHostState();
     return await this.#parts.support.start(settings);
   }
@@ -223,7 +231,7 @@ export class ExecDriver implements Driver, RuntimeImages {
     const leftovers = new LeftoverWatch(clock);
     const mayHaveLeft = (slot: number) =>
       host.uids !== undefined && leftovers.mayHaveLeftovers(slot);
-    const homes = new RunnerHomeSweep(host, clock);
+    const homes = new RunnerHomeSweep(host, clock, this.#items);
     const pool = new RunnerPool({
       start: (slot, network, onGone) =>
         startRunner(host, slot, network, (runner) => {
@@ -273,7 +281,13 @@ export class ExecDriver implements Driver, RuntimeImages {
     });
     const onChanged = (latest: DriverCapabilities) => events.changed?.(latest);
     const support = new RuntimeSupport({ host, runtimes, levelMax, clock, log, onChanged });
-    return { host, events, runtimes, support, pool, homes, watch, outputs, ending };
+    const sandboxItems = new SandboxItems({
+      host,
+      outputs,
+      volumes: this.#volumes,
+      items: this.#items,
+    });
+    return { host, events, runtimes, support, pool, homes, watch, outputs, ending, sandboxItems };
   }
 
   #runtime(traits: RuntimeTraits): Runtime {
@@ -350,6 +364,7 @@ export class ExecDriver implements Driver, RuntimeImages {
     stdin?.stream.destroy();
     launched.resolve();
     if (attempt.hasEnded) return runner?.retire();
+    this.#giveDirectory(attempt);
     if (!stdin?.isOpen) {
       runner?.retire();
       return stdin?.abandon();
@@ -399,6 +414,7 @@ export class ExecDriver implements Driver, RuntimeImages {
    */
   async launchUnchecked(launch: Launch, events: DriverEvents = this.#parts.events): Promise<void> {
     checkLaunch(this.#parts.host, launch);
+    checkMountPaths(launch);
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
       const { host, pool } = this.#parts;
@@ -436,9 +452,11 @@ export class ExecDriver implements Driver, RuntimeImages {
   }
 
   #limitTotal(limits: NonNullable<Launch['totalLimits']>): void {
-    const isLimited = (limits.cpus ?? limits.memoryBytes) !== undefined;
-    if (isLimited || this.#mayBeLimited) this.#parts.support.cgroups?.limitTotal(limits);
-    this.#mayBeLimited = isLimited;
+    const { cgroups } = this.#parts.support;
+    const text = JSON.stringify(limits);
+    if (!cgroups || text === this.#totalLimits) return;
+    cgroups.limitTotal(limits);
+    this.#totalLimits = text;
   }
 
   async #acquire(launch: Launch, network: NetworkSource, sandboxKey?: string): Promise<Runner> {
@@ -455,15 +473,18 @@ export class ExecDriver implements Driver, RuntimeImages {
    */
   async #acquireSandbox(launch: Launch) {
     const deps = this.#prepareDeps(launch);
-    const key = deps.runtime.sharing?.keyOf(launch);
-    if (key === undefined || !hasMovableInputs(launch)) return undefined;
+    const key = await deps.runtime.sharing?.keyOf(launch);
+    if (key === undefined || !(this.#items.get(launch.directory) ?? hasMovableInputs(launch)))
+      return undefined;
     const network = launch.network === 'outbound' ? 'shared online' : networkOf(deps.host, launch);
     const runner = await this.#acquire(launch, network, key);
     using unused = new DisposableStack();
     unused.defer(() => this.#parts.pool.release(runner));
     if (!runner.canShare(key)) {
       await runner.leaveSandbox();
-      await openSandbox(deps, launch, runner, key);
+      await openSandbox(deps, launch, runner, key, () =>
+        this.#parts.sandboxItems.closeSpare(runner),
+      );
     }
     const { sandbox } = runner;
     if (!sandbox || sandbox.pipes !== deps.outputs?.nameFor(runner)) {
@@ -482,6 +503,7 @@ export class ExecDriver implements Driver, RuntimeImages {
       outputs,
       runtime,
       volumes: this.#volumes,
+      items: this.#items,
       clock: this.#clock,
       cgroups: this.#parts.support.cgroups,
     };
@@ -526,7 +548,7 @@ export class ExecDriver implements Driver, RuntimeImages {
     sandbox: SharedSandbox | undefined,
   ) {
     const runtime = this.#runtime(traitsOf(requested));
-    checkMountPaths(requested);
+
     this.#volumes.assertExist(requested.existingVolumes);
     const launched = Promise.withResolvers<void>();
     const name = attemptName(requested.key);
@@ -551,7 +573,7 @@ export class ExecDriver implements Driver, RuntimeImages {
         await this.#volumes.makeWorldWritable(cache);
       const deps = this.#prepareDeps(launch);
       prepared = await (sandbox
-        ? prepareItem(deps, launch, runner, sandbox)
+        ? this.#parts.sandboxItems.prepare(deps, launch, runner, sandbox)
         : prepareAttempt(deps, launch, runner, launched.promise));
     } catch (error) {
       await this.#volumes.close(volumes, launch.directory);
@@ -587,12 +609,29 @@ export class ExecDriver implements Driver, RuntimeImages {
         attempt.begin(this.#clock);
         launched.resolve();
         if (!holdsStart) return events.started(key, attempt.startedAt, 0);
-        const cancel = this.#clock.after(holdStartMs, () => attempt.reportStart?.());
+        const cancel = this.#clock.after(holdStartMs, () => {
+          this.#giveDirectory(attempt);
+          attempt.reportStart?.();
+        });
         this.#holdStart(attempt, cancel);
       },
       ended: () => this.#track(this.#runnerReported(attempt, runner)),
       died: () => void this.#endOfSupervisor(attempt),
     });
+  }
+
+  /** Turns a running item into an ordinary attempt, or else interrupts it. */
+  #giveDirectory(attempt: Attempt): void {
+    const { directory, runner } = attempt.facts;
+    try {
+      this.#items.giveDirectory(directory);
+    } catch (error) {
+      attempt.interruptReason ??= `its directory could not be created: ${toMusterError(error).message}`;
+      if (runner)
+        this.#track(
+          runner.kill().then(async () => void (await this.#parts.sandboxItems.closeSpare(runner))),
+        );
+    }
   }
 
   /** Holds the `started` event back until `reportStart` is called, at the latest before `exited`. */
@@ -608,6 +647,13 @@ export class ExecDriver implements Driver, RuntimeImages {
 
   async #runnerReported(attempt: Attempt, runner: Runner): Promise<void> {
     const endedAt = attempt.wallNow(this.#clock);
+    const exit = this.#parts.sandboxItems.end(attempt, runner, endedAt);
+    if (exit) {
+      attempt.hasEnded = true;
+      this.#parts.pool.release(runner);
+      return this.#reportExit(attempt, exit);
+    }
+    this.#giveDirectory(attempt);
     const end = await findEnd(this.#parts.host, attempt, false).catch(() => undefined);
     if (end) return this.#end(attempt, { ...end, endedAt });
     attempt.interruptReason ??= 'its supervisor could not record it; the disk may be full';
@@ -619,6 +665,12 @@ export class ExecDriver implements Driver, RuntimeImages {
     const name = attemptName(key);
     return this.#exclusively(name, async () => {
       const deps = { ...this.#parts.ending, events: this.#parts.events };
+      const item = this.#items.get(directory);
+      if (item) {
+        const { end } = item;
+        if (end) setImmediate(() => deps.events.exited(key, end.exit));
+        return end ? 'running' : 'unknown';
+      }
       const found = await findAttempt(this.#parts.host, directory, this.#clock);
       if (!found?.entry) {
         await clearUnknown(deps, directory, found?.record.secretsDirectory);
@@ -672,6 +724,7 @@ export class ExecDriver implements Driver, RuntimeImages {
    * lease guard may have killed it. Never rejects.
    */
   async #endOfSupervisor(attempt: Attempt): Promise<void> {
+    this.#giveDirectory(attempt);
     const endedAt = attempt.wallNow(this.#clock);
     const end = await findEnd(this.#parts.host, attempt, true).catch(() => undefined);
     if (!end) attempt.interruptReason ??= this.#lossReason(attempt);
@@ -715,14 +768,19 @@ export class ExecDriver implements Driver, RuntimeImages {
     }
     const effective = endAttempt(this.#parts.ending, this.#runtimeOf(attempt), attempt, end).then(
       (exit) => {
-        this.#attempts.delete(attempt.name);
-        if (!attempt.facts.runner) this.#parts.homes.schedule();
-        attempt.reportStart?.();
-        // If the driver has stopped, the next daemon finds the same exit and reports it.
-        if (!this.#isStopped) attempt.facts.events.exited(attempt.facts.key, exit);
+        this.#parts.sandboxItems.observeOutput(attempt);
+        this.#reportExit(attempt, exit);
       },
     );
     this.#track(effective);
+  }
+
+  #reportExit(attempt: Attempt, exit: DriverExit): void {
+    this.#attempts.delete(attempt.name);
+    if (!attempt.facts.runner) this.#parts.homes.schedule();
+    attempt.reportStart?.();
+    // If the driver has stopped, the next daemon finds the same exit and reports it.
+    if (!this.#isStopped) attempt.facts.events.exited(attempt.facts.key, exit);
   }
 
   #track(work: Promise<void>): void {
@@ -778,7 +836,11 @@ export class ExecDriver implements Driver, RuntimeImages {
     const attempt = this.#attempts.get(attemptName(key));
     if (!attempt || attempt.hasEnded || !attempt.facts.record.leased) return;
     const endsAt = leaseEnd(remainingMs);
-    const renewed = attempt.leaseRenewal.then(() => writeLease(attempt.facts.directory, endsAt));
+    const { directory, record } = attempt.facts;
+    const guarded = record.sharedSandbox
+      ? sandboxDirectoryOf(this.#parts.host, record.runner)
+      : directory;
+    const renewed = attempt.leaseRenewal.then(() => writeLease(guarded, endsAt));
     attempt.leaseRenewal = renewed.catch(() => undefined);
     await renewed;
   }

@@ -110,7 +110,7 @@ function countedCpuMs(attempt: Attempt, report: RunnerReport | undefined): numbe
   return (isCounted ? report?.childrenCpuMs : undefined) ?? attempt.sampledCpuMs;
 }
 
-function finalUsage(
+export function finalUsage(
   attempt: Attempt,
   cpuMs: number | undefined,
   group: GroupUsage | undefined,

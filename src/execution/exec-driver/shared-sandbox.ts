@@ -2,21 +2,20 @@
  * The driver's part of a sandbox that the items of a job array share: its directories and its cgroup.
  *
  * A mount follows its directory when that is renamed. The two directories that the sandbox has mounted at
- * /work and /tmp therefore move into the directory of each item, and wait in the sandbox's directory in
- * between. An overlay cannot be emptied, so an item with cached trees gets a new one, which reaches /work by
- * mount propagation. Everything else treats a running item like any other attempt.
+ * /work and /tmp therefore move into the directory of an item that has one, and otherwise stay in the
+ * sandbox's. An overlay cannot be emptied, so an item with cached trees gets a new one, which reaches /work
+ * by mount propagation. Everything else treats a running item like any other attempt.
  */
 
 import { dirname, join } from 'node:path';
 import type { AttemptGroup, GroupUsage } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { entryPath } from '../../lib/linux/open-beneath.ts';
-import { hasUserXattrs } from '../../lib/linux/special-files.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { mountWork } from '../mounts/work-overlay.ts';
 import type { Launch } from '../ports.ts';
 import type { ExecHost } from './host/host-types.ts';
+import { statIfAsNew } from './items/small-trees.ts';
 import { removeSecrets } from './launch/secret-files.ts';
 import type { Runner } from './runner/runner.ts';
 import { homeOf } from './runner/runner-homes.ts';
@@ -26,8 +25,6 @@ const mounted = ['work', 'tmp'] as const;
 const stagingOf = (name: string) => `${name}.moved`;
 /** With more entries than this in one of the two directories, a new sandbox is cheaper than moving them. */
 const entriesMax = 128;
-/** A larger directory is not even listed. Most file systems never shrink one. */
-const directoryBytesMax = 16 << 10;
 
 /** The directory of a runner's sandbox. It has the layout of an attempt directory. */
 export function sandboxDirectoryOf(
@@ -49,9 +46,13 @@ export async function resetSandboxDirectory(host: ExecHost, { identity }: Runner
   return path;
 }
 
+/** Identifies the stage of the items' overlays. The sandbox's directory identifies that of its mounts. */
+export const overlayStageOf = (sandboxDirectory: string) => dirname(sandboxDirectory);
+
 /** Removes what a sandbox has outside its directory. Idempotent. */
 export async function releaseSandbox(directory: string, secretsDirectory: string | undefined) {
   MountStage.remove(directory);
+  MountStage.remove(overlayStageOf(directory));
   await removeSecrets(secretsDirectory);
 }
 
@@ -61,11 +62,9 @@ async function moveEntries(from: Directory, to: Directory): Promise<void> {
 
 /** Whether the entries of a directory can be moved cheaply, and the directory is as a new one would be. */
 function isReusable(attempt: Directory, name: string): boolean {
-  const found = attempt.stat(name);
-  if (!found?.isDirectory() || (found.mode & 0o7777) !== 0o700) return false;
-  if (found.size > directoryBytesMax) return false;
+  if (!attempt.stat(name)?.isDirectory()) return false;
   using directory = attempt.openDirectory(name);
-  if (hasUserXattrs(Buffer.from(entryPath(directory.fd, '.')))) return false;
+  if (!statIfAsNew(directory, name)) return false;
   const entries = directory.listBytes();
   // Without root, moving a directory requires write permission on it.
   const isMovable = (entry: Buffer) => {
@@ -90,7 +89,7 @@ export async function lendDirectories(host: ExecHost, runner: Runner, launch: La
   if (launch.trees) {
     await mountWork(host.attemptsDirectory, launch, runner.uid ?? 0);
     using overlay = attempt.openDirectory('work');
-    return MountStage.propagate(path, overlay.fd);
+    return MountStage.propagate(overlayStageOf(path), overlay.fd);
   }
   using inputs = attempt.openDirectory('work');
   using work = home.openDirectory('work');

@@ -172,6 +172,7 @@ export async function prepareBindMounts(
   volumes: VolumeDirectories,
   launch: Launch,
   mounter: Mounter,
+  claimant = basename(launch.directory),
 ): Promise<PreparedMounts> {
   const sources = sourcesOf(volumes, launch);
   const remote = remoteMountsOf(launch);
@@ -185,7 +186,7 @@ export async function prepareBindMounts(
     ...(mounter.kind === 'sandbox' ? nestedMountPoints(sources, remote) : []),
     ...(canStage(mounter) ? [] : sources.map(hostPathOf)),
   ];
-  volumes.claims.add(basename(launch.directory), { writable, resolved });
+  volumes.claims.add(claimant, { writable, resolved });
 
   let stage: MountStage | undefined;
   const gid = mounter.kind === 'sandbox' ? (mounter.uid ?? 0) : 0;

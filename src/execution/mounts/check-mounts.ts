@@ -168,3 +168,9 @@ function isStable(parent: Stats, entry: Stats, owner: number): boolean {
 function invalidMountPoint(details: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'invalid mount point', { details });
 }
+
+/** Returns a value that changes when the file is replaced or gets another owner. */
+export async function identityOf(path: string) {
+  const { dev, ino, uid, gid } = (await lstat(path).catch(() => undefined)) ?? {};
+  return [dev, ino, uid, gid];
+}

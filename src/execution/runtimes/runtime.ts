@@ -77,13 +77,13 @@ export interface Runtime {
 /** How a runtime runs the attempts of one `Launch.series` in one sandbox. See shared-sandbox.ts. */
 export interface SandboxSharing {
   /** Returns equal keys for launches that can use one sandbox, or undefined if this one needs its own. */
-  keyOf(launch: Launch): string | undefined;
+  keyOf(launch: Launch): Promise<string | undefined>;
   /**
    * Like `Runtime.prepare`, for a sandbox that runs the runner's `item` script on request.
    *
    * @param pipes The name of the runner's `OutputPipes`.
    */
-  prepareSandbox(place: Place, launch: Launch, pipes: string): Promise<Omit<Invocation, 'record'>>;
+  prepareSandbox(place: Place, launch: Launch, pipes: string): Promise<Invocation>;
   itemScript(launch: Launch, record: LaunchSettings['record']): string;
 }
 

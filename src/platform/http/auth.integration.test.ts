@@ -287,6 +287,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/internal/streams/none', 'node'],
   ['GET', `/internal/tasks/${missing}/stdin?attempt=1`, 'node'],
   ['POST', `/internal/blobs/${hash}/source`, 'node'],
+  ['POST', '/internal/small-inputs', 'node'],
+  ['POST', '/internal/small-outputs', 'node'],
   ['GET', `/internal/tasks/${missing}/image?attempt=1`, 'node'],
   ['POST', '/api/v1/node/promote', 'local', {}],
   ['GET', '/api/v1/nodes/nothing/upgrade', 'viewer'],

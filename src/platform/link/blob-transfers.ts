@@ -3,14 +3,20 @@
 import { createHash } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
-import { buffer } from 'node:stream/consumers';
+import { buffer, json } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { type BlobSource, BlobSourceResponse } from '../../domain/tasks/blob-source.ts';
+import {
+  SmallInputContents,
+  type SmallOutput,
+  smallBlobLimits,
+} from '../../domain/tasks/small-blobs.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { Type } from '../../lib/schema.ts';
+import { nextTurn } from '../../lib/system/clock.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
 import { matches } from '../../lib/validate.ts';
 import type { ControllerTarget, OwnController } from './ports.ts';
@@ -69,6 +75,10 @@ const bufferedUploadBytesMax = 4 << 20;
 /** Sending a file of this size costs no more than checking whether the controller has it. */
 const uncheckedUploadBytesMax = 64 << 10;
 
+const SmallInputsResponse = Type.Object({ data: SmallInputContents });
+
+const hashOf = (content: Buffer) => createHash('sha256').update(content).digest('hex');
+
 /** See `ControllerFiles` for the contracts of the methods. */
 export class BlobTransfers {
   readonly #options: BlobTransferOptions;
@@ -76,6 +86,8 @@ export class BlobTransfers {
   /** The downloads in progress. Tasks that need the same blob share one. */
   readonly #fetches = new Map<string, Promise<string>>();
   readonly #changed = new Notifier();
+  readonly #readTogether = together((hashes: string[]) => this.#readSmallInputs(hashes));
+  readonly #storeTogether = together((files: SmallOutput[]) => this.#storeSmallOutputs(files));
   #isStopped = false;
 
   constructor(options: BlobTransferOptions, http: ControllerRequests) {
@@ -145,13 +157,66 @@ export class BlobTransfers {
     return file.createReadStream({ highWaterMark: 1 << 20 });
   }
 
+  async readSmallBlob(sha256: string, sizeBytes: number): Promise<Buffer> {
+    const contents = await this.#readTogether(sha256, sizeBytes).catch(() => undefined);
+    const content = Buffer.from(contents?.get(sha256) ?? '', 'base64');
+    if (hashOf(content) === sha256) return content;
+    // A request for the one file waits for a failover, and reports why that file is unavailable.
+    await using file = await open(await this.fetchBlob(sha256, sizeBytes));
+    if ((await file.stat()).size <= sizeBytes) return await file.readFile();
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `the input ${sha256} has more than its ${sizeBytes} bytes`,
+    );
+  }
+
+  async #readSmallInputs(requested: readonly string[]) {
+    const hashes = [...new Set(requested)];
+    let contents = await this.#ownController?.readSmallInputs(hashes);
+    if (!contents) {
+      const response = await this.#post('/internal/small-inputs', { hashes });
+      contents = matches(SmallInputsResponse, response) ? response.data.contents : [];
+    }
+    return new Map(contents.map((content, at) => [hashes[at], content]));
+  }
+
+  async storeSmallBlob(content: Buffer, taskId: string): Promise<string> {
+    try {
+      await this.#storeTogether(
+        { task_id: taskId, content_base64: content.toString('base64') },
+        content.length,
+      );
+      return hashOf(content);
+    } catch {
+      // The cause may be the file of another task.
+      return await this.storeFile(async () => Readable.from([content]), content.length, taskId);
+    }
+  }
+
+  async #storeSmallOutputs(files: readonly SmallOutput[]): Promise<void> {
+    await (this.#ownController?.storeSmallOutputs(files) ??
+      this.#post('/internal/small-outputs', { files }));
+  }
+
+  async #post(path: string, request: object): Promise<unknown> {
+    const bytes = Buffer.from(JSON.stringify(request));
+    const headers = { 'content-length': String(bytes.length), 'content-type': 'application/json' };
+    const body = this.#http.capped(Readable.from([bytes]));
+    return await json(this.#http.capped(await this.#http.call('POST', path, body, headers)));
+  }
+
+  get #ownController(): OwnController | undefined {
+    const { nodeId, target, ownController } = this.#options;
+    return target()?.nodeId === nodeId ? ownController?.() : undefined;
+  }
+
   async storeFile(
     read: () => Promise<Readable>,
     sizeBytes: number,
     taskId: string,
   ): Promise<string> {
-    const { cap, nodeId, target, hasSeveralControllers, ownController } = this.#options;
-    const own = target()?.nodeId === nodeId ? ownController?.() : undefined;
+    const { cap, hasSeveralControllers } = this.#options;
+    const own = this.#ownController;
     if (own) {
       const content = await read();
       return await own.storeOutput(taskId, content).finally(() => content.destroy());
@@ -257,4 +322,23 @@ function inSmallChunks(source: Readable, onChunk?: (chunk: Buffer) => void): Rea
   // The consumer receives an early error of the source when it starts to read.
   source.on('error', () => {});
   return Readable.from(slices(), { objectMode: false }).once('close', () => source.destroy());
+}
+
+/** Returns a function whose calls in one iteration of the event loop share a call of `send`. */
+function together<Item, Result>(send: (items: Item[]) => Promise<Result>) {
+  let next: { items: Item[]; bytes: number; result: Promise<Result> } | undefined;
+  return (item: Item, bytes: number): Promise<Result> => {
+    const { blobsMax, bytesMax } = smallBlobLimits;
+    if (!next || next.items.length >= blobsMax || next.bytes + bytes > bytesMax) {
+      const items: Item[] = [];
+      const result = nextTurn().then(() => {
+        if (next?.items === items) next = undefined;
+        return send(items);
+      });
+      next = { items, bytes: 0, result };
+    }
+    next.items.push(item);
+    next.bytes += bytes;
+    return next.result;
+  };
 }

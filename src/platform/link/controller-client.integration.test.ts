@@ -143,7 +143,11 @@ test('an output is read once and sent with at most one request', async (t) => {
       cache: new FileBlobs('/nowhere', clock),
       credentials: () => credentials,
       target: () => ({ nodeId: controller.nodeId, host: '127.0.0.1', port }),
-      ownController: () => ({ storeOutput: async (_, body) => hash('sha256', await buffer(body)) }),
+      ownController: () => ({
+        readSmallInputs: async () => [],
+        storeSmallOutputs: async () => {},
+        storeOutput: async (_, body) => hash('sha256', await buffer(body)),
+      }),
     });
     t.after(() => files.stop());
     steps = [];

@@ -88,6 +88,14 @@ export class HttpsControllerFiles implements ControllerClient {
     return this.#blobs.storeFile(read, sizeBytes, taskId);
   }
 
+  readSmallBlob(sha256: string, sizeBytes: number): Promise<Buffer> {
+    return this.#blobs.readSmallBlob(sha256, sizeBytes);
+  }
+
+  storeSmallBlob(content: Buffer, taskId: string): Promise<string> {
+    return this.#blobs.storeSmallBlob(content, taskId);
+  }
+
   async openStdin(taskId: string, attempt: number): Promise<Readable> {
     return this.#capped(
       await this.#call('GET', `/internal/tasks/${taskId}/stdin?attempt=${attempt}`),

@@ -7,6 +7,7 @@ import type {
   JoinReveal,
   NodeRenewal,
 } from '../../domain/cluster/join-messages.ts';
+import type { SmallOutput } from '../../domain/tasks/small-blobs.ts';
 import type { Channel, HttpsTarget } from '../../lib/ports/network.ts';
 
 /** An image that a node has locally and can send to other nodes in its cluster. */
@@ -45,6 +46,10 @@ export interface ControllerFiles {
    * @param read Opens the content. It is called again if the file needs a second pass.
    */
   storeFile(read: () => Promise<Readable>, sizeBytes: number, taskId: string): Promise<string>;
+  /** Resolves with the content of a small blob. Concurrent calls share a request. */
+  readSmallBlob(sha256: string, sizeBytes: number): Promise<Buffer>;
+  /** Like `storeFile`, for a small file. Concurrent calls share a request and its flushes. */
+  storeSmallBlob(content: Buffer, taskId: string): Promise<string>;
   /** Streams the task's stdin from the start, until the sender closes it. */
   openStdin(taskId: string, attempt: number): Promise<Readable>;
   /** Streams an attempt's image from another node. Rejects with NOT_FOUND if no node has it. */
@@ -57,6 +62,9 @@ export interface ControllerFiles {
 export interface OwnController {
   /** Stores a file that the task produced, and resolves with its SHA-256. */
   storeOutput(taskId: string, content: Readable): Promise<string>;
+  /** See small-blobs.ts. */
+  readSmallInputs(hashes: readonly string[]): Promise<readonly (string | null)[]>;
+  storeSmallOutputs(files: readonly SmallOutput[]): Promise<void>;
 }
 
 /** The address of a controller's API server. */

@@ -25,6 +25,7 @@ import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
 interface ActiveAttempt {
   readonly key: AttemptKey;
   readonly directory: string;
+  readonly bundle?: string;
   hasStarted: boolean;
 }
 
@@ -85,8 +86,12 @@ export class RemoteDriver implements WorkerDriver {
     await this.#track(channel, launch, channel.call('driver.launch', launch));
   }
 
-  async adopt(attempt: AttemptKey, directory: string): Promise<'running' | 'unknown'> {
-    const request = { key: keyOf(attempt), directory };
+  async adopt(
+    attempt: AttemptKey,
+    directory: string,
+    bundle?: string,
+  ): Promise<'running' | 'unknown'> {
+    const request = { key: keyOf(attempt), directory, ...(bundle && { bundle }) };
     const channel = await this.#connection.channel();
     const state = await this.#track(channel, request, channel.call('driver.adopt', request));
     if (state === 'unknown') this.#active.delete(nameOf(attempt));
@@ -100,11 +105,17 @@ export class RemoteDriver implements WorkerDriver {
    */
   async #track<Result>(
     channel: PrivilegedChannel,
-    { key, directory }: Omit<ActiveAttempt, 'hasStarted'>,
+    { key, directory, bundle }: Omit<ActiveAttempt, 'hasStarted'>,
     call: Promise<Result>,
   ): Promise<Result | undefined> {
     const isNew = !this.#active.has(nameOf(key));
-    if (isNew) this.#active.set(nameOf(key), { key, directory, hasStarted: false });
+    if (isNew)
+      this.#active.set(nameOf(key), {
+        key,
+        directory,
+        ...(bundle && { bundle }),
+        hasStarted: false,
+      });
     try {
       return await call;
     } catch (error) {
@@ -118,12 +129,12 @@ export class RemoteDriver implements WorkerDriver {
     if (this.#events === undefined) return;
     await channel.call('driver.start', {});
     if (this.#projectRoutes) await channel.call('driver.setProjectRoutes', this.#projectRoutes);
-    for (const { key, directory } of [...this.#active.values()]) {
+    for (const { key, directory, bundle, hasStarted } of [...this.#active.values()]) {
       const state = await channel
-        .call('driver.adopt', { key, directory })
+        .call('driver.adopt', { key, directory, ...(bundle && { bundle }) })
         .catch((error: unknown) => {
           if (channel.isClosed) throw error;
-          return 'unknown';
+          return 'failed';
         });
       if (state === 'running') continue;
       const now = this.#clock.wallNow();
@@ -131,6 +142,7 @@ export class RemoteDriver implements WorkerDriver {
         exitCode: null,
         reason: 'the privileged process of the node crashed while it was starting the attempt',
         interrupted: true,
+        ...(bundle !== undefined && state === 'unknown' && !hasStarted && { isGivenBack: true }),
         startedAt: now,
         endedAt: now,
         usage: {},

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { closedByClock } from '../../core/nodes/lending/model/clock-rules.ts';
 import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
 import { defaultMemoryBytes, type Resources } from '../../domain/nodes/resources.ts';
+import type { ItemLedger } from '../../execution/exec-driver/items/item-ledger.ts';
 import type { AttemptKey, Launch } from '../../execution/ports.ts';
 import { runtimeFor } from '../../execution/runtimes/model/runtimes.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -22,13 +23,15 @@ const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
 
 export class Admission {
   readonly #activeDirectory: string;
+  readonly #items: ItemLedger | undefined;
   /** The reservations by attempt name. */
   readonly #reserved: Promise<Map<string, Resources>>;
 
   /** Reading these takes a dozen files, so a change applies from the daemon's next start. */
   readonly #usable = { cpus: usableCpus(), memoryBytes: usableMemoryBytes() };
 
-  constructor(attemptsDirectory: string) {
+  constructor(attemptsDirectory: string, items?: ItemLedger) {
+    this.#items = items;
     this.#activeDirectory = join(attemptsDirectory, 'active');
     this.#reserved = this.#load();
   }
@@ -61,8 +64,12 @@ export class Admission {
     if (total('memoryBytes') > (bytesMax ?? Infinity)) throw notLent('not enough free memory');
     reserved.set(name, wanted);
     try {
-      using directory = Directory.open(launch.directory);
-      await directory.writeFile(fileName, JSON.stringify(wanted), 0o600);
+      const item = this.#items?.get(launch.directory);
+      if (item) item.notes = { [fileName]: JSON.stringify(wanted) };
+      else {
+        using directory = Directory.open(launch.directory);
+        await directory.writeFile(fileName, JSON.stringify(wanted), 0o600);
+      }
     } catch (error) {
       reserved.delete(name);
       throw error;
@@ -86,6 +93,8 @@ export class Admission {
   /** Ends the reservation of an attempt that has no processes. Never rejects. */
   async release(key: AttemptKey): Promise<void> {
     if (!(await this.#reserved).delete(nameOf(key))) return;
+    const item = this.#items?.get(join(this.#activeDirectory, nameOf(key)));
+    if (item) return void (item.notes = {});
     try {
       using active = Directory.open(this.#activeDirectory);
       await active.remove(`${nameOf(key)}/${fileName}`);
@@ -96,6 +105,7 @@ export class Admission {
 
   async #load(): Promise<Map<string, Resources>> {
     const reserved = new Map<string, Resources>();
+    await this.#items?.recover();
     using active = Directory.find(this.#activeDirectory);
     for (const name of (await active?.list()) ?? []) {
       const file = await active?.read(`${name}/${fileName}`, fileBytesMax);

@@ -2,31 +2,18 @@
 
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { isInside, writersOf } from '../../domain/nodes/shares.ts';
 import { attemptName } from '../../execution/exec-driver/attempt.ts';
 import { throwImageNotFound } from '../../execution/images/model/image-errors.ts';
 import type { AttemptKey, DriverEvents, ImageSource } from '../../execution/ports.ts';
-import { runtimeFor } from '../../execution/runtimes/model/runtimes.ts';
 import { withResolvedPaths } from '../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { isLentMachine } from '../../lib/system/machine-mode.ts';
 import { readLendingRules } from '../lending-rules.ts';
 import type { AttemptStart } from '../protocol.ts';
-import {
-  assertGpuDevices,
-  assertLaunchAllowed,
-  assertOwnDirectory,
-  assertRealHostPaths,
-} from './owner-rules.ts';
+import { assertGpuDevices, assertOwnDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 /** Sends the driver's events to the daemon. A start and an exit that directly follows are one message. */
-function relayEvents({
-  attemptsDirectory,
-  workloads,
-  admission,
-  notify,
-}: SessionContext): DriverEvents {
+function relayEvents({ attemptsDirectory, workloads, notify }: SessionContext): DriverEvents {
   const starts = new Map<string, AttemptStart>();
   const takeStart = (key: AttemptKey) => {
     const start = starts.get(attemptName(key));
@@ -43,7 +30,7 @@ function relayEvents({
     },
     exited(key, exit) {
       const start = takeStart(key);
-      void admission.release(key);
+
       void workloads.directories
         .summarize(join(attemptsDirectory, 'active', attemptName(key)))
         .catch(() => undefined)
@@ -54,7 +41,7 @@ function relayEvents({
 }
 
 export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> {
-  const { home, config, attemptsDirectory, clock, workloads, admission, daemon, notify } = context;
+  const { home, config, attemptsDirectory, workloads, daemon, notify } = context;
   const { driver, runtimeImages, housekeeping, sharedDirectories } = workloads;
   return {
     async 'driver.start'() {
@@ -64,54 +51,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.stop': () => driver.stop(),
     async 'driver.launch'(launch) {
       assertOwnDirectory(attemptsDirectory, launch);
-      assertLaunchAllowed(config, launch, isLentMachine(home));
-      const rules = await readLendingRules(home, config);
-      await assertRealHostPaths(launch, sharedDirectories);
-      const { isEngine = false } = runtimeFor(launch.isolationLevel);
-      const mounts: Record<string, string> = {};
-      const mountOptions = { ...launch.mountOptions };
-      for (const [target, source] of Object.entries(launch.mounts ?? {})) {
-        const {
-          writable = false,
-          create = false,
-          project,
-          remote,
-          unlocked = [],
-        } = mountOptions[target] ?? {};
-        if (remote) {
-          mounts[target] = '/dev/null';
-          mountOptions[target] = { writable, remote };
-          continue;
-        }
-        const options = { writable, create, ...(project && { project }) };
-        const { path, ...share } = await sharedDirectories.find(
-          { source, ...options },
-          rules,
-          isEngine,
-        );
-        mounts[target] = path;
-        const ofProject = unlocked.some((it) => isInside(path, it)) ? 'concurrent' : 'single';
-        const writers = project ? ofProject : writersOf(rules, path);
-        mountOptions[target] = {
-          ...options,
-          ...share,
-          ...(writers && { writers }),
-          ...(project && { unlocked }),
-        };
-      }
-      const admitted = await admission.admit(launch, rules, clock.wallNow());
-      const { directories = [], writable_directories: written = [] } = rules;
-      const shareRights = JSON.stringify([launch.shareRights, directories, written]);
-      try {
-        await driver.launch({
-          ...admitted,
-          shareRights,
-          ...(launch.mounts && { mounts, mountOptions }),
-        });
-      } catch (error) {
-        await admission.release(launch.key);
-        throw error;
-      }
+      await driver.launch(launch);
     },
     async 'driver.testGpu'(request) {
       assertGpuDevices(request.devices);
@@ -119,9 +59,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     },
     async 'driver.adopt'(attempt) {
       assertOwnDirectory(attemptsDirectory, attempt);
-      const state = await driver.adopt(attempt.key, attempt.directory);
-      if (state === 'unknown') await admission.release(attempt.key);
-      return state;
+      return await driver.adopt(attempt.key, attempt.directory, attempt.bundle);
     },
     async 'driver.stdin'({ key, body }) {
       const stdin = await driver.stdin(key);

@@ -1,6 +1,7 @@
 /** Serves one connection from the daemon. */
 
 import type { Socket } from 'node:net';
+import { ItemLedger } from '../../execution/exec-driver/items/item-ledger.ts';
 import type { Log, LogLevel } from '../../lib/ports/log.ts';
 import { RpcChannel } from '../../lib/rpc/channel.ts';
 import { dispatchTo } from '../../lib/rpc/operations.ts';
@@ -14,6 +15,7 @@ import { Admission } from './admission.ts';
 import { driverHandlers } from './driver-handlers.ts';
 import { fileHandlers } from './file-handlers.ts';
 import { hostHandlers } from './host-handlers.ts';
+import { ownerRulesStep } from './launch-step.ts';
 import type { SessionContext } from './session-context.ts';
 import { terminalHandlers } from './terminal-handlers.ts';
 import { upgradeHandlers } from './upgrade-handlers.ts';
@@ -52,8 +54,12 @@ export function startSession(socket: Socket, settings: SessionSettings): Session
     warn: logAt('warn'),
     error: logAt('error'),
   };
-  const workloads = createWorkloads({ ...settings, log });
-  const admission = new Admission(settings.attemptsDirectory);
+  const items = new ItemLedger(settings.attemptsDirectory);
+  const admission = new Admission(settings.attemptsDirectory, items);
+  const workloads = createWorkloads(
+    { ...settings, log },
+    { items, stepFor: (shared) => ownerRulesStep(settings, admission, shared) },
+  );
   const sockets = new OfferedSockets(settings.home);
   void daemon.closed.then(() => sockets.close());
   const context = { ...settings, log, workloads, admission, sockets, daemon, notify };

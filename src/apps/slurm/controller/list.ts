@@ -93,12 +93,14 @@ async function runsOf(
   const row = rowOf(deps, job, task);
   if (row.restarts === 0 || !duplicates) return [row];
   const earlier = (await deps.context.store.attempts(task.id))
-    .filter(({ attempt }) => attempt <= row.restarts)
+    .filter(({ outcome }) => outcome?.reason_code !== 'given_back')
+    .filter(({ attempt }) => attempt <= row.restarts + (task.givenBack ?? 0))
     .map(({ attempt, nodeId, assignedAt, startedAt, endedAt, outcome }) => ({
       ...rowOf(deps, job, {
         ...task,
         state: 'failed',
         attempt,
+        givenBack: 0,
         nodeId,
         assignedAt,
         startedAt,
@@ -180,7 +182,10 @@ async function elementRows(
 
 function rowOf({ tasks, queue, context }: SlurmDeps, job: JobRecord, task: TaskRecord): JobView {
   const { resources = {}, env = {}, timeout_ms: timeoutMs = null } = timedSpec(task);
-  const [state, usualReason] = jobStateOf(task, context.clock.wallNow());
+  const [state, usualReason] = jobStateOf(
+    queue.dispatcher.waitsInBundle(task) ? { ...task, state: 'queued' } : task,
+    context.clock.wallNow(),
+  );
   const isHeld = task.state === 'queued' && queue.dispatcher.isHeldByWriter(task.id);
   const reason = isHeld ? 'ShareInUse' : usualReason;
   const { node, exit_code, signal, usage, ended_at } = tasks.view(task);
@@ -196,7 +201,13 @@ function rowOf({ tasks, queue, context }: SlurmDeps, job: JobRecord, task: TaskR
     gpus: resources.gpus ?? 0,
     memory_bytes: resources.memory_bytes ?? null,
     timeout_ms: timeoutMs,
-    restarts: task.spec.restart === 'no' ? 0 : Math.max(0, task.attempt - (isPending ? 0 : 1)),
+    restarts:
+      task.spec.restart === 'no'
+        ? 0
+        : Math.max(
+            0,
+            task.attempt - (task.givenBack ?? 0) - (isPending && task.state !== 'assigned' ? 0 : 1),
+          ),
     cpu_ms: usage?.cpu_ms ?? null,
     memory_peak_bytes: usage?.memory_peak_bytes ?? null,
     created_at: isoTime(job.createdAt),

@@ -1,5 +1,10 @@
 /** When a task's working directory needs the account's file process. */
+
+import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { isPlainPath } from '../../../execution/model/small-files.ts';
 
 /** Whether the node puts files into the working directory before the launch, other than volume seeds. */
 export function startsWithFiles(spec: TaskSpec): boolean {
@@ -13,4 +18,31 @@ export function startsWithFiles(spec: TaskSpec): boolean {
 /** Whether the node reads files from the working directory after the exit. */
 export function endsWithFiles({ outputs = [], memory_outputs = [] }: TaskSpec): boolean {
   return outputs.length > 0 || memory_outputs.length > 0;
+}
+
+/**
+ * Whether all the files that an attempt starts with, and that it is expected to write, are small and plain.
+ */
+export function filesTravelWithBundle({ bundle, spec }: Assignment): boolean {
+  const { inputs = [], outputs = [], ...others } = spec;
+  if (
+    bundle === undefined ||
+    spec.image !== undefined ||
+    startsWithFiles(others) ||
+    endsWithFiles(others)
+  )
+    return false;
+  return (
+    inputs.length + outputs.length <= taskLimits.smallFilesMax &&
+    inputs.reduce((sum, file) => sum + file.size_bytes, 0) <= taskLimits.smallFilesBytesMax &&
+    inputs.every((file) => isRegularFile(file) && isPlainPath(file.path)) &&
+    outputs.every(isPlainPath)
+  );
+}
+
+/** Whether an attempt may get by without a directory. */
+export function mayLackDirectory(assignment: Assignment): boolean {
+  const { series, spec } = assignment;
+  if (series === undefined || spec.image !== undefined) return false;
+  return filesTravelWithBundle(assignment) || !(startsWithFiles(spec) || endsWithFiles(spec));
 }

@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import type { LogName } from '../../../domain/tasks/log-times.ts';
 import type { OutputTail } from '../../../domain/tasks/outcome.ts';
+import type { SmallFile } from '../../../execution/model/small-files.ts';
 import type { AttemptKey } from '../../../execution/ports.ts';
 import type { Ending } from '../../scheduler/attempt-result.ts';
 import type { EvictionPressure } from '../model/trees.ts';
@@ -18,6 +19,8 @@ export interface Pauses {
 
 /** An attempt left by a previous daemon. */
 export interface UnfinishedAttempt {
+  /** It is certain that its command has not been started. */
+  readonly isUnstarted?: boolean;
   readonly assignment: Assignment;
   readonly directory: string;
   readonly pauses: Pauses;
@@ -41,6 +44,8 @@ export interface ExitSummary {
   readonly stdout: OutputTail;
   readonly stderr: OutputTail;
   readonly written: WrittenFiles;
+  /** The content of `written`, if the attempt has no directory. */
+  readonly files?: readonly SmallFile[];
   /** See `reclaimSpace`. */
   readonly hasRoom: boolean;
 }
@@ -127,7 +132,8 @@ export interface AttemptDirectories {
   headroomBytes(): Promise<number>;
   /**
    * Frees space if needed, then creates the attempt's directory with its assignment and an empty
-   * `work/`. If the attempt has run before, only its logs are kept.
+   * `work/`. If the attempt has run before, only its logs are kept. For a task of a job array, the creation
+   * may be put off until a method or the driver needs the directory.
    */
   create(assignment: Assignment): Promise<string>;
   /** Every attempt whose result was not acknowledged, including those of previous daemons. */

@@ -3,13 +3,17 @@
  * input.
  */
 
+import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { Identities } from '../../../cluster/accounts/controller/identities.ts';
 import type { CheckpointContent } from '../../../domain/tasks/checkpoint.ts';
 import { resolveLinks } from '../../../domain/tasks/file-tree.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { RetainedFileList } from '../../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { type SmallOutput, smallBlobLimits } from '../../../domain/tasks/small-blobs.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { forEachConcurrently } from '../../../lib/slots.ts';
@@ -41,6 +45,11 @@ import type { Sender, Uploads } from './uploads.ts';
 
 /** How many blobs of one batch are handled at once. */
 const concurrentBlobsMax = 32;
+
+interface CallingNode {
+  readonly nodeId: string;
+  readonly isUntrusted?: boolean;
+}
 
 type RetainedSelection = Pick<DataOf<'retained_list_request'>, 'path' | 'packed'>;
 
@@ -132,14 +141,17 @@ export class FileOperations {
    * that it is running. Other callers may read any blob.
    */
   #mayRead({ principal }: AuthenticatedCaller, sha256: string): boolean {
-    if (principal.kind !== 'node' || !principal.isUntrusted) return true;
+    return principal.kind !== 'node' || this.#readRuleFor(principal)(sha256);
+  }
+
+  #readRuleFor(node: CallingNode): (sha256: string) => boolean {
+    if (!node.isUntrusted) return () => true;
     const { dispatcher } = this.#deps;
-    return [...(dispatcher.node(principal.nodeId)?.allocation.tasks.keys() ?? [])]
+    const inputs = [...(dispatcher.node(node.nodeId)?.allocation.tasks.keys() ?? [])]
       .flatMap((id) => dispatcher.task(id)?.spec ?? [])
-      .some(
-        (spec) =>
-          isTrustedFor(principal, spec) && blobsOf(spec).some((input) => input.sha256 === sha256),
-      );
+      .flatMap((spec) => (isTrustedFor(node, spec) ? blobsOf(spec) : []));
+    const hashes = new Set(inputs.map(({ sha256 }) => sha256));
+    return (sha256) => hashes.has(sha256);
   }
 
   /**
@@ -166,12 +178,48 @@ export class FileOperations {
 
   /** Like `storeBlob`, for a node. The leader's own worker calls this directly. */
   async storeOutput(
-    node: { readonly nodeId: string; readonly isUntrusted?: boolean },
+    node: CallingNode,
     taskId: string,
     sha256: string | undefined,
     content: Readable,
   ): Promise<BlobAdded> {
-    const { uploads, access, identities, dispatcher } = this.#deps;
+    const stored = await this.#deps.uploads.store(this.#senderFor(node, taskId), sha256, content);
+    if (node.isUntrusted)
+      await this.#deps.untrustedUploads.record(taskId, node.nodeId, stored.sha256);
+    return stored;
+  }
+
+  /** Like `storeOutput` for each file, with shared flushes. A failure can leave some of them stored. */
+  async storeSmallOutputs(node: CallingNode, files: readonly SmallOutput[]): Promise<void> {
+    const blobs = files.map(({ task_id: taskId, content_base64: base64 }) => {
+      const content = Buffer.from(base64, 'base64');
+      const sha256 = createHash('sha256').update(content).digest('hex');
+      return { taskId, sha256, content, sender: this.#senderFor(node, taskId) };
+    });
+    for (const own of Map.groupBy(blobs, ({ sender }) => sender.account).values())
+      if (own[0]) await this.#deps.uploads.preload(own[0].sender, own);
+    await forEachConcurrently(blobs, concurrentBlobsMax, ({ taskId, sha256, content }) =>
+      this.storeOutput(node, taskId, sha256, Readable.from([content])),
+    );
+  }
+
+  /** Resolves with each blob in Base64, or with null if it is missing, forbidden or beyond the limits. */
+  async readSmallInputs(node: CallingNode, hashes: readonly string[]): Promise<(string | null)[]> {
+    const mayRead = this.#readRuleFor(node);
+    const contents = new Map<string, string>();
+    let freeBytes: number = smallBlobLimits.bytesMax;
+    await forEachConcurrently(hashes.filter(mayRead), concurrentBlobsMax, async (sha256) => {
+      const blob = await this.#deps.blobs.get(sha256);
+      if (!blob || blob.sizeBytes > Math.min(freeBytes, taskLimits.smallFilesBytesMax))
+        return void blob?.stream.destroy();
+      freeBytes -= blob.sizeBytes;
+      contents.set(sha256, (await buffer(blob.stream)).toString('base64'));
+    });
+    return hashes.map((sha256) => contents.get(sha256) ?? null);
+  }
+
+  #senderFor(node: CallingNode, taskId: string): Sender {
+    const { access, identities, dispatcher } = this.#deps;
     const task = dispatcher.task(taskId);
     if (task === undefined || !dispatcher.node(node.nodeId)?.allocation.tasks.has(taskId)) {
       throw new MusterError(
@@ -184,14 +232,7 @@ export class FileOperations {
     }
     const owner = access.ownerOf(task, identities.roleOfAnyOwner(task.owner));
     const isExempt = !node.isUntrusted && access.may(owner, 'upload.exceedQuota');
-    const stored = await uploads.store(
-      { account: task.owner, isQuotaEnforced: !isExempt },
-      sha256,
-      content,
-    );
-    if (node.isUntrusted)
-      await this.#deps.untrustedUploads.record(taskId, node.nodeId, stored.sha256);
-    return stored;
+    return { account: task.owner, isQuotaEnforced: !isExempt };
   }
 
   /** Resolves with the hashes for which `blobSize` finds no blob. */

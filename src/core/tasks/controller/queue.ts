@@ -211,6 +211,8 @@ export class Queue implements NodeTracker {
     );
     this.dispatcher = this.#dispatcher.view;
     this.#reconcilers = deps.reconcilers ?? [];
+    const arrays = this.#reconcilers.find((one) => 'termsOf' in one);
+    this.#dispatcher.useArrays((id) => arrays?.termsOf?.(id));
     this.#capacity = queueCapacityFor(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
     this.#results = deps.results ?? {

@@ -6,6 +6,7 @@ import type { TaskState } from '../../../domain/tasks/states.ts';
 import type { Moment } from '../../../domain/tasks/timing.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
+import type { ArrayTerms } from '../../scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../scheduler/active-tasks.ts';
 import type { Batch } from '../../scheduler/outbox.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
@@ -62,6 +63,8 @@ export interface Reconciler {
    * together.
    */
   stepsForBatch?(at: Moment, batch: Batch): readonly Step[];
+  /** Returns the settings of a job array that this reconciler manages. */
+  termsOf?(arrayId: string): ArrayTerms | undefined;
   /** When to reconcile even if nothing changes, on the monotonic clock, or Infinity. */
   wakeAt(): number;
 }

@@ -30,6 +30,17 @@ test('an assignment is launched, reported and retired', () => {
   assert.equal(worker.executor.wakeAt(), null);
 });
 
+test('a stop does not override an exit that preceded it, but was reported later', () => {
+  for (const wasUnsignalled of [true, false]) {
+    const worker = new TestWorker();
+    worker.assign('t');
+    worker.cancel('t', 1, 'SIGTERM');
+    worker.executor.handle(0, { type: 'exited', taskId: 't', attempt: 1, wasUnsignalled });
+    worker.end('t');
+    assert.match(worker.done().at(-1) ?? '', wasUnsignalled ? /^completed/ : /^cancelled/);
+  }
+});
+
 test('the launched assignment contains the spec and its environment', () => {
   const executor = new Executor(lending({}));
   const spec = { command: ['a', 'b'], env: { A: '1' }, timeout_ms: 7 };

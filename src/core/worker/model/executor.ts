@@ -8,7 +8,8 @@
  * after a backoff, its result is withdrawn and it starts again under the same attempt number.
  *
  * Invariants: two attempts of one task never run at the same time on this node; an attempt's
- * resources stay reserved until it has ended; an attempt with `on_disconnect: exclusive` is killed
+ * resources stay reserved until it has ended, and the attempts of a bundle share one reservation
+ * (see execution/model/bundle-queue.ts); an attempt with `on_disconnect: exclusive` is killed
  * when the node's lease expires; an attempt that the controller has superseded reports no result;
  * two attempts never use one volume at the same time.
  */
@@ -20,6 +21,7 @@ import { formatLevels, type IsolationLevel } from '../../../domain/runtimes/isol
 import { type Assignment, timedSpec } from '../../../domain/tasks/assignment.ts';
 import {
   type AttemptOutcome,
+  type AttemptReasonCode,
   describeExit,
   refusalForVolumes,
 } from '../../../domain/tasks/outcome.ts';
@@ -144,6 +146,8 @@ export class Executor {
    */
   readonly #rejected = new Map<string, DataOf<'task_rejected'>>();
   #reserved: Resources = noResources;
+  /** The number of attempts in each bundle that have not ended. */
+  readonly #bundles = new Map<string, number>();
   readonly #gpus = new GpuReservations();
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
   /** Since when the node has had no controller. Infinity while it has one. */
@@ -259,21 +263,8 @@ export class Executor {
         return this.#renew(nowMs, input.sentMs);
       case 'started':
         return this.#started(nowMs, input);
-      case 'unprepared': {
-        // The privileged process rejects a launch if lending stopped while the attempt was being prepared.
-        const { closedReason } = this.#lending;
-        const tracked = this.#current(input);
-        if (tracked && input.lost && closedReason !== null)
-          tracked.ending ??= { status: 'returned', reason: closedReason };
-        const outcome = {
-          exit_code: null,
-          execution_ms: 0,
-          reason: input.reason,
-          ...(input.volumePaths && refusalForVolumes(input.volumePaths)),
-          ...(input.wasNeverLaunched && { never_launched: true }),
-        };
-        return this.#ended(nowMs, { ...input, outcome, interrupted: input.lost });
-      }
+      case 'unprepared':
+        return this.#unprepared(nowMs, input);
       case 'unhealthy': {
         const tracked = this.#current(input);
         if (tracked?.phase !== 'running' || tracked.ending) return;
@@ -401,6 +392,8 @@ export class Executor {
       ...(task.account === undefined ? {} : { account: task.account }),
       ...(task.share_rights && { shareRights: task.share_rights }),
       ...(task.series !== undefined && { series: task.series }),
+      ...(task.bundle !== undefined && { bundle: task.bundle }),
+      ...(task.given_back && { givenBack: task.given_back }),
       ...(task.role === undefined ? {} : { role: task.role }),
       ...(task.host_paths && { hostPaths: task.host_paths }),
       ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
@@ -489,8 +482,7 @@ export class Executor {
     const other = this.#tracked.get(assignment.taskId);
     if (other && other.assignment.attempt > assignment.attempt) return this.#dispose(assignment);
     if (other) {
-      this.#reserved = subtractResources(this.#reserved, other.demand.resources);
-      this.#gpus.release(assignment.taskId);
+      if (other.phase !== 'ended') this.#release(other);
       this.#dispose(other.assignment);
     }
     const tracked = this.#track(assignment, demandOfAssignment(assignment));
@@ -528,9 +520,25 @@ export class Executor {
       restartBlocker: null,
     };
     this.#tracked.set(assignment.taskId, tracked);
-    this.#reserved = addResources(this.#reserved, demand.resources);
+    if (this.#countInBundle(assignment, 1) === 1)
+      this.#reserved = addResources(this.#reserved, demand.resources);
     this.#gpus.reserve(assignment.taskId, gpuReservation(assignment, demand));
     return tracked;
+  }
+
+  #release({ assignment, demand }: TrackedAttempt): void {
+    if (this.#countInBundle(assignment, -1) <= 0)
+      this.#reserved = subtractResources(this.#reserved, demand.resources);
+    this.#gpus.release(assignment.taskId);
+  }
+
+  /** Returns the new number of attempts in the bundle, or `change` for an attempt without one. */
+  #countInBundle({ bundle }: Assignment, change: 1 | -1): number {
+    if (bundle === undefined) return change;
+    const count = (this.#bundles.get(bundle) ?? 0) + change;
+    if (count > 0) this.#bundles.set(bundle, count);
+    else this.#bundles.delete(bundle);
+    return count;
   }
 
   #rejectionReason(nowMs: number, demand: Demand, assignment: Assignment): string | null {
@@ -542,7 +550,8 @@ export class Executor {
     if (this.#lending.isLent && usesHost(spec)) return lentRule;
     if (isolationLevels.size === 0) return 'the node offers no isolation level';
     if (Number.isFinite(this.#offlineSinceMs) && this.#fenceOf(spec) !== null) return fenceReason;
-    const total = addResources(this.#reserved, resources);
+    const isReserved = this.#bundles.has(assignment.bundle ?? '');
+    const total = isReserved ? noResources : addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
     if (total.memoryBytes > capacity.memoryBytes) return 'not enough free memory';
     if (gpus.length < (demand.gpus?.count ?? 0)) return 'too few GPUs were assigned';
@@ -692,17 +701,36 @@ export class Executor {
     this.#applyLending(nowMs, tracked);
   }
 
-  #exited(input: { readonly taskId: string; readonly attempt: number }): void {
+  #unprepared(nowMs: number, input: Extract<ExecutorInput, { type: 'unprepared' }>): void {
+    const { reason, lost, isGivenBack } = input;
     const tracked = this.#current(input);
-    if (tracked && mayRun(tracked)) tracked.phase = 'exited';
+    // The privileged process rejects a launch if lending stopped while the attempt was being prepared.
+    const returnReason = isGivenBack ? reason : this.#lending.closedReason;
+    if (tracked && lost && returnReason !== null)
+      tracked.ending ??= { status: 'returned', reason: returnReason };
+    const outcome = {
+      exit_code: null,
+      execution_ms: 0,
+      reason,
+      ...(isGivenBack && { reason_code: 'given_back' satisfies AttemptReasonCode }),
+      ...(input.volumePaths && refusalForVolumes(input.volumePaths)),
+      ...(input.wasNeverLaunched && { never_launched: true }),
+    };
+    this.#ended(nowMs, { ...input, outcome, interrupted: lost });
+  }
+
+  #exited(input: Extract<ExecutorInput, { type: 'exited' }>): void {
+    const tracked = this.#current(input);
+    if (!tracked || !mayRun(tracked)) return;
+    tracked.phase = 'exited';
+    if (input.wasUnsignalled) tracked.ending = null;
   }
 
   #ended(nowMs: number, input: Omit<Extract<ExecutorInput, { type: 'ended' }>, 'type'>): void {
     const tracked = this.#current(input);
     if (!tracked || tracked.phase === 'ended') return;
     tracked.phase = 'ended';
-    this.#reserved = subtractResources(this.#reserved, tracked.demand.resources);
-    this.#gpus.release(tracked.assignment.taskId);
+    this.#release(tracked);
     for (const next of [...this.#waiting.values()])
       if (!this.#tracked.has(next.taskId)) this.#admit(nowMs, next);
     if (tracked.stale) return this.#retire(nowMs, tracked);
@@ -979,6 +1007,8 @@ export type ExecutorInput =
       readonly volumePaths?: readonly string[] | undefined;
       /** Whether no command of the attempt has run. Absent if that is unknown, as after a restart. */
       readonly wasNeverLaunched?: boolean;
+      /** Whether the driver has taken the attempt out of its bundle's queue. */
+      readonly isGivenBack?: boolean;
       readonly lost: boolean;
     }
   /** A `pause` or `resume` command has failed. */
@@ -999,7 +1029,13 @@ export type ExecutorInput =
    * The process tree has exited and outputs are being stored. Timeouts, leases and signals stop
    * applying.
    */
-  | { readonly type: 'exited'; readonly taskId: string; readonly attempt: number }
+  | {
+      readonly type: 'exited';
+      readonly taskId: string;
+      readonly attempt: number;
+      /** It had exited before the node tried to stop it, so its result stands. */
+      readonly wasUnsignalled?: boolean;
+    }
   /** The outputs are stored. `interrupted` means that it is not known how the process ended. */
   | {
       readonly type: 'ended';

@@ -13,6 +13,7 @@ import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import type { AttemptReasonCode, Readiness } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { SmallInput } from '../../../execution/model/small-files.ts';
 import type { DriverExit } from '../../../execution/ports.ts';
 import type { UnfinishedAttempt } from '../../task-files/ports/attempt-directories.ts';
 import type { Fetched } from '../model/local-restart.ts';
@@ -53,6 +54,8 @@ export interface Prepared extends Fetched {
   readonly environment?: string;
   /** See `Launch.trees`. */
   readonly trees?: readonly string[];
+  /** See `Launch.inputs`. */
+  readonly inputs?: readonly SmallInput[];
   /** Whether the directory is being filled for the setup command. */
   readonly isForSetup?: boolean;
 }

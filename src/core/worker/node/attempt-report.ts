@@ -7,10 +7,12 @@ import type {
   OutputTail,
 } from '../../../domain/tasks/outcome.ts';
 import { notStarted } from '../../../domain/tasks/reasons.ts';
+import type { SmallFile } from '../../../execution/model/small-files.ts';
 import type { DriverExit } from '../../../execution/ports.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type {
   AttemptDirectories,
+  ExitSummary,
   WrittenFiles,
 } from '../../task-files/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../task-files/ports/work-files.ts';
@@ -31,6 +33,8 @@ export interface AttemptReport {
   /** Whether the working directory is retained, because some of its files are not stored. */
   readonly keepsWork: boolean;
   readonly written: WrittenFiles;
+  /** See `ExitSummary.files`. */
+  readonly files?: readonly SmallFile[];
   /** Whether the node's disk had enough free space after the exit. */
   readonly hasRoom: boolean;
 }
@@ -49,9 +53,9 @@ export async function readReport(
 ): Promise<AttemptReport> {
   const { assignment, directory, exit, isUnfinished } = attempt;
   let readError: string | undefined;
-  const { stdout, stderr, written, hasRoom } = await directories
+  const { stdout, stderr, written, files, hasRoom } = await directories
     .summarize(directory)
-    .catch((error: unknown) => {
+    .catch((error: unknown): ExitSummary => {
       readError = `the output could not be read: ${toMusterError(error).message}`;
       const empty: OutputTail = { size_bytes: 0, tail_base64: '' };
       return {
@@ -73,6 +77,7 @@ export async function readReport(
     isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
     keepsWork: false,
     written,
+    ...(files && { files }),
     hasRoom,
     outcome: {
       exit_code: exit.exitCode,

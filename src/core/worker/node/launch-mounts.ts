@@ -31,12 +31,14 @@ export function uploadsOf(assignment: Assignment): readonly TreeEntry[] {
   return [...files, ...seeds];
 }
 
+export type LaunchMounts = Pick<Launch, 'volumes' | 'mounts' | 'mountOptions' | 'files'>;
+
 /** Resolves shared directories at launch time, so that the node owner's current settings apply. */
 export async function mountsOf(
   { sharedDirectory }: Pick<WorkerDeps, 'sharedDirectory'>,
   assignment: Assignment,
   isolationLevel: IsolationLevel,
-): Promise<Pick<Launch, 'volumes' | 'mounts' | 'mountOptions' | 'files'>> {
+): Promise<LaunchMounts> {
   const { existing = [], unlocked, refusal } = assignment.hostPaths ?? {};
   if (refusal !== undefined) throw new MusterError('PERMISSION_DENIED', refusal);
   const volumes: Record<string, string> = {};

@@ -15,9 +15,10 @@ import { privilegedReasons } from '../../../execution/runtimes/engine/model/priv
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { definedFields } from '../../../lib/pick.ts';
+import type { RecentResults } from '../../../lib/recent-results.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
 import type { Prepared } from './attempt-hook.ts';
-import { mountsOf } from './launch-mounts.ts';
+import { type LaunchMounts, mountsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 interface LaunchRequest {
@@ -26,6 +27,8 @@ interface LaunchRequest {
   readonly isolationLevel: IsolationLevel;
   readonly network: NetworkMode;
   readonly fetched: Prepared;
+  /** Lets the attempts of a bundle resolve their shared directories once. */
+  readonly recentMounts: RecentResults<LaunchMounts>;
   /** The remaining lease time, or Infinity if the attempt needs no lease. */
   leaseLeftMs(): number;
 }
@@ -33,19 +36,24 @@ interface LaunchRequest {
 /** Rejects if a shared directory is not available, or if the attempt's lease has expired. */
 export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
   const { assignment, isolationLevel } = request;
-  const { account = '', series, shareRights } = assignment;
-  const { image, secrets, trees } = request.fetched;
+  const { account = '', series, bundle, shareRights, spec, hostPaths } = assignment;
+  const { image, secrets, trees, inputs } = request.fetched;
   if (assignment.gpus?.length)
     await deps.gpus.tests?.assertPassed(
       assignment.gpus,
       gpuRuntimeOf(isolationLevel, image !== undefined),
     );
-  const mounts = await mountsOf(deps, assignment, isolationLevel);
+  const key = bundle && spec.mounts && JSON.stringify([bundle, spec.mounts, spec.files, hostPaths]);
+  const mounts = await request.recentMounts.get(key, () =>
+    mountsOf(deps, assignment, isolationLevel),
+  );
   return {
     ...processSpecOf(deps, request, image),
     ...(account !== '' && { account }),
     ...(shareRights && { shareRights }),
     ...(series !== undefined && { series }),
+    ...(bundle !== undefined && { bundle }),
+    ...(inputs && { inputs }),
     ...(secrets && { secrets }),
     ...(trees && { trees }),
     ...mounts,
@@ -136,7 +144,7 @@ function processSpecOf(
   const { directory, isolationLevel, network } = request;
   const hasOwnNetwork = network !== 'host';
   const { taskId, attempt, spec, gpus: reserved = [] } = request.assignment;
-  const { rendezvous } = request.assignment;
+  const { rendezvous, givenBack = 0 } = request.assignment;
   const access = gpus.access(reserved, isSandboxed(isolationLevel) && !spec.container?.privileged);
   const { isEngine, guest } = runtimeFor(isolationLevel);
   // Only the build of an image is privileged, not the container that runs it.
@@ -176,7 +184,7 @@ function processSpecOf(
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),
       MUSTER_TASK: taskId,
-      MUSTER_ATTEMPT_NUMBER: String(attempt),
+      MUSTER_ATTEMPT_NUMBER: String(attempt - givenBack),
       MUSTER_NODE: nodeName(),
       MUSTER_PROGRESS: posix.join(work, progressFile),
       ...(spec.checkpoint && { MUSTER_CHECKPOINT: posix.join(work, spec.checkpoint.path) }),

@@ -10,13 +10,16 @@
 import { Readable } from 'node:stream';
 import type { IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { LogName } from '../../../domain/tasks/log-times.ts';
 import type { Readiness } from '../../../domain/tasks/outcome.ts';
 import { publicTitle } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
+import { givenBack } from '../../../execution/model/bundle-queue.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../../execution/ports.ts';
 import { type ErrorCode, errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
+import { RecentResults } from '../../../lib/recent-results.ts';
 import type { DataOf, LinkMessage } from '../../../platform/link/model/messages.ts';
 import type { AttemptSummary } from '../../scheduler/link-messages.ts';
 import { noResources } from '../../scheduler/placement/candidate.ts';
@@ -46,6 +49,7 @@ import { orderedStopMsMax, stopAllMsMax } from '../model/stop-order.ts';
 import { type Attempt, InitFailure, type Prepared } from './attempt-hook.ts';
 import { type AttemptReport, readReport, reasonLengthMax } from './attempt-report.ts';
 import { HookRunner } from './hook-runner.ts';
+import type { LaunchMounts } from './launch-mounts.ts';
 import { launchSpecOf } from './launch-spec.ts';
 import { SavedReplicas } from './saved-replicas.ts';
 import { TransferTimer } from './transfer-timer.ts';
@@ -102,6 +106,8 @@ const retryableCodes: ReadonlySet<ErrorCode> = new Set([
  */
 const endAllTimeoutMs = 20_000;
 const stopAllPollMs = 50;
+/** Without a reason, each abort would create an exception with a stack trace. */
+const exitedReason = new DOMException('the attempt has exited', 'AbortError');
 /** A disk that takes this long to create the directory of an attempt is hung. */
 const hungDiskMs = 30_000;
 /** How long `stopAll` waits for acknowledgements. The next daemon resends the remaining results. */
@@ -113,6 +119,7 @@ export class Worker {
   readonly #attempts = new Map<string, ActiveAttempt>();
   readonly #saved: SavedReplicas;
   readonly #hooks: HookRunner;
+  readonly #recentMounts: RecentResults<LaunchMounts>;
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
@@ -128,6 +135,7 @@ export class Worker {
 
   constructor(deps: WorkerDeps) {
     this.#deps = deps;
+    this.#recentMounts = new RecentResults(deps.clock, taskLimits.bundleWaitMsMax);
     this.#saved = new SavedReplicas(deps.replicaStore, deps.log);
     this.#hooks = new HookRunner(deps.hooks, deps.log);
   }
@@ -482,7 +490,7 @@ export class Worker {
     if (restarts > 0) {
       const fields = { name: spec.name, taskId, attempt: assigned.attempt, restarts };
       log.info('restarting a replica without the controller', fields);
-    } else log.info('starting an attempt', logFieldsOf(assigned));
+    } else log[assigned.bundle ? 'debug' : 'info']('starting an attempt', logFieldsOf(assigned));
     this.#lastActivityAt = clock.wallNow();
     const saved = this.#saved.find(assigned);
     const { directory: earlierDirectory = null } = this.#find(assigned) ?? {};
@@ -565,9 +573,11 @@ export class Worker {
       const settings = await launchSpecOf(this.#deps, {
         ...{ directory, isolationLevel, fetched },
         assignment: { ...assignment, spec },
+        recentMounts: this.#recentMounts,
         network: this.#networkOf(spec, isolationLevel),
         leaseLeftMs: () => this.#executor?.leaseLeftMs(clock.now(), assignment) ?? 0,
       });
+      throwIfAborted(abort);
       // A setup command's directory is being observed, so its files cannot move into a shared sandbox.
       const { series: _, ...unshared } = settings;
       await driver.launch(attempt.onInitExit ? unshared : settings);
@@ -655,7 +665,8 @@ export class Worker {
 
   #launchFailed(assignment: Assignment, problem: MusterError): void {
     const { taskId, attempt } = assignment;
-    this.#deps.log.info('an attempt did not start', {
+    const isGivenBack = problem.reason?.code === 'given_back';
+    this.#deps.log[isGivenBack ? 'debug' : 'info']('an attempt did not start', {
       ...logFieldsOf(assignment),
       problem: problem.message,
     });
@@ -679,6 +690,7 @@ export class Worker {
       volumePaths,
       lost,
       wasNeverLaunched,
+      isGivenBack,
     });
   }
 
@@ -794,14 +806,20 @@ export class Worker {
     }
     let reason = 'the daemon stopped before the process was started';
     try {
-      if ((await driver.adopt(assignment, directory)) === 'running')
+      if ((await driver.adopt(assignment, directory, assignment.bundle)) === 'running')
         return refusal ? await driver.signal(assignment, 'SIGKILL') : undefined;
     } catch (error) {
       reason = `the attempt could not be adopted after a daemon restart: ${toMusterError(error).message}`;
     }
     this.#setServing(attempt, false);
     attempt.ended.resolve();
-    this.#handle({ type: 'unprepared', ...keyOf(assignment), reason, lost: true });
+    this.#handle({
+      type: 'unprepared',
+      ...keyOf(assignment),
+      reason,
+      lost: true,
+      isGivenBack: found.isUnstarted === true && assignment.bundle !== undefined,
+    });
   }
 
   /** Adopts a saved replica if its attempt directory, which is never synced, was lost in a power cut. */
@@ -825,13 +843,17 @@ export class Worker {
     if (failureDelayMs > 0 && exit.exitCode !== 0 && !this.#isHandingBack)
       await new Promise<void>((resolve) => clock.after(failureDelayMs, resolve));
     const attempt = this.#find(key);
+    if (attempt && exit.isGivenBack) return this.#launchFailed(attempt.assignment, givenBack());
     if (attempt?.onInitExit) return attempt.onInitExit(exit);
-    attempt?.finished.abort();
+    attempt?.finished.abort(exitedReason);
     attempt?.resumeHealthChecks?.();
     if (!attempt || attempt.directory === null || this.#isStopped) return;
     const { assignment, directory, timer } = attempt;
     this.#setServing(attempt, false);
-    this.#handle({ type: 'exited', ...key });
+    // With a failure delay, the system may have signalled the process before it signalled the daemon.
+    const wasUnsignalled =
+      exit.wasUnsignalled === true && (exit.exitCode === 0 || failureDelayMs === 0);
+    this.#handle({ type: 'exited', ...key, wasUnsignalled });
     attempt.uploadAbort = new AbortController();
     const exited = {
       ...this.#viewOf(attempt, directory),
@@ -862,7 +884,7 @@ export class Worker {
     this.#lastActivityAt = clock.wallNow();
     attempt.ended.resolve();
     const { exit_code: exitCode, signal } = outcome;
-    log.info('an attempt ended', {
+    log[assignment.bundle && exitCode === 0 ? 'debug' : 'info']('an attempt ended', {
       ...logFieldsOf(assignment),
       ...(signal === undefined ? { exitCode } : { signal }),
     });

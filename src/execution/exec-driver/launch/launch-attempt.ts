@@ -1,6 +1,6 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 
-import { isAbsolute, join } from 'node:path';
+import { dirname, isAbsolute, join } from 'node:path';
 import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { newGroupName } from '../../../lib/linux/cgroup-freezer.ts';
@@ -26,6 +26,8 @@ import { diskBytesDefault } from '../disk-usage.ts';
 import type { ExecHost } from '../host/host-types.ts';
 import { defaultProcessLimit } from '../host/process-limit.ts';
 import type { UidKind } from '../host/uid-range.ts';
+import type { ItemLedger } from '../items/item-ledger.ts';
+import { writeSmallTree } from '../items/small-trees.ts';
 import { logBytes } from '../output/oldest-output.ts';
 import type { OutputPipes } from '../output/output-pipes.ts';
 import {
@@ -33,16 +35,10 @@ import {
   type Runner,
   type RunnerJob,
   type RunnerNetwork,
-  type SharedSandbox,
   writeLease,
 } from '../runner/runner.ts';
 import { homeOf, prepareJournal, writeScript } from '../runner/runner-homes.ts';
-import {
-  groupSince,
-  lendDirectories,
-  releaseSandbox,
-  resetSandboxDirectory,
-} from '../shared-sandbox.ts';
+import { overlayStageOf, releaseSandbox, resetSandboxDirectory } from '../shared-sandbox.ts';
 import { StdinStream } from '../stdin-stream.ts';
 import { type LaunchRecord, launchRecordFile, writeLaunchRecord } from './launch-record.ts';
 import type { Rlimits } from './launch-script.ts';
@@ -50,7 +46,7 @@ import { closeDirectory, openDirectory, writeStartFiles } from './prepare-direct
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 
 /** The initial lease of a leased attempt, if the launch does not specify one. */
-const firstLeaseMs = 30_000;
+export const firstLeaseMs = 30_000;
 
 /** An attempt that is ready for a runner to execute. */
 export interface PreparedAttempt {
@@ -67,6 +63,7 @@ export interface PrepareDeps {
   readonly outputs: OutputPipes | undefined;
   readonly volumes: VolumeDirectories;
   readonly runtime: Runtime;
+  readonly items: ItemLedger;
 }
 
 /**
@@ -85,7 +82,7 @@ export async function prepareAttempt(
   const { host, cgroups, outputs, volumes, runtime } = deps;
   const { uid } = runner;
   const { directory } = launch;
-  assertNotLaunched(directory);
+  fillDirectory(deps, launch);
   await runner.leaveSandbox();
   let group: AttemptGroup | undefined;
   let stdin: StdinStream | undefined;
@@ -136,8 +133,15 @@ export async function prepareAttempt(
 /**
  * Starts a sandbox for the items that have the same key as `item`, and waits until it is idle. If it cannot
  * start, the runner has no sandbox afterwards.
+ * @param onRelease Called when the sandbox has ended while it was idle.
  */
-export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runner, key: string) {
+export async function openSandbox(
+  deps: PrepareDeps,
+  item: Launch,
+  runner: Runner,
+  key: string,
+  onRelease: () => Promise<unknown>,
+) {
   const {
     host,
     cgroups,
@@ -157,9 +161,11 @@ export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runne
   undo.defer(() => group?.remove());
   await openDirectory(directory, uid, { hasPipes: true, hasTemporary: true });
   const secretsDirectory = launch.secrets && (await writeSecrets(launch, 'shell', uid));
-  const release = () => releaseSandbox(directory, secretsDirectory);
+  const release = async () =>
+    void (await Promise.all([onRelease(), releaseSandbox(directory, secretsDirectory)]));
   undo.defer(release);
-  const workSource = launch.trees && MountStage.create(directory, uid ?? 0).addPropagating();
+  const workSource =
+    launch.trees && MountStage.create(overlayStageOf(directory), uid ?? 0).addPropagating();
   const name = directoryName(host, directory);
   const visibleDirectory = join(host.visibleDirectory, name);
   const place = {
@@ -176,15 +182,28 @@ export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runne
   try {
     const record = { stdin: false, leased: false, sharedSandbox: { groupName } };
     const rlimits = await processLimits(host, launch, group !== undefined, uid);
+    const leaseEndsAt = leaseEnd(launch.leaseMs ?? firstLeaseMs);
+    if (launch.leased) await writeLease(directory, leaseEndsAt);
+    const invocation = await sharing.prepareSandbox(place, launch, pipes);
     await writeStartFiles(host, place, launch, {
-      ...(await sharing.prepareSandbox(place, launch, pipes)),
+      ...invocation,
       record,
       // Each item sets its own file size limit, which must not apply to the item runner's journal.
       rlimits: { ...rlimits, fileSizeBytes: undefined },
     });
     writeScript(host, runner, 'item', sharing.itemScript(launch, record));
     await ready;
-    const sandbox = { key, pipes, group, groupName, secretsDirectory, release };
+    const { writable = [] } = invocation.record;
+    const sandbox = {
+      key,
+      pipes,
+      group,
+      groupName,
+      secretsDirectory,
+      writable,
+      leaseEndsAt,
+      release,
+    };
     await new Promise<void>((ended) => {
       runner.execute(
         { ...jobOf(host, launch, runner), sandbox },
@@ -194,44 +213,21 @@ export async function openSandbox(deps: PrepareDeps, item: Launch, runner: Runne
     runner.metered = undefined;
     if (runner.sandbox) undo.move();
   } finally {
+    // The mounts are in place, and an idle sandbox writes nothing.
+    volumes.claims.release(attemptName(item.key));
     if (!(await outputs.finish(pipes, directory))) await runner.leaveSandbox();
   }
 }
 
-/** Like `prepareAttempt`, for an item in the runner's idle sandbox. A failure ends the runner. */
-export async function prepareItem(
-  deps: PrepareDeps,
-  launch: Launch,
-  runner: Runner,
-  sandbox: SharedSandbox,
-): Promise<PreparedAttempt> {
-  const { host, outputs, runtime } = deps;
-  const { directory } = launch;
-  const { group, groupName, pipes, secretsDirectory } = sandbox;
-  const hasTrees = launch.trees !== undefined;
-  assertNotLaunched(directory);
-  const output = outputs?.open(directory, runner);
-  try {
-    await openDirectory(directory, runner.uid, { hasPipes: true, hasTemporary: false });
-    await lendDirectories(host, runner, launch);
-    const usageBefore = group?.usage();
-    const record = {
-      ...(await recordOf(deps, launch, runner, group, pipes)),
-      sharedSandbox: { groupName, hasTrees, secretsDirectory, usageBefore },
-    };
-    writeScript(host, runner, 'item', runtime.sharing?.itemScript(launch, record) ?? 'exit 126');
-    await output?.ready;
-    await writeLaunchRecord(directory, record);
-    const job = { ...jobOf(host, launch, runner), sandbox, isItem: true };
-    return { record, group: group && groupSince(group, usageBefore), stdin: undefined, job };
-  } catch (error) {
-    await runner.kill();
-    if (output) await outputs?.finish(output.name, directory);
-    host.cpuPins.release(attemptName(launch.key));
-    await unmountWork(directory).catch(() => undefined);
-    if (runner.uid !== undefined) await closeDirectory(directory).catch(() => undefined);
-    throw error;
-  }
+/** Gives an attempt that is about to start its directory, with its small inputs. */
+export function fillDirectory({ items }: PrepareDeps, launch: Launch): void {
+  items.giveDirectory(launch.directory);
+  assertNotLaunched(launch.directory);
+  if (!launch.inputs) return;
+  using attempt = Directory.open(launch.directory);
+  using work = attempt.openDirectory('work');
+  writeSmallTree(work, launch.inputs);
+  launch.onInputsPlaced?.();
 }
 
 function assertNotLaunched(directory: string): void {
@@ -243,7 +239,11 @@ function assertNotLaunched(directory: string): void {
   });
 }
 
-function jobOf(host: ExecHost, { directory, key, leased }: Launch, runner: Runner): RunnerJob {
+export function jobOf(
+  host: ExecHost,
+  { directory, key, leased }: Launch,
+  runner: Runner,
+): RunnerJob {
   return {
     directory: directoryName(host, directory),
     home: homeOf(runner.identity),
@@ -296,31 +296,45 @@ function readMeter({ cgroups }: ExecHost, { uid, metered }: Runner) {
   return uid === undefined ? undefined : (metered ?? cgroups?.meterOfUid(uid));
 }
 
-async function recordOf(
-  { host, clock }: PrepareDeps,
+/** The launch record of an attempt that has a directory. */
+export async function recordOf(
+  deps: PrepareDeps,
   launch: Launch,
   runner: Runner,
   group: AttemptGroup | undefined,
   pipes: string | undefined,
 ): Promise<LaunchRecord> {
-  const journalOffsetBytes = await prepareJournal(host, runner);
+  await prepareJournal(deps.host, runner);
+  using attempt = Directory.open(launch.directory);
+  const stderrOffsetBytes = logBytes(attempt, 'stderr');
+  return {
+    ...newRecord(deps, launch, runner, group, pipes),
+    ...(stderrOffsetBytes > 0 && { stderrOffsetBytes }),
+  };
+}
+
+/** The runner's journal must have been prepared. */
+export function newRecord(
+  { host, clock }: PrepareDeps,
+  launch: Launch,
+  runner: Runner,
+  group: AttemptGroup | undefined,
+  pipes: string | undefined,
+): LaunchRecord {
   const { isolationLevel, stdin, leased, outputBytes, memoryBytes, pids, fileSizeBytes } = launch;
   const meteredBefore = readMeter(host, runner);
   const uptimeMs = readUptimeMs();
   const cpuIds = host.cpuPins.take(attemptName(launch.key), launch.cpus);
-  const diskBytes = launch.diskBytes ?? diskBytesDefault(launch.directory);
-  using attempt = Directory.open(launch.directory);
-  const stderrOffsetBytes = logBytes(attempt, 'stderr');
+  const diskBytes = launch.diskBytes ?? diskBytesDefault(dirname(launch.directory));
   return {
     runner: runner.identity,
-    journalOffsetBytes,
+    journalOffsetBytes: runner.journalBytes,
     launchedAt: clock.wallNow(),
     isolationLevel,
     stdin,
     leased,
     outputBytes,
     ...(launch.isService && { isService: true }),
-    ...(stderrOffsetBytes > 0 && { stderrOffsetBytes }),
     ...(launch.terminal && { terminal: true }),
     ...(diskBytes === undefined ? {} : { diskBytes }),
     ...(memoryBytes === undefined ? {} : { memoryBytes }),

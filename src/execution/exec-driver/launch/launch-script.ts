@@ -72,7 +72,7 @@ export function renderLongCommand(command: readonly string[]): string | undefine
  * Variables that some shells compute, validate or treat as read-only. The script never sets them.
  */
 export const shellVariable =
-  /^(_|LINENO|OPTIND|PPID|UID|EUID|GROUPS|SHLVL|OLDPWD|RANDOM|SRANDOM|SECONDS|EPOCH\w*|SHELLOPTS|BASH\w*|FUNCNAME|DIRSTACK|HISTCMD|COMP_\w*)$/;
+  /^(_|LINENO|OPTIND|PPID|UID|EUID|GROUPS|SHLVL|OLDPWD|RANDOM|SRANDOM|SECONDS|EPOCH\w*|SHELLOPTS|BASH(?!_ENV$)\w*|FUNCNAME|DIRSTACK|HISTCMD|COMP_\w*)$/;
 
 /**
  * Opens a FIFO as stdin. A temporary write descriptor keeps the open from blocking if the daemon

@@ -13,6 +13,7 @@ import {
   type CopyRequest,
   copyDescriptors,
   type FromCopier,
+  standbyDescriptors,
   type ToCopier,
   tagOf,
 } from './output-protocol.ts';
@@ -37,7 +38,10 @@ const runnerPollMs = 1000;
 interface CopyJob {
   /** The descriptor of the runner's /proc/PID/stat. */
   readonly runner: number;
-  readonly streams: readonly CopiedStream[];
+  streams: readonly CopiedStream[];
+  /** See `standbyDescriptors`. */
+  readonly writers: number[];
+  resume(): void;
   endPollTimer: NodeJS.Timeout | undefined;
   isPipeStillOpen: boolean;
 }
@@ -64,9 +68,11 @@ process.on('SIGTERM', () => {});
 // Messages come only from the driver that started this process.
 process.on('message', (message: ToCopier) => {
   if (message.kind === 'copy') void serve(message);
+  else if (message.kind === 'resume') jobs.get(message.id)?.resume();
   else finish(message.id);
 });
 process.on('disconnect', () => {
+  for (const job of jobs.values()) job.resume();
   const poll = () => {
     for (const [id, { runner }] of jobs) if (!isRunning(runner)) finish(id);
   };
@@ -93,21 +99,30 @@ function takeDescriptors(id: number): readonly number[] {
 }
 
 /** Never rejects. */
-async function serve({ id, lossMarker }: CopyRequest): Promise<void> {
+async function serve({ id, lossMarker, isStandby }: CopyRequest): Promise<void> {
   const fds = takeDescriptors(id);
-  if (fds.length < copyDescriptors.length) {
+  if (fds.length < copyDescriptors.length + (isStandby ? standbyDescriptors.length : 0)) {
     for (const fd of fds) closeSync(fd);
     return sendToDriver({ kind: 'failed', id });
   }
-  const [outPipe = -1, errPipe = -1, stdout = -1, stderr = -1, runner = -1] = fds;
-  const streams = [startReading(outPipe, stdout), startReading(errPipe, stderr)];
-  const job: CopyJob = { runner, streams, endPollTimer: undefined, isPipeStillOpen: false };
+  const [outPipe = -1, errPipe = -1, stdout = -1, stderr = -1, runner = -1, ...writers] = fds;
+  const { promise: resumed, resolve: resume } = Promise.withResolvers<void>();
+  const job: CopyJob = {
+    runner,
+    streams: [],
+    writers,
+    resume,
+    endPollTimer: undefined,
+    isPipeStillOpen: false,
+  };
   jobs.set(id, job);
   sendToDriver({ kind: 'ready', id });
-  await Promise.all(streams.map((stream) => copy(stream, lossMarker)));
+  if (isStandby) await resumed;
+  job.streams = [startReading(outPipe, stdout), startReading(errPipe, stderr)];
+  await Promise.all(job.streams.map((stream) => copy(stream, lossMarker)));
   jobs.delete(id);
   clearInterval(job.endPollTimer);
-  closeSync(runner);
+  for (const fd of [runner, ...writers]) closeSync(fd);
   sendToDriver({ kind: 'finished', id, isPipeStillOpen: job.isPipeStillOpen });
 }
 
@@ -156,6 +171,8 @@ function markLoss(name: string): void {
 function finish(id: number): void {
   const job = jobs.get(id);
   if (!job || job.endPollTimer) return;
+  for (const fd of job.writers.splice(0)) closeSync(fd);
+  job.resume();
   const read = () => job.streams.reduce((sum, { readBytes }) => sum + readBytes, 0);
   const readBefore = read();
   let readLast = readBefore;
@@ -172,7 +189,8 @@ function finish(id: number): void {
 
 function isRunning(runner: number): boolean {
   try {
-    return readSync(runner, Buffer.alloc(1), 0, 1, 0) > 0;
+    const stat = Buffer.alloc(64);
+    return /\) [^Z]/.test(stat.toString('latin1', 0, readSync(runner, stat, 0, stat.length, 0)));
   } catch {
     return false;
   }

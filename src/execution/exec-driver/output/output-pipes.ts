@@ -54,7 +54,9 @@ const copierKilled = 'the output copier was killed';
 
 /** The attempt that writes to a pair of pipes. */
 interface PipeWriter {
-  readonly directory: string;
+  directory: string;
+  /** See `CopyRequest`. */
+  isStandby?: boolean;
   readonly uid: number | undefined;
   readonly runnerPid: number;
 }
@@ -136,7 +138,7 @@ export class OutputPipes {
    * @returns The name of the pipes relative to the attempts directory, and `ready`, which resolves when they
    *   can be opened.
    */
-  open(directory: string, runner: Runner) {
+  open(directory: string, runner: Runner, { isStandby = false } = {}) {
     const name = this.nameFor(runner);
     const pipes = this.#pathOf(name);
     if (!this.#owned.has(pipes)) {
@@ -148,11 +150,21 @@ export class OutputPipes {
     }
     const capture = this.#add(
       pipes,
-      { directory, uid: runner.uid, runnerPid: runner.pid },
+      { directory, isStandby, uid: runner.uid, runnerPid: runner.pid },
       'requested',
     );
     void this.#request(capture);
     return { name, ready: capture.ready.promise };
+  }
+
+  /** Starts the copying of a standby capture, whose logs have moved to `directory`. */
+  resume(name: string, directory: string): void {
+    const capture = this.#captures.get(this.#pathOf(name));
+    if (!capture) return;
+    capture.directory = directory;
+    capture.isStandby = false;
+    if (capture.state === 'finished') this.#onLost(directory);
+    else if (capture.requestId !== undefined) this.#send({ kind: 'resume', id: capture.requestId });
   }
 
   /** The name of a runner's pipes. It changes when the copier is replaced. */
@@ -195,7 +207,7 @@ export class OutputPipes {
     const pipes = this.#pathOf(name);
     const capture = this.#captures.get(pipes);
     const areClosed = await (capture ? this.#drain(capture) : this.#untilFlushed(pipes));
-    await this.#takeLossMarker(directory);
+    await this.#takeLossMarker(basename(pipes), directory);
     const areKept = areClosed && this.#owned.has(pipes) && areUnchanged(pipes);
     this.#captures.delete(pipes);
     if (!areKept) await removePipes(pipes);
@@ -229,12 +241,12 @@ export class OutputPipes {
   }
 
   /** Moves the copier's marker to the attempt's directory, where it lasts until the attempt is retired. */
-  async #takeLossMarker(directory: string): Promise<void> {
+  async #takeLossMarker(marker: string, directory: string): Promise<void> {
     using markers = Directory.open(this.#pathOf(markersDirectory));
-    if (!markers.stat(basename(directory))) return;
+    if (!markers.stat(marker)) return;
     using attempt = Directory.open(directory);
     await attempt.writeFile(unwrittenFile, '', 0o600);
-    await markers.removeTreeSafely(basename(directory));
+    await markers.removeTreeSafely(marker);
   }
 
   /**
@@ -255,7 +267,7 @@ export class OutputPipes {
     const gone = new Promise<void>((resolve) => child.once('exit', () => resolve()));
     child.disconnect();
     closeSync(socket);
-    if (this.#captures.size > 0) return;
+    if (this.#captures.values().some(({ isStandby }) => !isStandby)) return;
     await Promise.race([gone, pause(this.#clock, closeMsMax)]);
     using root = Directory.find(this.#host.attemptsDirectory);
     // The next daemon removes what remains.
@@ -312,7 +324,8 @@ export class OutputPipes {
       sendDescriptors(copier.socket, tagOf(id), capture);
       capture.requestId = id;
       copier.requests.set(id, { capture, arrived: () => slot[Symbol.dispose]() });
-      this.#send({ kind: 'copy', id, lossMarker: basename(capture.directory) });
+      const { pipes, isStandby = false } = capture;
+      this.#send({ kind: 'copy', id, lossMarker: basename(pipes), isStandby });
       if (capture.state === 'finishing') this.#requestFinish(capture);
     } catch (error) {
       slot[Symbol.dispose]();
@@ -401,7 +414,7 @@ export class OutputPipes {
 function sendDescriptors(
   socket: number,
   byte: number,
-  { pipes, directory, runnerPid }: Capture,
+  { pipes, directory, runnerPid, isStandby }: Capture,
 ): void {
   using attempt = Directory.open(directory);
   using opened = new DisposableStack();
@@ -412,6 +425,9 @@ function sendDescriptors(
     hold(openLog(attempt, 'stderr')),
     // A descriptor that cannot be read stands for a runner that has already exited.
     hold(openRunnerStat(runnerPid) ?? openLog(attempt, 'stdout')),
+    ...(isStandby ? pipePathsOf(pipes) : []).map((path) =>
+      hold(openPipe(path, constants.O_WRONLY)),
+    ),
   ];
   for (const fd of fds) sendMessage(socket, { byte, fd });
 }

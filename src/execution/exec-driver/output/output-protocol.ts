@@ -9,17 +9,25 @@ export interface CopyRequest {
   readonly id: number;
   /** The file to create in the copier's directory if some output cannot be written. */
   readonly lossMarker: string;
+  /**
+   * Hold the pipes open, but read them only after `resume` or `finish`, or when the driver has gone. The two
+   * `standbyDescriptors` then follow the others.
+   */
+  readonly isStandby: boolean;
 }
 
 /** `runner` is the runner's /proc/PID/stat, which cannot be read once that process has gone. */
 export const copyDescriptors = ['outPipe', 'errPipe', 'stdout', 'stderr', 'runner'] as const;
+
+/** These keep the pipes from reaching EOF between two items. */
+export const standbyDescriptors = ['outWriter', 'errWriter'] as const;
 
 export function tagOf(id: number): number {
   return id % 256;
 }
 
 /** `finish` means that the attempt has ended, so the copier should not wait for any writer that remains. */
-export type ToCopier = CopyRequest | { readonly kind: 'finish'; readonly id: number };
+export type ToCopier = CopyRequest | { readonly kind: 'resume' | 'finish'; readonly id: number };
 
 /** After `finished`, all output is in the files, unless the copier has created the loss marker. */
 export type FromCopier =

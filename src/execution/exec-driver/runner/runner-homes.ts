@@ -11,6 +11,7 @@ import { isAlive, type ProcessIdentity } from '../../../lib/system/process-table
 import { MountStage } from '../../mounts/mount-stage.ts';
 import { driverDirectoryName } from '../host/host.ts';
 import type { ExecHost } from '../host/host-types.ts';
+import type { ItemLedger } from '../items/item-ledger.ts';
 import { launchRecordFile, readLaunchRecord } from '../launch/launch-record.ts';
 import { removeOrphanedSecrets } from '../launch/secret-files.ts';
 import { reserveSpace } from '../output/oldest-output.ts';
@@ -81,10 +82,12 @@ export function writeScript(host: ExecHost, runner: Runner, name: ScriptName, te
 export class RunnerHomeSweep {
   readonly #host: ExecHost;
   readonly #clock: Clock;
+  readonly #items: ItemLedger;
   #cancel: (() => void) | null = null;
   #isStopped = false;
 
-  constructor(host: ExecHost, clock: Clock) {
+  constructor(host: ExecHost, clock: Clock, items: ItemLedger) {
+    this.#items = items;
     this.#host = host;
     this.#clock = clock;
   }
@@ -111,7 +114,9 @@ export class RunnerHomeSweep {
       const home = `${homesDirectory}/${name}`;
       const identity = { pid: pid ?? 0, startTicks: startTicks ?? 0, bootId: this.#host.bootId };
       if (homeOf(identity) === home && isAlive(identity, identity.bootId)) continue;
-      if (await isNeeded(root, home)) this.schedule();
+      const isItem = (path: string) =>
+        this.#items.get(join(this.#host.attemptsDirectory, path)) !== undefined;
+      if (await isNeeded(root, home, isItem)) this.schedule();
       else await root.removeTreeSafely(home);
     }
     // These remain if a shared sandbox was idle when its daemon was killed.
@@ -121,9 +126,14 @@ export class RunnerHomeSweep {
 }
 
 /** Whether the journal has the exit status of an attempt that is not retired yet. */
-async function isNeeded(root: Directory, home: string): Promise<boolean> {
+async function isNeeded(
+  root: Directory,
+  home: string,
+  isItem: (directory: string) => boolean,
+): Promise<boolean> {
   const journal = await root.read(`${home}/journal`, 2 * journalBytesMax);
   for (const directory of claimedDirectories(String(journal?.bytes)).toReversed()) {
+    if (isItem(directory)) return true;
     const path = `${directory}/${launchRecordFile}`;
     const record = root.stat(path) && (await readLaunchRecord(root, path));
     if (record && homeOf(record.runner) === home) return true;

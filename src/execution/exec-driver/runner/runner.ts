@@ -50,7 +50,11 @@ export interface SharedSandbox {
   readonly group: AttemptGroup | undefined;
   readonly groupName: string;
   readonly secretsDirectory: string | undefined;
-  /** Removes its secrets and mounts. */
+  /** See `PreparedMounts`. An item claims these paths while it runs. */
+  readonly writable: readonly string[];
+  /** The value of `leaseEnd` that its lease guard was last given by a launch. */
+  leaseEndsAt: number;
+  /** Removes its secrets, mounts and spare directory. */
   release(): Promise<void>;
 }
 
@@ -105,6 +109,8 @@ export class Runner {
   #sandbox: SharedSandbox | undefined;
   /** Resolves when the sandbox that `leaveSandbox` is ending has gone. */
   #leaving: PromiseWithResolvers<void> | undefined;
+  /** Resolves when the previous sandbox has been cleaned up. */
+  #released: Promise<unknown> = Promise.resolve();
 
   /** @param onGone Called when the process exits, whether busy or idle. */
   constructor(
@@ -172,13 +178,16 @@ export class Runner {
     this.#sandbox = sandbox;
     this.#hasStarted = isItem;
     const flags = isLeased ? 'l' : '-';
-    this.#stdin.write(isItem ? `item ${directory}\n` : `${flags} ${directory} ${marker} ${home}\n`);
+    const lease = isLeased ? ` ${sandbox?.leaseEndsAt}` : '';
+    this.#stdin.write(
+      isItem ? `item ${directory}${lease}\n` : `${flags} ${directory} ${marker} ${home}\n`,
+    );
     if (isItem) listener.started();
   }
 
   /** Ends the sandbox of an idle runner, if it has one. Never rejects. */
   async leaveSandbox(): Promise<void> {
-    if (!this.#sandbox) return;
+    if (!this.#sandbox) return void (await this.#released);
     if (!this.#leaving) this.#stdin.write('leave\n');
     this.#leaving ??= Promise.withResolvers();
     await this.#leaving.promise;
@@ -193,9 +202,8 @@ export class Runner {
   #sandboxEnded(): void {
     const [idle, leaving] = [this.#listener ? undefined : this.#sandbox, this.#leaving];
     // The next daemon removes anything that remains.
-    void Promise.allSettled([idle?.release(), idle?.group?.remove()]).then(() =>
-      leaving?.resolve(),
-    );
+    if (idle) this.#released = Promise.allSettled([idle.release(), idle.group?.remove()]);
+    void this.#released.then(() => leaving?.resolve());
     this.#sandbox = undefined;
     this.#leaving = undefined;
   }

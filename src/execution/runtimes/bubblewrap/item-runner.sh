@@ -4,8 +4,8 @@
 #   sh item-runner.sh host      it is in the host's network
 #
 # It has taken over stdin and stdout from its runner, and descriptor 4 is the runner's journal. The runner
-# has claimed a first, empty item. stdin then has the line `item DIRECTORY` for each further one, and
-# anything else ends the sandbox. stdout has the line `item ended` for each.
+# has claimed a first, empty item. stdin then has the line `item DIRECTORY [LEASE]` for each further one, and
+# anything else ends the sandbox. stdout has the line `item ended` for each. LEASE is as in runner.sh.
 #
 # If an item leaves anything behind, the item runner exits with the item's status. The kernel then destroys
 # the sandbox, and the runner reports the status as it does for a sandbox that is not shared.
@@ -16,11 +16,15 @@
 exec 2>/dev/null
 trap : HUP INT QUIT TERM USR1 USR2 PIPE ALRM
 network=$1
+# Only builtins run here. Each item sets its own PATH.
+# shellcheck disable=SC2123
+PATH=/dev/null
 
 has_entries() {
   # An item can hide entries by changing the directory's mode.
   [ -r "$1" ] && [ -w "$1" ] && [ -x "$1" ] || return 0
-  for entry in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+  for entry in "$1"/* "$1"/.*; do
+    case $entry in */. | */..) continue ;; esac
     if [ -e "$entry" ] || [ -L "$entry" ]; then return 0; fi
   done
   return 1
@@ -37,12 +41,22 @@ has_sockets() {
   return 1
 }
 
+# `read` makes one system call per byte, so first execute the table: its titles call `key`, and the line of an
+# object, which has only numbers, fails.
+key() { _titles=1; }
+has_objects() {
+  _titles=
+  # shellcheck source=/dev/null
+  command . "$1" && [ "$_titles" ] && return 1
+  { read -r _ && read -r _; } <"$1"
+}
+
 has_leftovers() {
   kill -s 0 -- -1 && return
   has_entries /dev/shm && return
   has_entries /run/muster/mqueue && return
   for kind in shm sem msg; do
-    { read -r _ && read -r _; } </proc/sysvipc/$kind && return
+    has_objects /proc/sysvipc/$kind && return
   done
   [ "$network" = private ] && has_sockets
 }
@@ -57,6 +71,9 @@ while :; do
   read -r uptime _ </proc/uptime
   { times && echo "exit $status ${uptime:--} idle"; } >&4 || exit $status
   echo item ended
-  read -r request directory && [ "$request" = item ] || exit 0
+  read -r request directory lease && [ "$request" = item ] || exit 0
   { echo "claim $directory" && times; } >&4 || exit 1
+  [ "$lease" ] || continue
+  read -r uptime _ </proc/uptime
+  [ "$lease" -gt "${uptime%.*}${uptime#*.}" ] || { echo expired >&4; exit 1; }
 done

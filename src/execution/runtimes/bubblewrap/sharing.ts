@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
+import { attemptName } from '../../exec-driver/attempt.ts';
 import { itemRunnerFiles } from '../../exec-driver/host/host.ts';
 import type { ExecHost } from '../../exec-driver/host/host-types.ts';
 import { renderItemScript, shellVariable } from '../../exec-driver/launch/launch-script.ts';
@@ -9,6 +10,8 @@ import { commandEnvironment } from '../../exec-driver/launch/prepare-directory.t
 import { secretFiles } from '../../exec-driver/launch/secret-files.ts';
 import { pipePathsOf } from '../../exec-driver/output/output-protocol.ts';
 import { homeOf } from '../../exec-driver/runner/runner-homes.ts';
+import { prepareBindMounts } from '../../mounts/bind-mounts.ts';
+import { identityOf } from '../../mounts/check-mounts.ts';
 import type { Launch } from '../../ports.ts';
 import type { SandboxSharing } from '../runtime.ts';
 import { invokeSandbox } from './invocation.ts';
@@ -37,6 +40,9 @@ const sandboxFields = [
   'pids',
   'devices',
   'secrets',
+  'mounts',
+  'mountOptions',
+  'leased',
 ] as const;
 /** The fields that can differ between the items in one sandbox. */
 const itemFields = [
@@ -51,6 +57,9 @@ const itemFields = [
   'outputBytes',
   'leaseMs',
   'totalLimits',
+  'bundle',
+  'inputs',
+  'onInputsPlaced',
 ] as const;
 const supportedFields: ReadonlySet<string> = new Set<keyof Launch>([
   ...sandboxFields,
@@ -61,26 +70,49 @@ const supportedFields: ReadonlySet<string> = new Set<keyof Launch>([
  * Returns equal keys for launches that can use the same sandbox. A launch that uses any other field gets its
  * own, so a new field cannot be ignored by accident.
  */
-function sandboxKeyOf(launch: Launch): string | undefined {
+async function sandboxKeyOf(launch: Launch): Promise<string | undefined> {
+  if (launch.series === undefined) return undefined;
   const isUsed = (value: unknown) => (Array.isArray(value) ? value.length > 0 : Boolean(value));
   const needsOwn =
     Object.entries(launch).some(([field, value]) => isUsed(value) && !supportedFields.has(field)) ||
     // The item runner is a shell, which cannot pass these on unchanged.
     Object.keys({ ...launch.env, ...launch.secrets }).some((name) => shellVariable.test(name));
-  if (launch.series === undefined || needsOwn) return undefined;
-  const shape = [launch.trees !== undefined, ...sandboxFields.map((field) => launch[field])];
+  if (needsOwn || hasOwnMounts(launch)) return undefined;
+  // An item must never see a mounted file that has been replaced.
+  const shape = [
+    await Promise.all(Object.values(launch.mounts ?? {}).map(identityOf)),
+    launch.trees !== undefined,
+    ...sandboxFields.map((field) => launch[field]),
+  ];
   return hash('sha256', JSON.stringify(shape));
+}
+
+function hasOwnMounts({ mounts = {}, mountOptions = {} }: Launch): boolean {
+  return Object.keys(mounts).some((target) => {
+    const { remote, project, writers } = mountOptions[target] ?? {};
+    // An idle sandbox would keep a bindfs process, with its cache, beside that of the next writer.
+    if (remote || project || writers === 'single') return true;
+    // These directories are emptied after each item, or hold the item runner.
+    return /^\/(work|tmp|var\/tmp|run)(\/|$)/.test(target);
+  });
 }
 
 /** @param works Whether shared sandboxes work on this machine. */
 export function bubblewrapSharing(host: ExecHost, works: () => boolean): SandboxSharing {
   return {
-    keyOf: (launch) => (works() ? sandboxKeyOf(launch) : undefined),
+    keyOf: async (launch) => (works() ? await sandboxKeyOf(launch) : undefined),
     async prepareSandbox(place, launch, pipes) {
       const bind = (path: string, target: string, isReadOnly = true) => {
         return { source: join(host.attemptsDirectory, path), target, isReadOnly };
       };
       const [stdout, stderr] = pipePathsOf(pipes);
+      const mounter = { kind: 'sandbox', uid: place.uid, pid: place.runner.pid } as const;
+      const mounted = await prepareBindMounts(
+        place.volumes,
+        launch,
+        mounter,
+        attemptName(launch.key),
+      );
       const binds = [
         bind(itemRunnerFiles.shell, inside.shell),
         bind(itemRunnerFiles.script, inside.script),
@@ -93,8 +125,17 @@ export function bubblewrapSharing(host: ExecHost, works: () => boolean): Sandbox
         binds.push({ source, target: inside.secrets, isReadOnly: true });
       }
       const command = [inside.shell, inside.script, launch.network === 'host' ? 'host' : 'private'];
-      const contents = { binds, itemRunner: { messageQueuesPath: inside.messageQueues } };
-      return await invokeSandbox(host, place, { ...launch, command, env: {} }, contents);
+      const contents = {
+        binds: [...binds, ...mounted.binds],
+        itemRunner: { messageQueuesPath: inside.messageQueues },
+      };
+      const invocation = await invokeSandbox(
+        host,
+        place,
+        { ...launch, command, env: {} },
+        contents,
+      );
+      return { ...invocation, record: { writable: mounted.writable } };
     },
     itemScript(launch, record) {
       const work = launch.workdir ?? '/work';

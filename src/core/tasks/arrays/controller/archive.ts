@@ -81,6 +81,8 @@ async function addElement(
 ): Promise<void> {
   const { id, state, reason, outcome, endedAt } = task;
   const directory = directoryOf(task);
+  const isWaiting = state === 'queued' ? task.attempt === 0 : state === 'assigned' && task.bundle;
+  if (isWaiting) return archive.noteMissing(directory, 'not started');
   if (!isTerminal(state)) return archive.noteMissing(directory, `still ${state}`);
   const why = reason ?? `exit code ${outcome?.exit_code ?? 'unknown'}`;
   if (state !== 'completed') archive.noteMissing(directory, `${state}: ${why}`);

@@ -14,6 +14,7 @@ import {
   type Step,
 } from '../../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
+import type { ArrayTerms } from '../../../scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../../scheduler/active-tasks.ts';
 import type { Batch } from '../../../scheduler/outbox.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
@@ -91,6 +92,10 @@ export class JobArrays implements Reconciler {
 
   find(id: string): ArrayRecord | undefined {
     return this.#arrays.get(id);
+  }
+
+  termsOf(id: string): ArrayTerms | undefined {
+    return this.find(id);
   }
 
   /** Finds an array by the idempotency key of its submission. */
@@ -253,7 +258,8 @@ export class JobArrays implements Reconciler {
         active.length === 0 ? Math.min(1, requested) : 0,
         slotBudget.take(owner, array.spec, requested),
       );
-    const started = turn.start({ placed, waiting: active.length - placed }, count, grant);
+    const elements = { placed, waiting: active.length - placed, perSlot: tasks.bundleSizeOf(id) };
+    const started = turn.start(elements, count, grant);
     for (const position of started) {
       const index = indexOf(array, position);
       const spec = derivedSpec(array.spec, turn.specOf(position));

@@ -448,7 +448,9 @@ export class ArrayOperations {
     const progress = this.#deps.arrays.progressOf(array);
     const { done, failed, cancelled } = progress;
     const active = dispatcher.tasksInGroup(array.id);
-    const running = active.filter(({ isPlaced }) => isPlaced).length;
+    const running = active.filter(
+      (task) => task.isPlaced && !dispatcher.waitsInBundle(task.record),
+    ).length;
     return {
       id: array.id,
       name: array.spec.name ?? null,

@@ -115,6 +115,8 @@ const arrayWaitingMin = 20;
 export interface ActiveElements {
   readonly placed: number;
   readonly waiting: number;
+  /** How many tasks share one of the `maxRunning` slots, which the scheduler counts. Default: 1. */
+  readonly perSlot?: number;
 }
 
 /** Whether the array must start no more tasks: it is cancelled, blocked or has failed fast. */
@@ -224,7 +226,7 @@ export class ArrayTurn {
    * @param grant Given a requested number of tasks, returns how many may be created.
    */
   start(
-    { placed, waiting }: ActiveElements,
+    { placed, waiting, perSlot = 1 }: ActiveElements,
     arraysCount: number,
     grant = (requested: number) => requested,
   ): readonly number[] {
@@ -233,8 +235,10 @@ export class ArrayTurn {
     const share = Math.floor(waitingMax / Math.max(1, arraysCount));
     const capacity = Math.max(arrayWaitingMin, Math.min(arrayWaitingMax, share)) - waiting;
     const { count } = this.#array;
-    const max = awaitsDependencies(this.#array, this.progress) ? 1 : this.#array.maxRunning;
-    const allowed = (max ?? Number.POSITIVE_INFINITY) - placed - waiting;
+    const max = awaitsDependencies(this.#array, this.progress)
+      ? 1
+      : perSlot * (this.#array.maxRunning ?? Number.POSITIVE_INFINITY);
+    const allowed = max - placed - waiting;
     const { again, next } = this.progress;
     const requested = grant(Math.max(0, Math.min(capacity, allowed, again + count - next)));
     const started: number[] = [];

@@ -11,6 +11,7 @@ import { blobsOf, keepsState } from '../../../../domain/tasks/storage-spec.ts';
 import { runtimeFor } from '../../../../execution/runtimes/model/runtimes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import type { ControllerFiles } from '../../../../platform/link/ports.ts';
+import { filesTravelWithBundle } from '../../../task-files/model/work-use.ts';
 import type { Blob, InputFile, WorkFiles } from '../../../task-files/ports/work-files.ts';
 import { canRestartLocally, type SavedReplica } from '../../model/local-restart.ts';
 import type { AttemptHook, PreparingAttempt } from '../attempt-hook.ts';
@@ -24,7 +25,9 @@ interface Deps {
 
 type BlobRef = Pick<TreeEntry, 'sha256' | 'size_bytes'>;
 
-export function inputsHook(deps: Deps): AttemptHook {
+export function inputsHook(
+  deps: Deps & { readonly files: Pick<ControllerFiles, 'readSmallBlob'> },
+): AttemptHook {
   const { workFiles } = deps;
   return {
     name: 'inputs',
@@ -36,6 +39,19 @@ export function inputsHook(deps: Deps): AttemptHook {
         (keepsTimes ? spec : withoutTimes(spec)).inputs?.filter(
           (file) => !isImageArchive(spec, file),
         ) ?? [];
+      if (inputs.length > 0 && isolationLevel === 'sandbox' && filesTravelWithBundle(assignment)) {
+        const read = async (file: TreeEntry) => {
+          const content = await deps.files.readSmallBlob(file.sha256, file.size_bytes);
+          return {
+            path: file.path,
+            mode: file.mode ?? 0o644,
+            ...timeOf(file),
+            base64: content.toString('base64'),
+          };
+        };
+        const readAll = () => unlessAborted(abort, Promise.all(inputs.map(read)));
+        return { inputs: await attempt.timer.measure('inputs', readAll, totalBytes(inputs)) };
+      }
       const uploads = uploadsOf(assignment);
       // A reboot discards the trees, and the node may then have to rebuild them without the controller.
       if (canRestartLocally(spec))

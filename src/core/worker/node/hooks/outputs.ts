@@ -7,17 +7,13 @@ import {
 } from '../../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { OutputFile } from '../../../../domain/tasks/spec.ts';
+import type { SmallFile } from '../../../../execution/model/small-files.ts';
 import { MusterError, toMusterError } from '../../../../lib/errors.ts';
 import { packTimes } from '../../../../lib/packed-times.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { Log } from '../../../../lib/ports/log.ts';
 import type { ControllerFiles } from '../../../../platform/link/ports.ts';
-import type {
-  FileStream,
-  ProducedFile,
-  WorkFiles,
-  WorkKey,
-} from '../../../task-files/ports/work-files.ts';
+import type { ProducedFile, WorkFiles, WorkKey } from '../../../task-files/ports/work-files.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
 import { withReason, withUnstoredFiles } from '../attempt-report.ts';
 import { isUnreachableError, pauseBeforeRetry } from '../waiting.ts';
@@ -29,7 +25,7 @@ const archive = { path: 'outputs.tar', mode: 0o644 };
 
 interface Deps {
   readonly workFiles: WorkFiles;
-  readonly files: Pick<ControllerFiles, 'storeFile'>;
+  readonly files: Pick<ControllerFiles, 'storeFile' | 'storeSmallBlob'>;
   readonly clock: Clock;
   readonly log: Log;
   nodeName(): string;
@@ -44,12 +40,10 @@ export function outputsHook(deps: Deps): AttemptHook {
       const globs = spec.outputs ?? [];
       if (globs.length === 0 || exit.interrupted) return earlier;
       const startMs = deps.clock.now();
-      const { outputs, metadata, problem, missing } = await storeOutputs(
-        deps,
-        assignment,
-        abort,
-        globs,
-      );
+      const small = earlier.files?.filter(({ path }) => globs.includes(path)) ?? [];
+      const { outputs, metadata, problem, missing } = await (small.length === globs.length
+        ? storeSmallOutputs(deps, taskId, abort, small)
+        : storeOutputs(deps, assignment, abort, globs));
       const sizeBytes = outputs.reduce((sum, file) => sum + file.size_bytes, 0);
       timer.add('outputs', startMs, sizeBytes);
       const report = {
@@ -66,12 +60,45 @@ export function outputsHook(deps: Deps): AttemptHook {
   };
 }
 
+interface StoredOutputs {
+  outputs: OutputFile[];
+  metadata?: TreeMetadata;
+  problem?: string;
+  missing?: string;
+}
+
+async function storeSmallOutputs(
+  deps: Deps,
+  taskId: string,
+  stopping: AbortSignal,
+  unsorted: readonly SmallFile[],
+): Promise<StoredOutputs> {
+  const files = unsorted.toSorted((a, b) => (a.path < b.path ? -1 : 1));
+  const store = async ({ path, mode, base64 = '' }: SmallFile) => {
+    const content = Buffer.from(base64, 'base64');
+    const sha256 = await withRetry(deps, stopping, () =>
+      deps.files.storeSmallBlob(content, taskId),
+    );
+    return { path, sha256, size_bytes: content.length, mode };
+  };
+  try {
+    return { outputs: await Promise.all(files.map(store)), metadata: { times: files.map(timeOf) } };
+  } catch (error) {
+    return { outputs: [], problem: notStored(error) };
+  }
+}
+
+function notStored(error: unknown): string {
+  const { message, details } = toMusterError(error);
+  return `the outputs could not be stored: ${message} (${details ?? ''})`;
+}
+
 async function storeOutputs(
   deps: Deps,
   work: WorkKey,
   stopping: AbortSignal,
   globs: readonly string[],
-): Promise<{ outputs: OutputFile[]; metadata?: TreeMetadata; problem?: string; missing?: string }> {
+): Promise<StoredOutputs> {
   const outputs: OutputFile[] = [];
   const skipped: string[] = [];
   try {
@@ -90,7 +117,9 @@ async function storeOutputs(
       const read = () => deps.workFiles.stream(work, files, isPacked);
       const { sizeBytes } = read();
       if (isPacked && sizeBytes > taskLimits.blobBytesMax) throw archiveTooLarge(sizeBytes);
-      const sha256 = await storeWithRetry(deps, work.taskId, read, sizeBytes, stopping);
+      const sha256 = await withRetry(deps, stopping, () =>
+        deps.files.storeFile(async () => read().body, sizeBytes, work.taskId),
+      );
       const [{ path, mode } = archive] = isPacked ? [] : files;
       const count = isPacked && { packed_files: Math.max(1, files.filter(isRegularFile).length) };
       outputs.push({ path, sha256, size_bytes: sizeBytes, mode, ...count });
@@ -109,12 +138,11 @@ async function storeOutputs(
       problem: `some outputs could not be stored: ${skipped.join(', ')}`,
     };
   } catch (error) {
-    const { message, details } = toMusterError(error);
-    return { outputs, problem: `the outputs could not be stored: ${message} (${details ?? ''})` };
+    return { outputs, problem: notStored(error) };
   }
 }
 
-const timeOf = ({ modifiedAt = 0 }: ProducedFile) => modifiedAt;
+const timeOf = ({ modifiedAt = 0 }: Pick<ProducedFile, 'modifiedAt'>) => modifiedAt;
 
 function listedMetadata(
   entries: readonly ProducedFile[],
@@ -158,18 +186,15 @@ function canBeListed(files: readonly ProducedFile[]): boolean {
  * Uploads a file. Retries while the controller is unreachable, and for a limited time while its
  * disk is full. Other errors are final.
  */
-async function storeWithRetry(
+async function withRetry(
   deps: Deps,
-  taskId: string,
-  stream: () => FileStream,
-  sizeBytes: number,
   stopping: AbortSignal,
+  upload: () => Promise<string>,
 ): Promise<string> {
-  const read = async () => stream().body;
   let fullUntilMs: number | undefined;
   for (;;) {
     try {
-      return await deps.files.storeFile(read, sizeBytes, taskId);
+      return await upload();
     } catch (error) {
       const problem = toMusterError(error);
       if (problem.code === 'STORAGE_FULL') {

@@ -1,0 +1,69 @@
+/** Tests how the dispatcher assigns the short tasks of a job array ahead. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { makeTaskId } from '../../lib/ids.ts';
+import { features } from './placement/demand.ts';
+import { newRecord, TestCluster } from './testing/cluster.ts';
+
+/** Starts an array on nodes with one slot each, and ends its first task. */
+function afterFirst({ spec = {}, failFast = false, nodes = ['a'], runMs = 5 } = {}) {
+  const cluster = new TestCluster();
+  cluster.dispatcher.useArrays((id) => ({ id, maxRunning: null, failFast }));
+  for (const node of nodes) cluster.join(node, { cpus: 1, features: [...features] });
+  const tasks = Array.from({ length: 100 }, (_, index) => ({
+    ...newRecord(makeTaskId(0, index, 0), { resources: { cpus: 1 }, ...spec }),
+    group: { kind: 'array', id: 'g1', generation: 0, index } as const,
+  }));
+  cluster.handle({ type: 'submit', tasks });
+  cluster.commit();
+  const assigned = () =>
+    [...cluster.stored.values()]
+      .filter(({ state, nodeId }) => state === 'assigned' && nodeId === 'a')
+      .map(({ id }) => id);
+  cluster.advance(runMs);
+  for (const id of assigned()) cluster.end(id);
+  return { cluster, assigned };
+}
+
+test('bundles of short tasks grow, and each holds one reservation until its last task ends', () => {
+  const { cluster, assigned } = afterFirst();
+  for (const size of [4, 16, 64, 15]) {
+    assert.equal(assigned().length, size);
+    for (const id of assigned()) {
+      assert.equal(cluster.reserved('a'), 1000);
+      cluster.end(id);
+    }
+  }
+  assert.equal(cluster.reserved('a'), 0);
+});
+
+test('a task with a higher priority gets the slot after the current bundle', () => {
+  const { cluster, assigned } = afterFirst();
+  const important = cluster.add({ priority: 'high', resources: { cpus: 1 } });
+  for (const id of assigned()) cluster.end(id);
+  assert.deepEqual(assigned(), [important]);
+});
+
+test('tasks are not bundled if they are long, or if waiting could harm them', () => {
+  const tied = { on_disconnect: 'wait' } as const;
+  for (const options of [
+    { runMs: 300 },
+    { failFast: true },
+    { spec: { restart: 'no' } as const },
+    { spec: tied, nodes: ['a', 'b'] },
+  ])
+    assert.equal(afterFirst(options).assigned().length, 1, JSON.stringify(options));
+  assert.equal(afterFirst({ spec: tied }).assigned().length, 4, 'no other node could run them');
+});
+
+test('a task that is given back is neither retried nor lost, and the next bundle is small', () => {
+  const { cluster, assigned } = afterFirst();
+  const [first = '', ...rest] = assigned();
+  for (const id of rest) {
+    cluster.end(id, 'returned', { exit_code: null, execution_ms: 0, reason_code: 'given_back' });
+    const { state, retries, losses, givenBack } = cluster.task(id);
+    assert.deepEqual([state, retries, losses, givenBack], ['queued', 0, 0, 1]);
+  }
+  cluster.end(first);
+  assert.equal(assigned().length, 1);
+});

@@ -1,0 +1,239 @@
+/**
+ * Assignment ahead. When a short task of a job array gets a slot, the array's next tasks go to the node with
+ * it, as a *bundle*. They share one reservation and one commit, and the node runs them one at a time.
+ *
+ * Invariants: a bundle gets its tasks only after every task that fits somewhere has been placed, and never
+ * grows afterwards. Its slot therefore returns to the queue's usual order within a bounded time. The
+ * controller never takes a task out of a bundle, because only the node knows whether it has started.
+ */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { blobsOf } from '../../domain/tasks/storage-spec.ts';
+import type { Moment } from '../../domain/tasks/timing.ts';
+import type { ActiveTask } from './active-task.ts';
+import { tieToNode } from './after-attempt.ts';
+import { firstFailedRule } from './placement/place.ts';
+import { isRemote } from './placement/remote-mounts.ts';
+import { rules } from './placement/rules.ts';
+import { transientRules } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+
+/** The intended run time of a bundle. It leaves room for tasks that take longer than the earlier ones. */
+const targetMs = taskLimits.bundleWaitMsMax / 3;
+/** A few short tasks are weak evidence, so a bundle is at most this many times as large as the last. */
+const growthMax = 4;
+/** A node fetches the inputs of a whole bundle at once. This limits those that only one task needs. */
+const ownInputBytesMax = 1 << 20;
+/** The rules that can forbid a second task although it needs no resources. */
+const waitingRules = rules.filter(({ name }) => !transientRules.has(name));
+
+/** The tasks of an array that share one reservation. Most long tasks are alone in theirs. */
+interface Bundle {
+  readonly id: string;
+  readonly array: ArrayState;
+  readonly node: SchedulerNode;
+  readonly assignedMs: number;
+  /** The tasks that have not ended. The first holds the reservation. */
+  readonly tasks: Set<ActiveTask>;
+  size: number;
+  /** How many of the tasks have run to their end. */
+  finished: number;
+  /** The earliest wall-clock time at which the next task can have started. */
+  freeAt: number;
+}
+
+interface ArrayState {
+  readonly id: string;
+  /** The number of bundles, and so of tasks that may be running. */
+  slots: number;
+  /** The size of the next bundle on each node, by its id. The default is 1. */
+  readonly sizes: Map<string, number>;
+  latestSize: number;
+}
+
+export class Bundles {
+  readonly #tasksOf: (arrayId: string) => Iterable<ActiveTask>;
+  readonly #arrays = new Map<string, ArrayState>();
+  readonly #byId = new Map<string, Bundle>();
+  readonly #bundles = new Map<ActiveTask, Bundle>();
+
+  constructor(tasksOf: (arrayId: string) => Iterable<ActiveTask>) {
+    this.#tasksOf = tasksOf;
+  }
+
+  /** Whether `fill` may add to the bundle of a task that has just been placed. */
+  mayGrow(task: ActiveTask): boolean {
+    const bundle = this.#bundles.get(task);
+    return (bundle?.array.sizes.get(bundle.node.id) ?? 1) > 1;
+  }
+
+  /** How many tasks the array currently needs for one slot. */
+  sizeOf(arrayId: string): number {
+    return this.#arrays.get(arrayId)?.latestSize ?? 1;
+  }
+
+  /** Describes the limit that the task's array would exceed with another slot, or returns null. */
+  reachedLimitOf({ array }: ActiveTask): string | null {
+    if (!array?.maxRunning || (this.#arrays.get(array.id)?.slots ?? 0) < array.maxRunning)
+      return null;
+    return `job array ${array.id} has reached its limit of ${array.maxRunning} running tasks`;
+  }
+
+  /** Puts a restored or re-adopted task back into its bundle, if that has a reservation. */
+  rejoin(task: ActiveTask): void {
+    const bundle = this.#byId.get(task.record.bundle ?? '');
+    if (bundle) this.#join(bundle, task);
+  }
+
+  #join(bundle: Bundle, task: ActiveTask): void {
+    bundle.tasks.add(task);
+    bundle.size += 1;
+    bundle.node.allocation.waiting.add(task.id);
+    this.#bundles.set(task, bundle);
+  }
+
+  /** Records that a task has got a reservation. */
+  open(at: Moment, task: ActiveTask, node: SchedulerNode): void {
+    if (task.array === undefined) return;
+    const array = this.#stateOf(task.array.id);
+    array.slots += 1;
+    const bundle = {
+      id: task.record.bundle ?? `${task.id}.${task.record.attempt}`,
+      array,
+      node,
+      assignedMs: at.nowMs,
+      tasks: new Set([task]),
+      size: 1,
+      finished: 0,
+      freeAt: at.wallMs,
+    };
+    this.#bundles.set(task, bundle);
+    this.#byId.set(bundle.id, bundle);
+  }
+
+  #stateOf(id: string): ArrayState {
+    const known = this.#arrays.get(id);
+    if (known) return known;
+    for (const other of this.#arrays.keys()) {
+      const [unfinished] = this.#tasksOf(other);
+      if (!unfinished) this.#arrays.delete(other);
+    }
+    const array = { id, slots: 0, sizes: new Map<string, number>(), latestSize: 1 };
+    this.#arrays.set(id, array);
+    return array;
+  }
+
+  /**
+   * Deals queued tasks to the bundles of tasks that have just been placed. The caller must assign each
+   * task before it takes the next.
+   */
+  *fill(
+    placed: readonly ActiveTask[],
+    nodes: () => Iterable<SchedulerNode>,
+  ): Generator<readonly [ActiveTask, SchedulerNode]> {
+    const open = placed.flatMap((first) => {
+      const bundle = this.#bundles.get(first);
+      const sizeMax = bundle?.array.sizes.get(bundle.node.id) ?? 1;
+      return bundle && mayLead(first, bundle.node, nodes()) ? { first, bundle, sizeMax } : [];
+    });
+    for (const [array, turns] of Map.groupBy(open, ({ bundle }) => bundle.array)) {
+      const tasks = [...this.#tasksOf(array.id)];
+      // Near the end of the array, leave the other slots their part.
+      const evenSize = Math.ceil(tasks.length / array.slots);
+      const queued = tasks.values().filter((task) => task.isReady && mayWait(task));
+      for (const turn of turns) {
+        const { first, bundle, sizeMax } = turn;
+        const isFull =
+          bundle.size >= Math.min(sizeMax, evenSize) ||
+          bundle.node.allocation.tasks.size >= taskLimits.attemptsPerNodeMax;
+        const task = isFull ? undefined : queued.next().value;
+        if (task === undefined || !isAlike(first, task)) continue;
+        this.#join(bundle, task);
+        yield [task, bundle.node];
+        first.record.bundle = bundle.id;
+        task.record.bundle = bundle.id;
+        turns.push(turn);
+      }
+    }
+  }
+
+  /**
+   * Records that a task has run to its end, and derives the size of the next bundle from the last such task.
+   * The time includes transfers and commits. Call this before `leave`.
+   */
+  finish(at: Moment, task: ActiveTask, runMs: number): void {
+    const bundle = this.#bundles.get(task);
+    if (!bundle) return;
+    const { array, node, size, assignedMs } = bundle;
+    if (size > 1) {
+      // Results arrive together, so their arrival would show the tasks as running at the same time.
+      task.record.startedAt ??= Math.min(at.wallMs, bundle.freeAt);
+      bundle.freeAt = Math.round(task.record.startedAt + runMs);
+    }
+    if (++bundle.finished < size || !mayBundle(task)) return;
+    const fitting = Math.floor((size * targetMs) / Math.max(1, at.nowMs - assignedMs));
+    array.latestSize = Math.max(1, Math.min(fitting, growthMax * size, taskLimits.bundleTasksMax));
+    array.sizes.set(node.id, array.latestSize);
+  }
+
+  /** Takes a task out of its bundle. If others remain, the first of them now holds the reservation. */
+  leave(task: ActiveTask): void {
+    const bundle = this.#bundles.get(task);
+    if (!bundle) return;
+    const {
+      array,
+      tasks,
+      node: { allocation },
+    } = bundle;
+    this.#bundles.delete(task);
+    tasks.delete(task);
+    // A task that did not finish may have been given back, so the estimates are no longer valid.
+    if (bundle.finished + tasks.size < bundle.size) {
+      array.sizes.clear();
+      array.latestSize = 1;
+    }
+    const [next] = tasks;
+    if (next === undefined) {
+      array.slots -= 1;
+      this.#byId.delete(bundle.id);
+    } else if (allocation.waiting.delete(next.id)) {
+      allocation.waiting.add(task.id);
+      next.meteredMs = task.meteredMs;
+    }
+  }
+}
+
+/** Whether waiting on a node and late reports would change nothing that the task's owner relies on. */
+function mayBundle({ array, demand, record: { spec } }: ActiveTask): boolean {
+  // These promise that a task starts only after the controller has the results of earlier ones.
+  if (array === undefined || array.failFast || array.maxRunning === 1) return false;
+  // The loss of the node would fail tasks that have never started.
+  if (spec.restart === 'no') return false;
+  const hasOwnResources =
+    demand.gpus !== null || demand.volumes.length > 0 || spec.ports !== undefined;
+  const isPlacedAlone = spec.preemptible || (spec.nodes ?? spec.verify) !== undefined;
+  return !hasOwnResources && !isPlacedAlone && (spec.timeout_ms ?? Infinity) >= targetMs;
+}
+
+function mayLead(task: ActiveTask, node: SchedulerNode, nodes: Iterable<SchedulerNode>): boolean {
+  const { demand } = task;
+  // Each attempt has its own tunnel to a remote share.
+  if (demand.mounts.some((mount) => isRemote(node, mount))) return false;
+  const suits = (one: SchedulerNode) => firstFailedRule(one, demand, waitingRules) === null;
+  // Such tasks would wait for an absent node indefinitely, although another could run them.
+  if (tieToNode(node, task) !== null && [...nodes].some((one) => one !== node && suits(one)))
+    return false;
+  return suits(node);
+}
+
+/** Waiting on nodes that fail costs a task only its first loss, which has no backoff. */
+function mayWait({ record }: ActiveTask): boolean {
+  return record.losses === 0;
+}
+
+function isAlike(first: ActiveTask, task: ActiveTask): boolean {
+  if (task.demandKey !== first.demandKey || task.account !== first.account) return false;
+  const shared = new Set(blobsOf(first.record.spec).map(({ sha256 }) => sha256));
+  const own = blobsOf(task.record.spec).filter(({ sha256 }) => !shared.has(sha256));
+  return own.reduce((sum, blob) => sum + blob.size_bytes, 0) <= ownInputBytesMax;
+}

@@ -1,0 +1,262 @@
+/**
+ * The attempts of job arrays that have no directory. Each is a few lines in one file, until it runs for long,
+ * leaves more than fits in a line, is inspected, or is running when the next daemon starts.
+ *
+ * An item is waiting, running (it has `spare`) or ended (it has `end`). In any state, `giveDirectory` turns
+ * it into an ordinary attempt. Invariants: a state is in the file before it has any effect, and an attempt
+ * that has a directory is not an item. Like attempt directories, the file is never flushed.
+ */
+
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { Directory } from '../../../lib/linux/directory.ts';
+import { readBootId } from '../../../lib/system/process-table.ts';
+import type { SmallFile } from '../../model/small-files.ts';
+import type { DriverExit } from '../../ports.ts';
+import { type LaunchRecord, launchRecordFile } from '../launch/launch-record.ts';
+import { writeSmallTree } from './small-trees.ts';
+
+export const assignmentFile = 'assignment.json';
+/** The file is rewritten without the retired items after it has grown by this much. */
+const growthBytesMax = 4 << 20;
+/** Further attempts get a directory at once. */
+const itemsMax = 4 * taskLimits.attemptsPerNodeMax;
+const assignmentLengthMax = 64 << 10;
+/** The times of files lag the clock by up to one tick of the kernel. */
+const fileTimeLagMs = 20;
+
+export interface ItemEnd {
+  readonly exit: DriverExit;
+  readonly record: LaunchRecord;
+  /** Base64. */
+  readonly stdout: string;
+  readonly stderr: string;
+  /** The content of its working directory. */
+  readonly files: readonly SmallFile[];
+  /** The paths in `files` that are unchanged inputs. */
+  readonly inputs: readonly string[];
+}
+
+interface Item {
+  readonly assignment: object;
+  readonly bootId: string;
+  /** See spare-directory.ts. */
+  spare?: string;
+  end?: ItemEnd;
+  /** Further files that its directory must have while it runs, by name. Set them before the start. */
+  notes?: Readonly<Record<string, string>> | undefined;
+  /** Called when a running item has got its directory. */
+  onDirectory?: () => void;
+}
+
+export class ItemLedger {
+  readonly #path: string;
+  /** By the path that the directory would have. */
+  readonly #items = new Map<string, Item>();
+  #recovery: Promise<void> | undefined;
+  /** Set while the ledger is open. */
+  #bootId: string | undefined;
+  #fd: number | undefined;
+  #sizeBytes = 0;
+  #rewrittenBytes = 0;
+
+  constructor(attemptsDirectory: string) {
+    this.#path = join(attemptsDirectory, 'items');
+  }
+
+  /** Loads the items of the previous daemon. Needs no free disk space, and never rejects. */
+  recover(): Promise<void> {
+    return (this.#recovery ??= readBootId().then((bootId) => {
+      const { items, sizeBytes } = readItems(this.#path);
+      tries(() => {
+        this.#fd = fs.openSync(this.#path, 'r+');
+        this.#sizeBytes = sizeBytes;
+        fs.ftruncateSync(this.#fd, sizeBytes);
+      });
+      for (const [directory, item] of items) this.#items.set(directory, item);
+      for (const [directory, item] of items)
+        if (!recoverItem(directory, item, bootId)) this.remove(directory);
+      this.#bootId = bootId;
+    }));
+  }
+
+  entries(): readonly (readonly [directory: string, Item])[] {
+    return [...this.#items];
+  }
+
+  /** Leaves the items to the next `recover`. */
+  close(): void {
+    if (this.#fd !== undefined) fs.closeSync(this.#fd);
+    this.#fd = undefined;
+    this.#recovery = undefined;
+    this.#bootId = undefined;
+    this.#items.clear();
+  }
+
+  get(directory: string): Item | undefined {
+    return this.#items.get(directory);
+  }
+
+  isWaiting(directory: string): boolean {
+    const item = this.#items.get(directory);
+    return item !== undefined && item.spare === undefined;
+  }
+
+  /** Returns false if the caller must create the directory instead. */
+  add(directory: string, assignment: object): boolean {
+    const bootId = this.#bootId;
+    if (bootId === undefined || this.#items.size >= itemsMax) return false;
+    if (JSON.stringify(assignment).length > assignmentLengthMax) return false;
+    if (this.#items.has(directory) || fs.existsSync(directory)) return false;
+    if (!tries(() => this.#append(directory, { assignment, bootId }))) return false;
+    this.#items.set(directory, { assignment, bootId });
+    return true;
+  }
+
+  /** Changes nothing if it throws, as it does on a full disk. */
+  update(directory: string, change: Pick<Item, 'spare' | 'end' | 'onDirectory'>): void {
+    const item = this.#items.get(directory);
+    if (!item)
+      throw new MusterError('UNAVAILABLE', 'the attempt has been retired', { details: directory });
+    this.#append(directory, { ...change, notes: item.notes });
+    Object.assign(item, change);
+  }
+
+  /** Does nothing unless the attempt is an item. */
+  giveDirectory(directory: string): void {
+    const item = this.#items.get(directory);
+    if (!item) return;
+    if (item.spare && !item.end) {
+      takeSpare(directory, item.spare, item);
+      item.onDirectory?.();
+    } else writeDirectory(directory, item);
+    this.remove(directory);
+  }
+
+  remove(directory: string): void {
+    if (!this.#items.delete(directory)) return;
+    // Without this line, the next daemon repeats a report, which the controller ignores.
+    tries(() => {
+      if (this.#items.size > 0 || this.#fd === undefined) return this.#append(directory, null);
+      fs.ftruncateSync(this.#fd, 0);
+      this.#sizeBytes = 0;
+      this.#rewrittenBytes = 0;
+    });
+  }
+
+  #append(directory: string, change: Partial<Item> | null): void {
+    if (this.#sizeBytes > 2 * this.#rewrittenBytes + growthBytesMax) tries(() => this.#rewrite());
+    const fd = this.#fd ?? this.#rewrite();
+    const line = Buffer.from(lineOf(directory, change));
+    // The next line overwrites an incomplete one.
+    writeAt(fd, line, this.#sizeBytes);
+    this.#sizeBytes += line.length;
+  }
+
+  #rewrite(): number {
+    const lines = Buffer.from([...this.#items].map((entry) => lineOf(...entry)).join(''));
+    using unused = new DisposableStack();
+    const fd = unused.adopt(fs.openSync(`${this.#path}.new`, 'w', 0o600), fs.closeSync);
+    writeAt(fd, lines, 0);
+    fs.renameSync(`${this.#path}.new`, this.#path);
+    unused.move();
+    if (this.#fd !== undefined) fs.closeSync(this.#fd);
+    this.#fd = fd;
+    this.#sizeBytes = lines.length;
+    this.#rewrittenBytes = lines.length;
+    return fd;
+  }
+}
+
+export function writeAt(fd: number, bytes: Buffer, position: number): void {
+  for (let at = 0; at < bytes.length; )
+    at += fs.writeSync(fd, bytes, at, bytes.length - at, position + at);
+}
+
+function lineOf(directory: string, change: Partial<Item> | null): string {
+  return `${JSON.stringify([directory, change])}\n`;
+}
+
+/** Reads up to the first line that a crash has damaged. */
+function readItems(path: string) {
+  let sizeBytes = 0;
+  const items = new Map<string, Item>();
+  tries(() => {
+    for (const line of fs.readFileSync(path, 'utf8').split('\n').slice(0, -1)) {
+      // Written by `lineOf`, and the first line of an item has its assignment.
+      const [directory, change] = JSON.parse(line) as [string, Item | null];
+      if (change) items.set(directory, { ...items.get(directory), ...change });
+      else items.delete(directory);
+      sizeBytes += Buffer.byteLength(line) + 1;
+    }
+  });
+  return { items, sizeBytes };
+}
+
+/** Gives a running item its directory, for the usual adoption. Returns whether it remains an item. */
+function recoverItem(directory: string, item: Item, bootId: string): boolean {
+  const { spare, end } = item;
+  if (fs.existsSync(directory)) return false;
+  // After a power cut, any item may have started, and a spare directory can mix the files of several.
+  const isSameBoot = item.bootId === bootId;
+  if (end || (isSameBoot && !spare)) return true;
+  tries(() =>
+    isSameBoot && spare && isSpareOf(spare, item)
+      ? takeSpare(directory, spare, item)
+      : writeDirectory(directory, item),
+  );
+  return false;
+}
+
+function isSpareOf(spare: string, { assignment }: Item): boolean {
+  let text = '';
+  tries(() => (text = fs.readFileSync(join(spare, assignmentFile), 'utf8')));
+  return text.trimEnd() === JSON.stringify(assignment);
+}
+
+/** Needs no free disk space, and can be repeated after a crash. */
+function takeSpare(directory: string, spare: string, item: Item): void {
+  tries(() => writeNotes(spare, item));
+  for (const name of ['work', 'tmp'])
+    if (!fs.existsSync(join(spare, name)))
+      fs.renameSync(join(spare, '..', name), join(spare, name));
+  fs.renameSync(spare, directory);
+}
+
+/** Builds the directory of a waiting or ended item, under a name that hides it until it is complete. */
+function writeDirectory(directory: string, item: Item): void {
+  const { assignment, end } = item;
+  const draft = join(directory, '../../items.draft');
+  const write = (name: string, content: string | Buffer) =>
+    fs.writeFileSync(join(draft, name), content, { mode: 0o600 });
+  fs.rmSync(draft, { recursive: true, force: true });
+  fs.mkdirSync(join(draft, 'work'), { recursive: true, mode: 0o700 });
+  write(assignmentFile, JSON.stringify(assignment));
+  if (end) {
+    // Files that are older than the assignment count as inputs.
+    const createdAt = new Date(end.record.launchedAt - fileTimeLagMs);
+    fs.utimesSync(join(draft, assignmentFile), createdAt, createdAt);
+    using work = Directory.open(join(draft, 'work'));
+    writeSmallTree(work, end.files);
+    write('stdout', Buffer.from(end.stdout, 'base64'));
+    write('stderr', Buffer.from(end.stderr, 'base64'));
+    write(launchRecordFile, JSON.stringify(end.record));
+  } else writeNotes(draft, item);
+  fs.renameSync(draft, directory);
+}
+
+function writeNotes(directory: string, { notes = {} }: Item): void {
+  for (const [name, text] of Object.entries(notes))
+    fs.writeFileSync(join(directory, name), text, { mode: 0o600 });
+}
+
+function tries(work: () => unknown): boolean {
+  try {
+    work();
+    return true;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,122 @@
+/**
+ * Copies a few small files into and out of a directory of a shared sandbox, while it runs no item. The bytes
+ * are never interpreted. An item may have passed the directory to a process outside, so every step goes
+ * through a handle and follows no link.
+ */
+
+import * as fs from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { wholeMs } from '../../../domain/tasks/file-tree.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Directory } from '../../../lib/linux/directory.ts';
+import { descriptor } from '../../../lib/linux/mount-api.ts';
+import { entryPath } from '../../../lib/linux/open-beneath.ts';
+import { hasUserXattrs } from '../../../lib/linux/special-files.ts';
+import { isPlainPath, type SmallFile } from '../../model/small-files.ts';
+
+const { O_CREAT, O_EXCL, O_RDONLY, O_WRONLY } = fs.constants;
+/** A larger directory is not even listed. Most file systems never shrink one. */
+const directoryBytesMax = 16 << 10;
+
+interface Entry {
+  readonly path: string;
+  readonly stats: fs.Stats;
+}
+
+/** Returns the metadata of /work or /tmp if the directory itself is as a new one would be. */
+export function statIfAsNew(directory: Directory, name: string): fs.Stats | undefined {
+  const found = fs.fstatSync(directory.fd);
+  const self = entryPath(directory.fd, '.');
+  const mode = found.mode & 0o7777;
+  // Every Slurm job makes /work read-only.
+  if (name === 'work' && mode === 0o500) fs.chmodSync(self, 0o700);
+  else if (mode !== 0o700) return undefined;
+  return found.size > directoryBytesMax || hasUserXattrs(Buffer.from(self)) ? undefined : found;
+}
+
+/** Lists /work or /tmp, parents first. Undefined unless it has only a few ordinary files of its owner. */
+export function listSmallTree(root: Directory, name: string): readonly Entry[] | undefined {
+  const top = statIfAsNew(root, name);
+  if (!top) return undefined;
+  const entries: Entry[] = [];
+  const parents = [''];
+  let freeBytes: number = taskLimits.smallFilesBytesMax;
+  for (const parent of parents)
+    for (const child of root.listBytes(parent)) {
+      const path = join(parent, Buffer.from(child).toString());
+      const stats = isPlainPath(path) ? root.stat(path) : undefined;
+      if (stats?.uid !== top.uid || !isOrdinary(stats)) return undefined;
+      if (stats.isDirectory()) parents.push(path);
+      else freeBytes -= stats.size;
+      if (entries.push({ path, stats }) > taskLimits.smallFilesMax || freeBytes < 0)
+        return undefined;
+    }
+  return entries;
+}
+
+function isOrdinary(stats: fs.Stats): boolean {
+  if (stats.isDirectory()) return (stats.mode & 0o700) === 0o700 && stats.size <= directoryBytesMax;
+  return stats.isFile() && stats.nlink === 1 && (stats.mode & 0o400) !== 0;
+}
+
+/** Throws if a file is no longer the one that was listed. */
+export function readSmallTree(root: Directory, entries: readonly Entry[]): readonly SmallFile[] {
+  return entries.map(({ path, stats }) => {
+    const file = { path, mode: stats.mode & 0o777, modifiedAt: wholeMs(stats.mtimeMs) };
+    if (stats.isDirectory()) return file;
+    using opened = descriptor(root.openDescriptor(path, 'file', O_RDONLY));
+    const { ino, uid } = fs.fstatSync(opened.fd);
+    const bytes = Buffer.alloc(stats.size);
+    if (ino !== stats.ino || uid !== stats.uid || fs.readSync(opened.fd, bytes) !== stats.size)
+      throw new MusterError('CONFLICT', `${path} changed while it was being read`);
+    return { ...file, base64: bytes.toString('base64') };
+  });
+}
+
+export function removeSmallTree(root: Directory, entries: readonly Entry[]): void {
+  for (const { path, stats } of entries.toReversed()) {
+    using parent = path.includes('/') ? root.openDirectory(dirname(path)) : undefined;
+    const entry = entryPath((parent ?? root).fd, basename(path));
+    if (stats.isDirectory()) fs.rmdirSync(entry);
+    else fs.unlinkSync(entry);
+  }
+}
+
+/** Creates the files and their parents, with the owner of `root`. Throws if a file exists. */
+export function writeSmallTree(root: Directory, files: readonly SmallFile[]): void {
+  if (files.length === 0) return;
+  const { uid, gid } = fs.fstatSync(root.fd);
+  const setAttributes = (fd: number, { mode, modifiedAt }: Omit<SmallFile, 'path'>) => {
+    if (uid !== process.getuid?.()) fs.fchownSync(fd, uid, gid);
+    fs.fchmodSync(fd, mode & 0o777);
+    if (modifiedAt !== undefined) fs.futimesSync(fd, new Date(modifiedAt), new Date(modifiedAt));
+  };
+  const makeDirectory = (path: string, attributes: Omit<SmallFile, 'path'> = { mode: 0o755 }) => {
+    if (path === '.') return;
+    if (!root.stat(path)) {
+      makeDirectory(dirname(path));
+      using parent = root.openDirectory(dirname(path));
+      fs.mkdirSync(entryPath(parent.fd, basename(path)), 0o700);
+    }
+    using directory = root.openDirectory(path);
+    using opened = descriptor(fs.openSync(entryPath(directory.fd, '.'), O_RDONLY));
+    setAttributes(opened.fd, attributes);
+  };
+  // A directory gets its time after its content has been written.
+  for (const file of files.toReversed()) {
+    const { path, base64 } = file;
+    if (!isPlainPath(path))
+      throw new MusterError('INVALID_ARGUMENT', 'invalid file name', {
+        details: JSON.stringify(path.slice(0, 200)),
+      });
+    if (base64 === undefined) {
+      makeDirectory(path, file);
+      continue;
+    }
+    makeDirectory(dirname(path));
+    using opened = descriptor(root.openDescriptor(path, 'file', O_CREAT | O_EXCL | O_WRONLY));
+    fs.writeFileSync(opened.fd, Buffer.from(base64, 'base64'));
+    setAttributes(opened.fd, file);
+  }
+}
