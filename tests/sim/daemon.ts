@@ -10,6 +10,7 @@ import {
 import type { NodePolicy } from '../../src/domain/nodes/policy.ts';
 import type { Assignment } from '../../src/domain/tasks/assignment.ts';
 import type { Readiness } from '../../src/domain/tasks/outcome.ts';
+import { BundleQueue } from '../../src/execution/model/bundle-queue.ts';
 import type {
   DataOf,
   LinkMessage,
@@ -46,6 +47,12 @@ export class Daemon {
   readonly executor: Executor;
   readonly #world: World;
   readonly #activeAttempts = new Map<string, TrackedAttempt>();
+  readonly #bundles = new BundleQueue({
+    after: (delayMs, run) => {
+      const timer = this.host.after(delayMs, run);
+      return () => void (timer.cancelled = true);
+    },
+  });
   readonly #rejected = new Set<string>();
   /** Send time of each unacknowledged registration and heartbeat, by message ID. */
   readonly #unacknowledged = new Map<string, number>();
@@ -168,8 +175,13 @@ export class Daemon {
     if (this.#rejected.has(key) || !/^not enough free |in use$/.test(data.reason)) return;
     this.#rejected.add(key);
     const activeAttempts = [...this.#activeAttempts.values()].filter(({ hasEnded }) => !hasEnded);
-    const specs = activeAttempts.map(({ assignment }) => assignment.spec);
-    this.machine.environment.oracle.rejects(this.machine, data, specs);
+    const slots = new Map(
+      activeAttempts.map(({ assignment }) => [
+        assignment.bundle ?? keyOf(assignment),
+        assignment.spec,
+      ]),
+    );
+    this.machine.environment.oracle.rejects(this.machine, data, [...slots.values()]);
   }
 
   #track(assignment: Assignment): TrackedAttempt {
@@ -192,7 +204,7 @@ export class Daemon {
     this.host.after(random.integer(0, 3), () => {
       activeAttempts.directory = { assignment, process: null };
       this.machine.directories.set(keyOf(assignment), activeAttempts.directory);
-      this.host.after(prepareMs, () => {
+      const start = () => {
         const leaseMs = this.executor.leaseLeftMs(this.machine.clock.now(), assignment);
         if (leaseMs <= 0) return this.#unprepared(assignment, true);
         const failure = activeAttempts.isAborted || random.chance(unprepared);
@@ -200,6 +212,11 @@ export class Daemon {
         else if (activeAttempts.directory) {
           activeAttempts.directory.process = this.machine.launch(assignment, leaseMs);
         }
+      };
+      const giveBack = () => this.#unprepared(assignment, true, true);
+      this.host.after(prepareMs, () => {
+        if (assignment.bundle === undefined) start();
+        else this.#bundles.enter(assignment.bundle, keyOf(assignment), { start, giveBack });
       });
     });
   }
@@ -225,15 +242,18 @@ export class Daemon {
     if (!readiness.is_ready) this.host.after(healthCheckMs, () => this.#checkHealth(process));
   }
 
-  #unprepared({ taskId, attempt }: Assignment, lost: boolean): void {
+  #unprepared({ taskId, attempt }: Assignment, lost: boolean, isGivenBack = false): void {
     const reason = 'it could not be prepared';
     this.#markEnded({ taskId, attempt });
-    this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
+    this.#handle({ type: 'unprepared', taskId, attempt, reason, lost, isGivenBack });
+    this.#bundles.leave(keyOf({ taskId, attempt }));
   }
 
   #adopt(directory: Directory): void {
     const activeAttempts = this.#track(directory.assignment);
     activeAttempts.directory = directory;
+    const { bundle } = directory.assignment;
+    if (bundle !== undefined) this.#bundles.adopt(bundle, keyOf(directory.assignment));
     this.#handle({ type: 'adopted', assignment: directory.assignment });
     this.host.after(this.#world.random.integer(1, 20), () => {
       if (!directory.process) return this.#unprepared(directory.assignment, true);
@@ -245,6 +265,7 @@ export class Daemon {
   #exited(process: Process): void {
     const { taskId, attempt } = process.assignment;
     this.#handle({ type: 'exited', taskId, attempt });
+    this.#bundles.leave(process.key);
     this.host.after(this.#filesMs(), () => this.#ended(process));
   }
 
@@ -278,6 +299,7 @@ export class Daemon {
     const activeAttempts = this.#activeAttempts.get(keyOf(command));
     if (!activeAttempts) return;
     activeAttempts.isAborted = true;
+    this.#bundles.giveBack(keyOf(command));
     activeAttempts.directory?.process?.signal(command.signal);
   }
 

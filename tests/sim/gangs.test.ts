@@ -67,7 +67,7 @@ const isCompleted = (ranks: readonly { readonly state: string }[]) =>
   ranks.length > 0 && ranks.every(({ state }) => state === 'completed');
 
 test('the invariants hold for multi-node jobs under random faults', () => {
-  for (const seed of seeds(6)) simulate(seed, true);
+  for (const seed of seeds(6)) simulate(seed, 'gangs');
 });
 
 test('jobs that compete for the same nodes neither starve nor deadlock, even if the controller restarts', () => {

@@ -1,5 +1,6 @@
 /** Submits multi-node jobs in the simulation, and checks their invariants. */
 
+import type { ArrayTerms } from '../../src/core/scheduler/active-task.ts';
 import type { Batch } from '../../src/core/scheduler/outbox.ts';
 import type {
   NewGroupTask,
@@ -30,6 +31,11 @@ export class GangSubmitter implements Reconciler {
     const taskIds: string[] = [];
     this.#taskIds.set(id, taskIds);
     return taskIds;
+  }
+
+  /** The ids of plain job arrays begin with `a`. */
+  termsOf(id: string): ArrayTerms | undefined {
+    return id.startsWith('a') ? { id, maxRunning: null, failFast: false } : undefined;
   }
 
   reconcile(): ReconcileResult {

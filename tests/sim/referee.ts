@@ -153,6 +153,7 @@ export class Referee {
   #checkAccounting(nowMs: number): void {
     const held = new Map<string, Resources>();
     let placedCount = 0;
+    const bundles = new Set<string>();
     for (const task of this.#dispatcher.view.activeTasks()) {
       if (task.state !== 'assigned' && task.state !== 'running') continue;
       const nodeId = task.nodeId ?? '';
@@ -164,10 +165,12 @@ export class Referee {
       if (!this.#dispatcher.view.node(nodeId)?.allocation.tasks.has(task.id)) {
         this.#world.fail(`${task.id} is ${task.state} on ${nodeId}, which does not hold it`);
       }
+      if (bundles.has(task.bundle ?? task.id)) continue;
+      bundles.add(task.bundle ?? task.id);
       held.set(nodeId, addResources(held.get(nodeId) ?? noResources, this.#demandOf(task)));
     }
     for (const node of this.#dispatcher.view.nodes()) {
-      placedCount -= node.attemptCount;
+      placedCount -= node.allocation.tasks.size;
       const { milliCpus, memoryBytes } = held.get(node.id) ?? noResources;
       const { reserved, capacity } = node;
       if (reserved.milliCpus !== milliCpus || reserved.memoryBytes !== memoryBytes) {

@@ -1,6 +1,6 @@
 /**
  * Runs simulations:
- * `node tools/launch/run.js tests/sim/run.ts [--seed N] [--count N] [--seconds N] [--gangs]`.
+ * `node tools/launch/run.js tests/sim/run.ts [--seed N] [--count N] [--seconds N] [--gangs | --arrays]`.
  * Seeds count up from `--seed`, which defaults to a value derived from the current time.
  */
 import { parseArgs } from 'node:util';
@@ -8,7 +8,10 @@ import { SeedFailure, type Summary, simulate } from './simulate.ts';
 
 function simulateOrExit(seed: number): Summary {
   try {
-    return simulate(seed, values.gangs);
+    return simulate(
+      seed,
+      (['gangs', 'arrays'] as const).find((groups) => values[groups]),
+    );
   } catch (error) {
     console.error(error instanceof SeedFailure ? error.message : error);
     process.exit(1);
@@ -20,6 +23,7 @@ const { values } = parseArgs({
     seed: { type: 'string' },
     count: { type: 'string' },
     seconds: { type: 'string' },
+    arrays: { type: 'boolean' },
     gangs: { type: 'boolean' },
     verbose: { type: 'boolean' },
   },

@@ -20,6 +20,12 @@ test('the invariants hold on every seed', () => {
   );
 });
 
+test('the invariants hold when the tasks of job arrays are assigned ahead', () => {
+  const runs = [...seedsOr([2, 3], 1000)].map((seed) => simulate(seed, 'arrays'));
+  assert.ok(runs.some(({ bundledCount }) => bundledCount > 0));
+  assert.ok(runs.some(({ givenBackCount }) => givenBackCount > 0));
+});
+
 test('a seed replays exactly', () => {
   const [seed = 1] = seeds;
   assert.deepEqual(simulate(seed), simulate(seed));

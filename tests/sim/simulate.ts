@@ -10,7 +10,7 @@ import { Machine } from './machine.ts';
 import { Oracle } from './oracle.ts';
 import { ServiceWorkload } from './services.ts';
 import { SimStore } from './store.ts';
-import { Workload } from './workload.ts';
+import { type Groups, Workload } from './workload.ts';
 import { World } from './world.ts';
 
 /** Production timing, but with a lower maximum retry backoff to keep runs short. */
@@ -44,6 +44,8 @@ export interface Summary {
   readonly taskCount: number;
   readonly attemptCount: number;
   readonly replicaCount: number;
+  readonly bundledCount: number;
+  readonly givenBackCount: number;
   readonly preemptionCount: number;
 }
 
@@ -53,14 +55,14 @@ export class SeedFailure extends Error {
     seed: number,
     faults: Faults,
     cause: Error & { trace?: readonly string[] },
-    hasGangs = false,
+    groups?: Groups,
   ) {
     const active = Object.entries(faults).filter(([, value]) => Number.isFinite(value));
     const text = [
       `seed ${seed}: ${cause.message}`,
       `faults: ${active.map(([name, value]) => `${name} ${Math.round(value * 1e4) / 1e4}`).join(', ')}`,
       ...(cause.trace ?? []),
-      `replay: node tools/launch/run.js tests/sim/run.ts --seed ${seed}${hasGangs ? ' --gangs' : ''}`,
+      `replay: node tools/launch/run.js tests/sim/run.ts --seed ${seed}${groups ? ` --${groups}` : ''}`,
     ];
     super(text.join('\n'));
     if (cause.name !== 'SimFailure') this.cause = cause;
@@ -70,24 +72,24 @@ export class SeedFailure extends Error {
 
 /**
  * Runs the simulation for one seed. Throws SeedFailure if an invariant is violated.
- * @param hasGangs Whether the workload includes multi-node jobs.
+ * @param groups Adds multi-node jobs or job arrays to the workload.
  */
-export function simulate(seed: number, hasGangs = false): Summary {
+export function simulate(seed: number, groups?: Groups): Summary {
   const world = new World(seed);
   const faults = randomFaults(world.random);
   try {
-    return runScenario(world, seed, faults, hasGangs);
+    return runScenario(world, seed, faults, groups);
   } catch (error) {
     throw new SeedFailure(
       seed,
       faults,
       error instanceof Error ? error : new Error(String(error)),
-      hasGangs,
+      groups,
     );
   }
 }
 
-function runScenario(world: World, seed: number, faults: Faults, hasGangs: boolean): Summary {
+function runScenario(world: World, seed: number, faults: Faults, groups?: Groups): Summary {
   const { random } = world;
   const store = new SimStore(world);
   const oracle = new Oracle(world, store);
@@ -100,7 +102,7 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
     return new Machine(environment, `n${index}`, { capacity, tags: [] });
   };
   const chaos = new Chaos({ environment, store, newMachine });
-  const workload = new Workload(world, controller, store, hasGangs);
+  const workload = new Workload(world, controller, store, groups);
   const services = new ServiceWorkload(world, controller, store);
   // Even seeds treat the first machine as the controller's own, whose contact proves nothing.
   if (seed % 2 === 0) controller.ownNodeId = 'n0';
@@ -108,7 +110,7 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
   for (let count = random.integer(1, 5); count > 0; count--) chaos.join();
   workload.start();
   // A multi-node job may need whole nodes, which replicas would never release.
-  if (!hasGangs && random.chance(0.5)) services.start();
+  if (groups !== 'gangs' && random.chance(0.5)) services.start();
   chaos.start();
   world.runUntil(random.logarithmic(120_000, 1_800_000));
   world.note('all', 'no more faults');
@@ -138,6 +140,8 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
     faults,
     simulatedMs: world.nowMs,
     eventCount: world.eventCount,
+    bundledCount: [...store.tasks.values()].filter(({ bundle }) => bundle).length,
+    givenBackCount: [...store.tasks.values()].filter(({ givenBack }) => givenBack).length,
     taskCount: store.tasks.size,
     attemptCount: oracle.runCount,
     replicaCount: [...store.tasks.values()].filter(({ spec }) => spec.lifetime === 'service')

@@ -9,6 +9,8 @@ import { commandOf } from './process.ts';
 import type { SimStore } from './store.ts';
 import type { World } from './world.ts';
 
+export type Groups = 'gangs' | 'arrays';
+
 /** A tag that no node has. */
 const noTag = 'nowhere';
 
@@ -21,12 +23,12 @@ export class Workload {
   /** Probability of cancelling a task on each submission. */
   #cancelProbability: number;
   readonly #volumeProbability: number;
-  readonly #hasGangs: boolean;
+  readonly #groups: Groups | undefined;
   #hasEnded = false;
   #sequence = 0;
 
-  constructor(world: World, controller: Controller, store: SimStore, hasGangs: boolean) {
-    this.#hasGangs = hasGangs;
+  constructor(world: World, controller: Controller, store: SimStore, groups?: Groups) {
+    this.#groups = groups;
     this.#world = world;
     this.#controller = controller;
     this.#store = store;
@@ -77,7 +79,8 @@ export class Workload {
       this.#controller.cancel(random.pick(active).id);
     }
     if (active.length > 100) return;
-    if (this.#hasGangs && random.chance(0.4)) return this.#submitGang();
+    if (this.#groups === 'arrays' && random.chance(0.2)) return this.#submitArray();
+    if (this.#groups === 'gangs' && random.chance(0.4)) return this.#submitGang();
     const count = random.chance(0.7) ? 1 : random.integer(2, 10);
     const spec = random.chance(this.#volumeProbability) ? this.#volumeSpec() : this.#spec();
     this.#controller.submit(Array.from({ length: count }, () => ({ id: this.#newId(), spec })));
@@ -89,6 +92,19 @@ export class Workload {
     const spec = { ...this.#spec(), nodes };
     const ranks = Array.from({ length: nodes }, () => ({ ...spec, command: this.#spec().command }));
     this.#controller.submitGang(`g${++this.#sequence}`, ranks);
+  }
+
+  /** Most tasks are short enough for bundles. A long one makes its node give the rest of its bundle back. */
+  #submitArray(): void {
+    const { random } = this.#world;
+    const { preemptible: _never, ...spec } = this.#spec();
+    const tasks = Array.from({ length: random.integer(20, 100) }, () => ({
+      ...spec,
+      command: random.chance(0.03)
+        ? this.#spec().command
+        : commandOf({ runMs: random.integer(1, 10), exitCode: 0, onTerm: 'dies' }),
+    }));
+    this.#controller.submitGang(`a${++this.#sequence}`, tasks);
   }
 
   #newId(): string {
