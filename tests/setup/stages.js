@@ -187,6 +187,7 @@ export const stages = [
       'openssh-sftp-server',
       'sshfs',
       'sqlite3',
+      'strace',
       'keepalived',
       'tinyproxy-bin',
       'busybox',

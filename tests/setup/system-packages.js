@@ -108,6 +108,7 @@ export const systemPackages = /** @type {const} */ ({
   'openssh-server': 'sshd',
   sshfs: 'sshfs',
   sqlite3: 'sqlite3',
+  strace: 'strace',
   rsyslog: 'rsyslogd',
   // See `hasRsyslogTls`.
   'rsyslog-gnutls': 'lmnsd_gtls.so',

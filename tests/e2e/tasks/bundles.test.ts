@@ -1,0 +1,229 @@
+/** End-to-end tests of short tasks in bundles: their cost, and their results through failures. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  closeSync,
+  constants,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { after, describe, test } from 'node:test';
+import type { JobArrayView } from '../../../src/core/tasks/arrays/api.ts';
+import { testDiskSkipReason } from '../../../src/platform/store/testing/disk.ts';
+import { until } from '../../support/until.ts';
+import type { MusterNode } from '../support/muster-node.ts';
+import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
+
+const env = { MUSTER_WORKER_CPUS: '2' };
+const numbers = (count: number) => Array.from({ length: count }, (_, at) => String(at + 1));
+
+function privilegedPid({ machine }: MusterNode): number {
+  const found = machine
+    .processes()
+    .find(({ commandLine: line }) => line.includes(' __privileged ') && !line.includes('sh -c'));
+  assert.ok(found);
+  return found.pid;
+}
+
+/** Traces the existing threads of a process. Returns a function that stops, and lists their system calls. */
+async function trace(pid: number, file: string) {
+  const threads = readdirSync(`/proc/${pid}/task`).map((id) => `-p${id}`);
+  const tracer = spawn('strace', ['-qq', '-e', 'raw=all', '-o', file, ...threads], {
+    stdio: 'ignore',
+  });
+  await until('strace has attached', () =>
+    /TracerPid:\s+[1-9]/.test(readFileSync(`/proc/${pid}/status`, 'utf8')),
+  );
+  return async () => {
+    tracer.kill();
+    await once(tracer, 'exit');
+    return readFileSync(file, 'utf8').match(/(?<=^\d+ +)\w+(?=\()/gm) ?? [];
+  };
+}
+
+describe('short tasks on one node', () => {
+  let bed: TestBed;
+  let node: MusterNode;
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [node] = await bed.cluster(['alone'], { env });
+  });
+
+  async function map(items: readonly string[], ...args: readonly string[]): Promise<string> {
+    const { exitCode, stdout, stderr } = await node.muster(['map', ...args], {
+      stdin: `${items.join('\n')}\n`,
+    });
+    assert.equal(exitCode, 0, stderr);
+    return stdout;
+  }
+
+  test('each has its own files and output, whether it needs a directory or not', async () => {
+    const script = `ls -A /work /tmp | grep left; : >/tmp/left; case {} in
+      *17) sleep 0.2;; *23) seq 30000;; *31) sleep 600 >/dev/null 2>&1 & ;;
+      *47) ln -s /etc left;; 90) sleep 2;;
+      esac; echo {}`;
+    const expected = numbers(200).flatMap((item) =>
+      item.endsWith('23') ? [...numbers(30_000), item] : item,
+    );
+    const stdout = await map(numbers(200), '--keep-order', script);
+    assert.ok(stdout === `${expected.join('\n')}\n`, stdout.slice(0, 300));
+  });
+
+  test('an item costs at most half a commit and 100 system calls of root', async () => {
+    const count = 1000;
+    const stopRoot = await trace(privilegedPid(node), join(bed.directory, 'root.trace'));
+    const stopDaemon = await trace(await node.pid(), join(bed.directory, 'daemon.trace'));
+    await map(numbers(count), 'true');
+    const calls = (await stopRoot()).length / count;
+    // Each commit syncs at least once.
+    const syncs = (await stopDaemon()).filter((name) => name.endsWith('sync')).length / count;
+    const summary = `${calls} system calls and ${syncs} syncs per item`;
+    console.log(summary);
+    assert.ok(calls > 0 && calls <= 100 && syncs > 0 && syncs <= 0.5, summary);
+  });
+});
+
+describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason() }, () => {
+  const count = 400;
+  let bed: TestBed;
+  let controller: MusterNode;
+  let worker: MusterNode;
+  let share: string;
+  /** A FIFO to which each execution writes. Unlike a writable mount, it does not tie a task to its node. */
+  let fifo: number;
+  const keys = new Map<string, string>();
+
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [controller, worker] = await bed.cluster(['controller', 'worker'], { env, hasDisk: true });
+    share = await bed.sharedDirectory('share');
+    execFileSync('mkfifo', ['-m', '666', join(share, 'runs')]);
+    fifo = openSync(join(share, 'runs'), constants.O_RDWR | constants.O_NONBLOCK);
+    for (const node of bed.nodes) await node.expect('shares', 'create', share);
+    for (const name of ['ann', 'ben']) {
+      const flags = ['--name', name, '--role', 'operator'];
+      keys.set(name, (await controller.json<{ key: string }>('keys', 'create', ...flags)).key);
+    }
+  });
+  after(() => closeSync(fifo));
+
+  /** Runs an array for each account, with a failure in the middle. Checks that each item has one result. */
+  async function runThrough(fail: (ids: readonly string[]) => Promise<unknown>) {
+    const runs: string[] = [];
+    const readRuns = () => {
+      const buffer = Buffer.alloc(1 << 16);
+      // A read of an empty FIFO would throw.
+      writeFileSync(fifo, '\n');
+      runs.push(...buffer.toString('utf8', 0, readSync(fifo, buffer)).split('\n').filter(Boolean));
+      return runs;
+    };
+    const script = 'echo $0.$MUSTER_INDEX $MUSTER_NODE >/share/runs; echo $0.$MUSTER_INDEX';
+    const flags = ['--detach', '--array', `1-${count}`, '--mount', `${share}:/share`];
+    const ids = await Promise.all(
+      [...keys].map(async ([name, key]) => {
+        const { exitCode, stdout, stderr } = await controller.muster(
+          ['run', ...flags, '--', 'sh', '-c', script, name],
+          { env: { MUSTER_API_KEY: key } },
+        );
+        assert.equal(exitCode, 0, stderr);
+        return stdout.trim();
+      }),
+    );
+    await until(
+      'the worker is busy',
+      () => readRuns().filter((run) => run.endsWith('worker')).length > 60,
+    );
+    await fail(ids);
+    const results: string[] = [];
+    const owners = new Set<string>();
+    let done = 0;
+    for (const id of ids) {
+      const { stdout } = await controller.muster(['tasks', 'logs', id, '--follow']);
+      results.push(...stdout.split('\n').filter(Boolean));
+      const array = await controller.json<JobArrayView>('arrays', 'show', id);
+      assert.equal(array.failed, 0);
+      owners.add(array.owner);
+      done += array.done;
+    }
+    assert.equal(owners.size, 2);
+    assert.equal(new Set(results).size, results.length);
+    const byItem = Map.groupBy(readRuns(), (run) => run.split(' ')[0]);
+    assert.ok(results.length >= done && results.every((item) => byItem.has(item)));
+    await untilOnline(controller, 2);
+    return {
+      done,
+      started: byItem.size,
+      repeated: [...byItem.values()].filter(({ length }) => length > 1),
+    };
+  }
+
+  const allOnce = { done: 2 * count, started: 2 * count, repeated: [] };
+
+  test('small inputs and outputs reach the right items', async () => {
+    const directory = await bed.sharedDirectory('files');
+    const paths = numbers(150).map((name) => join(directory, name));
+    for (const path of paths) writeFileSync(path, path);
+    const flags = ['--input', '{}:{/}', '--output', 'out/{/}', '--output-dir', directory];
+    const { exitCode, stderr } = await controller.muster(
+      ['map', ...flags, 'mkdir out; cat {/} {/} >out/{/}'],
+      { stdin: `${paths.join('\n')}\n` },
+    );
+    assert.equal(exitCode, 0, stderr);
+    for (const name of numbers(150))
+      assert.equal(
+        readFileSync(join(directory, 'out', name), 'utf8'),
+        join(directory, name).repeat(2),
+      );
+  });
+
+  test('no command runs twice when both daemons are killed', async () => {
+    const summary = await runThrough(async () => {
+      await Promise.all(bed.nodes.map((node) => node.kill()));
+      await Promise.all(bed.nodes.map((node) => node.up({ env })));
+    });
+    assert.deepEqual(summary, allOnce);
+  });
+
+  test('no command runs twice when the privileged process is killed', async () => {
+    assert.deepEqual(
+      await runThrough(async () => process.kill(privilegedPid(worker), 'SIGKILL')),
+      allOnce,
+    );
+  });
+
+  test('a cancellation keeps the results of finished commands', async () => {
+    const client = await controller.client();
+    const { done, started, repeated } = await runThrough((ids) =>
+      Promise.all(ids.map((id) => client.request('POST /arrays/:id/cancel', { id }))),
+    );
+    assert.deepEqual(repeated, []);
+    // Each array can be interrupted once in each of the four slots.
+    assert.ok(started - done <= 8, `${started} started, ${done} done`);
+  });
+
+  test('a full disk loses no result', async () => {
+    const filler = join(worker.home, '..', 'filler');
+    const { done, repeated } = await runThrough(() =>
+      worker.machine.execute('sh', ['-c', 'fallocate -l 2G "$0"; cat /dev/zero >>"$0"', filler]),
+    );
+    await worker.machine.expect('rm', filler);
+    assert.equal(done, 2 * count);
+    assert.ok(repeated.length <= 2, `at most one for each slot: ${repeated.join()}`);
+  });
+
+  test('after a power cut, only commands of that node run again', async () => {
+    await controller.expect('run', '--node', 'worker', '--', 'true');
+    const { done, repeated } = await runThrough(async () => {
+      await bed.cutPower(worker);
+      await bed.powerOn(worker);
+      await worker.up({ env });
+    });
+    assert.equal(done, 2 * count);
+    for (const runs of repeated) assert.match(runs.join(), /^\S+ worker,[^,]+$/);
+  });
+});
