@@ -62,7 +62,7 @@ function smallFiles(muster: string, cwd: string, timed: Timer): void {
   });
   console.log(`${spread(ratios)} × as fast as GNU parallel`);
   const name = '`muster map` throughput with a 1 kB input and output, relative to GNU parallel';
-  record(name, median(ratios), '×', { min: 0.4 });
+  record(name, median(ratios), '×', { min: 0.75 });
 }
 
 function warmStart(muster: string, cwd: string, timed: Timer): void {

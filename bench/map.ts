@@ -1,9 +1,10 @@
 /** Benchmark of `muster map`. */
 
-import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { execFile, spawnSync } from 'node:child_process';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { ensurePackages } from '../tests/setup/prepare.js';
 import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
@@ -16,10 +17,6 @@ const rounds = 3;
 
 const peerName = 'GNU parallel';
 const peer = ['parallel', `-j${concurrency}`, 'true'];
-const comparisons = [
-  { where: 'without a sandbox', flags: ['--isolation', 'none'], min: 2 },
-  { where: 'in the sandbox', flags: [], min: 1.5 },
-];
 
 /** `muster map` over 1,000 × `true`, two at a time, compared with GNU parallel. */
 export async function run(): Promise<void> {
@@ -41,7 +38,16 @@ export async function run(): Promise<void> {
     if (status !== 0) throw new Error(`${program} exited with status ${status}: ${String(stderr)}`);
     return performance.now() - startMs;
   };
+  const data = mkdtempSync(join(tmpdir(), 'muster-bench-data-'));
+  chmodSync(data, 0o755);
+  const comparisons = [
+    { where: 'in the sandbox', flags: [], min: 2 },
+    { where: 'with a read-only mount', flags: ['--mount', `${data}:/data`], min: 1 },
+  ];
   try {
+    await promisify(execFile)(muster, ['shares', 'create', data], {
+      env: { MUSTER_HOME: node.home },
+    });
     for (const { where, flags, min } of comparisons) {
       const ratios = Array.from({ length: rounds }, () => {
         const peerMs = timed(peer);
@@ -57,7 +63,7 @@ export async function run(): Promise<void> {
     }
   } finally {
     await node.stop();
-    rmSync(directory, { recursive: true });
+    for (const path of [directory, data]) rmSync(path, { recursive: true });
   }
 }
 

@@ -1,6 +1,6 @@
 /** Benchmark of Muster's `sbatch`. */
 import { execFile } from 'node:child_process';
-import { chownSync, mkdirSync, readdirSync } from 'node:fs';
+import { chmodSync, chownSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { privateNetwork } from '../tests/large-peers/support/private-network.ts';
@@ -13,31 +13,44 @@ import { record } from './support/results.ts';
 const jobs = 500;
 /** Slurm starts jobs in rounds, so it would be much slower with as few slots as a small machine has cores. */
 const cpus = 16;
-const script = `for _ in $(seq ${jobs}); do sbatch -Q --wrap true; done
-  while [ -n "$(squeue -h)" ]; do sleep 0.5; done`;
+const forms = [
+  { name: 'sbatch', submit: `for _ in $(seq ${jobs}); do sbatch -Q --wrap true; done`, min: 1 },
+  { name: 'sbatch --array', submit: `sbatch -Q --array 1-${jobs} --wrap true`, min: 2 },
+];
+const wait = 'while [ -n "$(squeue -h)" ]; do sleep 0.5; done';
 const execute = promisify(execFile);
 
-/** 500 trivial `sbatch` jobs, compared with Slurm. Requires root. */
+/** 500 trivial `sbatch` jobs, singly and as an array, compared with Slurm. Requires root. */
 export async function run(): Promise<void> {
   await ensurePackages(['bubblewrap', 'iproute2', 'munge', 'slurm-client', 'slurmctld', 'slurmd']);
   const network = await privateNetwork(slurmVariables, buildMuster);
+  // As in a home directory: jobs below /tmp or /var/tmp cannot share a sandbox.
+  const parent = mkdtempSync('/srv/muster-bench-');
+  chmodSync(parent, 0o755);
   try {
-    const seconds = await timeMuster(network.directory);
+    const times = await timeMuster(
+      join(network.directory, 'bin'),
+      jobDirectory(parent, 'muster-jobs'),
+    );
     await startSlurm(network, { cpus, partition: 'all Default=YES' });
-    const peerSeconds = await timeJobs(jobDirectory(network.directory, 'slurm-jobs'), (args) =>
+    const peerTimes = await timeJobs(jobDirectory(parent, 'slurm-jobs'), (args) =>
       network.run('env', ...args),
     );
-    console.log(
-      `${jobs} jobs in ${cpus} slots: ${seconds.toFixed(1)} s; Slurm: ${peerSeconds.toFixed(1)} s`,
-    );
-    record(
-      '`sbatch` throughput for 500 runs of `true`, relative to Slurm',
-      peerSeconds / seconds,
-      '×',
-      { min: 1 },
-    );
+    for (const [at, { name, min }] of forms.entries()) {
+      const [seconds = NaN, peerSeconds = NaN] = [times[at], peerTimes[at]];
+      console.log(
+        `${name}, ${jobs} jobs in ${cpus} slots: ${seconds.toFixed(1)} s; Slurm: ${peerSeconds.toFixed(1)} s`,
+      );
+      record(
+        `\`${name}\` throughput for 500 runs of \`true\`, relative to Slurm`,
+        peerSeconds / seconds,
+        '×',
+        { min },
+      );
+    }
   } finally {
     await network.stop();
+    rmSync(parent, { recursive: true });
   }
 }
 
@@ -48,8 +61,7 @@ function jobDirectory(parent: string, name: string): string {
   return path;
 }
 
-async function timeMuster(parent: string): Promise<number> {
-  const [bin, directory] = [join(parent, 'bin'), jobDirectory(parent, 'muster-jobs')];
+async function timeMuster(bin: string, directory: string): Promise<readonly number[]> {
   const node = await startNode('127.0.0.76', { MUSTER_WORKER_CPUS: String(cpus) });
   try {
     const env = { PATH: '/usr/bin:/bin', MUSTER_HOME: node.home };
@@ -63,16 +75,21 @@ async function timeMuster(parent: string): Promise<number> {
   }
 }
 
-/** Resolves with the seconds from the first submission until the queue is empty. */
+/** Resolves with the seconds from the first submission until the queue is empty, for each form. */
 async function timeJobs(
   directory: string,
   runEnv: (args: readonly string[]) => Promise<unknown>,
-): Promise<number> {
-  const startMs = performance.now();
-  await runEnv(['-C', directory, 'sh', '-ec', script]);
-  const { length } = readdirSync(directory);
-  if (length !== jobs) throw new Error(`only ${length} of ${jobs} jobs wrote their output file`);
-  return (performance.now() - startMs) / 1000;
+): Promise<readonly number[]> {
+  const times: number[] = [];
+  for (const { submit } of forms) {
+    const startMs = performance.now();
+    await runEnv(['-C', directory, 'sh', '-ec', `${submit}; ${wait}`]);
+    const written = readdirSync(directory).length - jobs * times.length;
+    if (written !== jobs)
+      throw new Error(`only ${written} of ${jobs} jobs wrote their output file`);
+    times.push((performance.now() - startMs) / 1000);
+  }
+  return times;
 }
 
 if (import.meta.main) await run();

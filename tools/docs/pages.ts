@@ -1,6 +1,6 @@
 /** The list of files that `npm run docs` generates. */
 
-import { renderResults } from '../../bench/support/results.ts';
+import { renderOverview, renderResults } from '../../bench/support/results.ts';
 import { commandsPage, topLevelHelp } from './commands-page.ts';
 import { composePage } from './compose-page.ts';
 import { configPage } from './config-page.ts';
@@ -31,6 +31,7 @@ export const generatedPages: readonly GeneratedPage[] = [
   { path: 'docs/reference/compose.md', generate: composePage },
   { path: 'docs/reference/config.md', generate: configPage },
   { path: 'bench/RESULTS.md', generate: renderResults },
+  { path: 'bench/plots/overview.svg', generate: renderOverview },
   { path: 'docs/reference/limits.md', generate: limitsPage },
   { path: 'docs/reference/metrics.md', generate: metricsPage },
   { path: 'docs/reference/policy-fields.md', generate: policyFieldsPage },
