@@ -25,7 +25,11 @@ export class Guest extends Machine {
     await guest.start(async (directory) => {
       const state = join(directory, address);
       await shell('mkdir "$state"; cp --sparse=always "$disk" "$state/disk"', { state, disk });
-      const tap = `guest${address.split('.').at(-1)}`;
+      const number = Number(address.split('.').at(-1));
+      const [tap, mac] = [
+        `guest${number}`,
+        `52:54:00:00:00:${number.toString(16).padStart(2, '0')}`,
+      ];
       const command = [
         // The kernel is a program that needs a newer C library than the host may have.
         ...['bwrap', '--new-session', '--dev', '/dev', '--dev-bind', '/dev/net', '/dev/net'],
@@ -34,7 +38,7 @@ export class Guest extends Machine {
         ...Object.entries(mounts).flatMap(([name, path]) => ['--ro-bind', path, `/mnt/${name}`]),
         ...['/usr/bin/linux.uml', 'mem=3G', 'seccomp=on', 'uml_dir=/run', 'hostfs=/mnt'],
         ...['ubd0=/run/disk', 'root=/dev/ubda', 'rootflags=noinit_itable', 'rw'],
-        ...['quiet', 'con=null', 'con0=null,fd:1', `vec0:transport=tap,ifname=${tap}`],
+        ...['quiet', 'con=null', 'con0=null,fd:1', `vec0:transport=tap,ifname=${tap},mac=${mac}`],
         ...['init=/lib/systemd/systemd', 'systemd.service_watchdogs=no'],
         `systemd.setenv=ADDRESS=${address}`,
       ];
@@ -44,6 +48,11 @@ export class Guest extends Machine {
         exec ${command.map(quote).join(' ')}`;
     });
     return guest;
+  }
+
+  /** After a real reboot, User-Mode Linux executes itself again and hangs. */
+  override reboot(): Promise<void> {
+    return super.reboot('systemctl poweroff');
   }
 
   /** Runs a script that must succeed, and returns its output. */

@@ -62,8 +62,8 @@ export class Machine {
     await this.#boot();
   }
 
-  async reboot(): Promise<void> {
-    await this.#send('systemctl reboot');
+  async reboot(command = 'systemctl reboot'): Promise<void> {
+    await this.#send(command);
     await this.#stopped;
     await this.#boot();
   }
