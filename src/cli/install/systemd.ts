@@ -291,7 +291,7 @@ const servicePath = `${systemPath}:/usr/lib/wsl/lib`;
 /**
  * Renders the unit. Requires systemd 240.
  *
- * Attempts outlive the daemon in a scope of their own (workload-scope.ts). They still inherit its settings, so
+ * Attempts outlive the daemon in their own scope (workload-scope.ts), but inherit its settings, so
  * hardening options that would affect them are omitted: a private /tmp is removed when the unit
  * stops, locked mounts under /proc break sandboxes, device restrictions hide GPUs, and system call
  * filters are inherited. Under `NoNewPrivileges`, some kernels reset the effective uid of slirp4netns. The
