@@ -16,11 +16,13 @@ const packages = [
   ...['dbus', 'kmod', 'libpam-systemd', 'systemd'],
   ...['bubblewrap', 'busybox', 'iproute2', 'python3', 'runc', 'slirp4netns', 'tini'],
 ];
+/** The kernel, and programs that only the conformance suite uses. */
+const currentPackages = ['user-mode-linux', 'bindfs', 'openssl', 'perl-base', 'tini-static'];
 
 /** The packages are only unpacked, which takes a third of the time of an installation. */
 function filesOf(suite: Suite): Promise<string> {
-  const kernel = suite === currentSuite ? ['user-mode-linux'] : [];
-  return unpackedPackages('guest', { suite, architecture: 'amd64' }, [...packages, ...kernel]);
+  const more = suite === currentSuite ? currentPackages : [];
+  return unpackedPackages('guest', { suite, architecture: 'amd64' }, [...packages, ...more]);
 }
 
 /** Returns a root directory with the kernel and its libraries, and a disk that guests must not write. */
