@@ -54,13 +54,14 @@ export async function invokeSandbox(
     .map((bind) => ({ ...bind, isReadOnly: true }));
   const ownCommand = image?.command ?? launch.command;
   const command = launch.terminal ? terminalPlaceholder(ownCommand) : ownCommand;
+  const hasLimits = (launch.memoryBytes ?? launch.cpus ?? launch.pids) !== undefined;
   const options = bubblewrapArguments({
     system: sandbox.system,
     image,
     user,
     workDirectory: workSource ?? join(visibleDirectory, 'work'),
     temporaryDirectory: join(visibleDirectory, 'tmp'),
-    groupDirectory: group?.exposedDirectory,
+    groupDirectory: hasLimits ? group?.exposedDirectory : undefined,
     env,
     network: launch.network !== 'none' || launch.joinedNetwork !== undefined,
     isHostNetwork: launch.network === 'host',
