@@ -7,6 +7,6 @@ export type OciFeature = (typeof ociFeatures)[number];
 /** What a node needs for each feature. */
 export const ociRequirements: Readonly<Record<OciFeature, string>> = {
   container: 'runc, on a node that runs as root',
-  init: 'tini (apt install tini)',
+  init: 'tini-static or catatonit (apt install catatonit)',
   tty: 'script (apt install bsdutils)',
 };
