@@ -63,6 +63,8 @@ describe(kind.description, () => {
     await until(`find ${owner.home}/attempts -name started | grep -q .`);
     await owner.run(`muster exec ${id} -- sh -c 'cat /proc/self/attr/current >/data/file'`);
     assert.match(await owner.run('muster volumes export files | tar -xO'), /^muster \(/m);
+    // The task occupies the only CPU.
+    await owner.run(`muster tasks cancel ${id}`);
   });
 
   test('a program below a shell in Docker receives SIGTERM', async () => {
