@@ -181,6 +181,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
   return await examineMachine(machine, tools);
 }
 
+export { readConsent, writeConsent } from '../cluster/install/firewall-consent.ts';
 export { readProvider, saveProvider } from '../core/pools/provider-files.ts';
 export { findPrivateDirectory } from '../lib/system/private-directory.ts';
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';

@@ -48,3 +48,11 @@ export function commandText(command: readonly string[]): string {
         items[Number(a ?? b ?? c) - 1] ?? all,
     );
 }
+
+export type Command = readonly [program: string, ...args: string[]];
+
+/** A change to the machine, and the command that reverses it. */
+export interface Reversible {
+  readonly apply: Command;
+  readonly undo: Command;
+}

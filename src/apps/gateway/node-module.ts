@@ -83,6 +83,7 @@ export function gatewayModule(
     gateway: authFailureReporter(context, 'gateway', () => link),
   };
   let lastPorts = '';
+  /** Never rejects. */
   async function updateFirewall(routes: readonly ServiceRoute[]): Promise<void> {
     const portsOf = (wanted: string) =>
       routes.flatMap((route) => ((route.protocol ?? 'tcp') === wanted ? (route.port ?? []) : []));

@@ -1,5 +1,6 @@
 /** The parts of the daemon that CLI commands load on demand. */
 
+import type { FirewallConsent } from '../../cluster/install/model/firewall.ts';
 import type {
   ExpectedSignature,
   PinnedKey,
@@ -77,6 +78,8 @@ interface CommandsModule {
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;
   hashOfFile(path: string): Promise<string>;
   /** Returns the part of a path that other users cannot traverse, if there is one. */
+  readConsent(home: string): Promise<FirewallConsent | null>;
+  writeConsent(consent: FirewallConsent): Promise<void>;
   findPrivateDirectory(path: string): string | undefined;
   /** Copies the running executable, or builds one from the running sources. */
   writeOwnExecutable(path: string): Promise<void>;

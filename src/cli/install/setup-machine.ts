@@ -5,15 +5,11 @@ import { networkInterfaces } from 'node:os';
 import { basename, dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import {
-  readConsent,
-  withdrawConsent,
-  writeConsent,
-} from '../../cluster/install/firewall-consent.ts';
-import {
   type ApprovedNetwork,
   type FirewallConsent,
   localNetwork,
   rulesFor,
+  withdrawConsent,
 } from '../../cluster/install/model/firewall.ts';
 import {
   aptInstall,
@@ -29,7 +25,7 @@ import {
   bubblewrapCopy,
   profilePath,
   restrictsSandboxes,
-} from '../../lib/linux/apparmor.ts';
+} from '../../lib/system/apparmor.ts';
 import {
   describeFailure,
   findProgram,
@@ -198,7 +194,8 @@ async function proposeConsent(home: string, config: Config): Promise<FirewallCon
 
 async function consentChanges(cli: Cli, consent: FirewallConsent): Promise<readonly Change[]> {
   const { home, firewall, networks } = consent;
-  const before = await readConsent(home);
+  const commands = await cli.daemonCode.commands();
+  const before = await commands.readConsent(home);
   const needsRestart = () => !isDeepStrictEqual(before, consent);
   if (networks.length === 0) {
     const description = `close the ports that services publish in ${firewall}`;
@@ -212,7 +209,7 @@ async function consentChanges(cli: Cli, consent: FirewallConsent): Promise<reado
       needsRestart,
       async apply() {
         await setupRecord.record(withdrawConsent);
-        await writeConsent(consent);
+        await commands.writeConsent(consent);
       },
     },
   ];

@@ -1,6 +1,7 @@
 /** The record of how to reverse the changes of `muster setup`. */
-import { UndoScript } from '../../cluster/install/undo-script.ts';
+
 import { describeFailure } from '../../lib/system/programs.ts';
+import { UndoScript } from '../../lib/system/undo-script.ts';
 import type { Cli } from '../cli.ts';
 
 export const setupRecord = new UndoScript('/etc/muster-setup.undo');

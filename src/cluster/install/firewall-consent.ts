@@ -1,17 +1,6 @@
-/** The files with which `muster setup` allows a node to open its published ports. Only root writes them. */
+/** The file with which `muster setup` allows a node to open its published ports. Only root writes it. */
 import { chmod, readFile, rename, writeFile } from 'node:fs/promises';
-import type { Command, FirewallConsent } from './model/firewall.ts';
-
-export const consentPath = '/etc/muster-firewall.json';
-/** The `UndoScript` of the rules that the node has added. */
-export const openedPortsPath = '/etc/muster-firewall.undo';
-
-/** Withdraws the consent, and closes the ports that a node has left open. */
-export const withdrawConsent: Command = [
-  'sh',
-  '-c',
-  `rm -f ${consentPath}; [ ! -e ${openedPortsPath} ] || sh ${openedPortsPath}; rm -f ${openedPortsPath}`,
-];
+import { consentPath, type FirewallConsent } from './model/firewall.ts';
 
 /** Resolves with null unless the node with this data directory has the consent. */
 export async function readConsent(home: string): Promise<FirewallConsent | null> {

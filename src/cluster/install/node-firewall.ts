@@ -1,8 +1,8 @@
 /**
  * Opens a node's published ports in ufw or firewalld, and closes them afterwards. It runs as root.
  *
- * A port is opened only if the gateway listens on it, and only to the networks in the owner's consent. A Compose
- * file therefore cannot expose another program by publishing its port.
+ * A port is opened only if the gateway listens on it, and only to the networks in the owner's consent. A
+ * Compose file therefore cannot expose another program by publishing its port.
  */
 import { type Socket, socketsAt } from '../../execution/network/listening-sockets.ts';
 import { nextBackoffMs } from '../../lib/backoff.ts';
@@ -12,14 +12,15 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { describeFailure, runProgram } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { openedPortsPath, readConsent } from './firewall-consent.ts';
+import { UndoScript } from '../../lib/system/undo-script.ts';
+import { readConsent } from './firewall-consent.ts';
 import {
   type FirewallConsent,
   type Listener,
+  openedPortsPath,
   publishingRules,
   replacesOwnersRule,
 } from './model/firewall.ts';
-import { UndoScript } from './undo-script.ts';
 
 /** The delays between checks. The gateway listens soon after a change, or later if the port was in use. */
 const checks = { firstMs: 250, maxMs: 15_000 };
@@ -30,7 +31,7 @@ export class NodeFirewall {
   readonly #home: string;
   readonly #clock: Clock;
   readonly #record = new UndoScript(openedPortsPath);
-  /** The undo lines of the rules that are known to be in place. After a crash, a recorded one may be missing. */
+  /** The undo lines of the rules known to be in place. After a crash, a recorded one may be missing. */
   readonly #added = new Set<string>();
   #ports: Ports = { tcp: [], udp: [] };
   #work = Promise.resolve();

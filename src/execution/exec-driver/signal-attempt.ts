@@ -3,8 +3,8 @@
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import { isSandboxed } from '../../domain/runtimes/isolation.ts';
-import { hasNodeProfile, signalUnconfined } from '../../lib/linux/apparmor.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { hasNodeProfile, signalUnconfined } from '../../lib/system/apparmor.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
   descendants,

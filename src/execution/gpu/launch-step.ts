@@ -31,7 +31,7 @@ const testScript = `try {
   process.exit(1);
 }`;
 
-/** Gives a container as much /dev/shm as a sandbox has, because PyTorch's data loaders need more than 64 MiB. */
+/** Gives a container as much /dev/shm as a sandbox has. PyTorch's data loaders need more than 64 MiB. */
 function withSharedMemory(launch: Launch): Launch {
   const { image, isolationLevel, container, memoryBytes = Math.floor(totalmem() / 2) } = launch;
   const { takesContainerSettings } = runtimeFor(isolationLevel, isContainerImage(image));

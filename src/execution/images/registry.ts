@@ -115,7 +115,7 @@ export class Repository {
     const authorizations = new Map(this.#session.authorizations);
     const hadToken = authorizations.size > 0;
     let response = await this.#send(url, options, authorizations);
-    // To an expired token, ECR Public responds with 400, and NGC names a realm that refuses anonymous clients.
+    // For an expired token, ECR Public returns 400, and NGC names a realm that refuses anonymous clients.
     if (hadToken && [400, 401, 403].includes(response.status)) {
       response.drop();
       authorizations.clear();

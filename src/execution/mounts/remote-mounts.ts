@@ -5,6 +5,7 @@
  * succeeds after the command has exited proves that the tunnel was intact throughout. This process never
  * accesses such a mount, not even with stat(2).
  */
+import { once } from 'node:events';
 import { openSync } from 'node:fs';
 import { join } from 'node:path';
 import { exportPath, sftpWriteBytesMax } from '../../domain/nodes/shares.ts';
@@ -19,7 +20,12 @@ import {
   readBootId,
   sendSignal,
 } from '../../lib/system/process-table.ts';
-import { describeFailure, findProgram, runProgram } from '../../lib/system/programs.ts';
+import {
+  describeFailure,
+  findProgram,
+  findSftpServer,
+  runProgram,
+} from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { LaunchStep } from '../launch-steps.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverExit, Launch } from '../ports.ts';
@@ -207,6 +213,22 @@ async function settle(directory: string): Promise<Failure | null> {
   } finally {
     await unmount(directory);
   }
+}
+
+/** Runs both ends of a served share in their sandbox. Rejects with the reason if one cannot work. */
+export async function tryShares(signal: AbortSignal): Promise<void> {
+  const [sshfs, server] = [findProgram('sshfs'), findSftpServer()];
+  if (!sshfs || !server)
+    throw new MusterError('UNSATISFIABLE', `${sshfs ? 'sftp-server' : 'sshfs'} is not installed`);
+  using _ = descriptor(openSync('/dev/fuse', 'r+'));
+  // The server exits at the end of its input.
+  using tunnel = descriptor(openSync('/dev/null', 'r+'));
+  const mounts = systemPaths.flatMap((it) => ['--ro-bind-try', it, it]);
+  const command = ['sh', '-c', '"$0" --version && "$1"', sshfs, server];
+  const { child, errors } = await startShareSandbox([...mounts, '--', ...command], tunnel);
+  await once(child, 'close', { signal }).finally(() => child.kill('SIGKILL'));
+  if (child.exitCode !== 0)
+    throw new MusterError('UNAVAILABLE', 'the sandbox of a share failed', { details: errors() });
 }
 
 function withSupport(capabilities: DriverCapabilities): DriverCapabilities {

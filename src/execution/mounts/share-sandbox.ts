@@ -3,8 +3,8 @@ import { chmodSync, closeSync, mkdirSync, rmSync } from 'node:fs';
 import { release } from 'node:os';
 import { Duplex } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
-import { findBubblewrap } from '../../lib/linux/apparmor.ts';
 import { type Descriptor, descriptor } from '../../lib/linux/mount-api.ts';
+import { findBubblewrap } from '../../lib/system/apparmor.ts';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import {
   acceptUnixSocket,

@@ -1,12 +1,9 @@
 /** Tries the programs behind backups, replication and served shares, in the sandboxes in which they run. */
-import { once } from 'node:events';
-import { openSync } from 'node:fs';
 import type { StorageTest } from '../../domain/runtimes/self-test.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { descriptor } from '../../lib/linux/mount-api.ts';
-import { describeFailure, findProgram, findSftpServer } from '../../lib/system/programs.ts';
-import { startShareSandbox } from '../mounts/share-sandbox.ts';
-import { runSandboxed, type SandboxedCommand, systemPaths } from './job-sandbox.ts';
+import { describeFailure } from '../../lib/system/programs.ts';
+import { tryShares } from '../mounts/remote-mounts.ts';
+import { runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
 
 const testMsMax = 30_000;
 
@@ -35,19 +32,4 @@ export async function testStorage(): Promise<StorageTest[]> {
 function problemOf(error: unknown): string {
   const details = error instanceof MusterError && error.details;
   return details ? `${error.message}: ${details}` : describeFailure(error);
-}
-
-async function tryShares(signal: AbortSignal): Promise<void> {
-  const [sshfs, server] = [findProgram('sshfs'), findSftpServer()];
-  if (!sshfs || !server)
-    throw new MusterError('UNSATISFIABLE', `${sshfs ? 'sftp-server' : 'sshfs'} is not installed`);
-  using _ = descriptor(openSync('/dev/fuse', 'r+'));
-  // The server exits at the end of its input.
-  using tunnel = descriptor(openSync('/dev/null', 'r+'));
-  const mounts = systemPaths.flatMap((it) => ['--ro-bind-try', it, it]);
-  const command = ['sh', '-c', '"$0" --version && "$1"', sshfs, server];
-  const { child, errors } = await startShareSandbox([...mounts, '--', ...command], tunnel);
-  await once(child, 'close', { signal }).finally(() => child.kill('SIGKILL'));
-  if (child.exitCode !== 0)
-    throw new MusterError('UNAVAILABLE', 'the sandbox of a share failed', { details: errors() });
 }

@@ -3,10 +3,10 @@
 import { once } from 'node:events';
 import { constants } from 'node:fs';
 import { basename, join } from 'node:path';
-import { unconfinedShell } from '../../lib/linux/apparmor.ts';
 import { readControl } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { startSurvivor } from '../../lib/linux/workload-scope.ts';
+import { unconfinedShell } from '../../lib/system/apparmor.ts';
 import { readProcessTable } from '../../lib/system/process-table.ts';
 import { systemPath } from '../../lib/system/programs.ts';
 import { attemptName } from '../exec-driver/attempt.ts';

@@ -62,8 +62,8 @@ export function projectRoutesOf(
 }
 
 /**
- * Returns a function that reserves the address of a new replica with this task id. That function returns false
- * if another replica of the project has the address.
+ * Returns a function that reserves the address of a new replica with this task id. That function returns
+ * false if another replica of the project has the address.
  */
 export function addressReservations(
   services: readonly {

@@ -1,12 +1,6 @@
 /** Builds the ufw and firewalld commands that open a node's ports to its local networks. */
+import type { Command, Reversible } from '../../../lib/command-text.ts';
 import { ipToBytes, ipToText, isLoopback } from '../../../lib/ip-address.ts';
-
-export type Command = readonly [program: string, ...args: string[]];
-
-export interface Reversible {
-  readonly apply: Command;
-  readonly undo: Command;
-}
 
 /** The interfaces that lead to the machine's own containers and virtual machines. */
 const guestInterfaces = /^(docker|br-[\da-f]{12}|veth|virbr|podman|cni|lx[cd]br|flannel)/;
@@ -42,6 +36,17 @@ export interface FirewallConsent {
   /** The node's own ports, such as `7443/tcp`, which the setup has opened. */
   readonly ports: readonly string[];
 }
+
+export const consentPath = '/etc/muster-firewall.json';
+/** The `UndoScript` of the rules that the node has added. */
+export const openedPortsPath = '/etc/muster-firewall.undo';
+
+/** Withdraws the consent, and closes the ports that a node has left open. */
+export const withdrawConsent: Command = [
+  'sh',
+  '-c',
+  `rm -f ${consentPath}; [ ! -e ${openedPortsPath} ] || sh ${openedPortsPath}; rm -f ${openedPortsPath}`,
+];
 
 export interface ApprovedNetwork {
   readonly subnet: string;

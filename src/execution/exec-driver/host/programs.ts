@@ -1,5 +1,5 @@
 /** Finds the system programs that the exec driver uses. */
-import { findBubblewrap } from '../../../lib/linux/apparmor.ts';
+import { findBubblewrap } from '../../../lib/system/apparmor.ts';
 import { findProgram } from '../../../lib/system/programs.ts';
 import { type Programs, programNames } from './host-types.ts';
 

@@ -288,7 +288,8 @@ export class Engine {
   async addVariables(name: string, variables: Readonly<Record<string, string>>): Promise<void> {
     const added = Object.entries(variables).map((entry) => entry.join('='));
     if (added.length === 0) return;
-    const draft = await this.inspect('container', name).finally(() => this.remove(name));
+    const draft = await this.inspect('container', name);
+    await this.remove(name);
     const socketPath = await this.#socketPath;
     if (!draft || !socketPath) throw engineError(this.program, `cannot inspect ${name}`);
     const { Id, Config, HostConfig } = draft;

@@ -7,7 +7,7 @@ import { constants } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { cpus, release, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { consentPath } from '../../../../cluster/install/firewall-consent.ts';
+import { consentPath } from '../../../../cluster/install/model/firewall.ts';
 import { clusterLimits } from '../../../../domain/cluster/limits.ts';
 import type { MachineProfile } from '../../../../domain/nodes/inventory.ts';
 import { succeeds } from '../../../../lib/errors.ts';
@@ -58,8 +58,8 @@ export async function readMachineProfile(
 }
 
 /**
- * The firewalls' own commands need root, so this reads files that every user can see. `opens-ports` means that
- * the node may change the firewall.
+ * The firewalls' own commands need root, so this reads files that every user can see. `opens-ports` means
+ * that the node may change the firewall.
  */
 async function activeFirewalls(files: KernelFiles): Promise<string[]> {
   const opensPorts =

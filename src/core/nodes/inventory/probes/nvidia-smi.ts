@@ -102,6 +102,7 @@ export class NvidiaSmi {
     return this.#first.promise;
   }
 
+  /** Never rejects. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelRestart?.();
@@ -112,7 +113,7 @@ export class NvidiaSmi {
     await Promise.all(running.map((each) => each.stop()));
   }
 
-  /** Ends the queries until `restart`, and keeps their last samples. A query keeps its GPU from suspending. */
+  /** Ends the queries until `restart`, and keeps their last samples. A query keeps its GPU awake. */
   pause(): void {
     this.#keptUntilMs = Infinity;
     void this.stop();

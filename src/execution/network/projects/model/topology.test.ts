@@ -66,6 +66,6 @@ test('services whose names have the same hash get different addresses, and the o
 
 test('a local member of another project does not hide a remote replica with its address', () => {
   const routes = [route('db', [member('far', 'there')])];
-  const stranger = { ...local('far', 'web'), project: 'blog' };
-  assert.equal(servicesOf(project, { nodeId: 'here', routes }, [stranger])[0]?.members.length, 1);
+  const other = { ...local('far', 'web'), project: 'blog' };
+  assert.equal(servicesOf(project, { nodeId: 'here', routes }, [other])[0]?.members.length, 1);
 });

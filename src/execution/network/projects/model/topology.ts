@@ -57,7 +57,7 @@ export function taskAddress(taskId: string, taken: Taken): string {
   return hashedAddress(blocks.task, taskId, taken);
 }
 
-/** Takes the next address after a collision. Avoids 0 and 255 in the last byte, which some programs reject. */
+/** Skips addresses that are taken. Avoids 0 and 255 in the last byte, which some programs reject. */
 function hashedAddress({ first, count }: Block, text: string, taken?: Taken): string {
   const [hash, size] = [hashOf(text), count * 254];
   for (let step = 0; ; step++) {

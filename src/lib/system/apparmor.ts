@@ -8,8 +8,8 @@
  */
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { findProgram, runProgram } from '../system/programs.ts';
-import { readControl } from './cgroups.ts';
+import { readControl } from '../linux/cgroups.ts';
+import { findProgram, runProgram } from './programs.ts';
 
 const profileName = 'muster';
 export const profilePath = `/etc/apparmor.d/${profileName}`;

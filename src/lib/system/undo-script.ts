@@ -1,8 +1,7 @@
 /** Records how to reverse changes to the machine, as scripts that the Debian package can also run. */
 import { readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { shellWords } from '../../lib/command-text.ts';
-import { runProgram } from '../../lib/system/programs.ts';
-import type { Command, Reversible } from './model/firewall.ts';
+import { type Command, type Reversible, shellWords } from '../command-text.ts';
+import { runProgram } from './programs.ts';
 
 /** A script with one command per line, the latest first. Only one process may change it. */
 export class UndoScript {
