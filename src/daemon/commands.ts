@@ -183,8 +183,10 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
 
 export { readConsent, writeConsent } from '../cluster/install/firewall-consent.ts';
 export { readProvider, saveProvider } from '../core/pools/provider-files.ts';
+export { restrictsSandboxes } from '../lib/system/apparmor.ts';
 export { findPrivateDirectory } from '../lib/system/private-directory.ts';
 export { externalAttemptsDirectory } from '../lib/system/task-paths.ts';
+export { UndoScript } from '../lib/system/undo-script.ts';
 export { writeOwnExecutable } from '../privileged/startup/public-program.ts';
 export { adoptionObstacle, copySecretFiles, discarded, restrictModes } from './adoptable.ts';
 export { removeData };

@@ -13,6 +13,7 @@ import type { OpenHandover } from '../../core/task-files/model/handover.ts';
 import type { DaemonReport } from '../../daemon/model/start-report.ts';
 import type { MigratedStore, StoreMigration } from '../../daemon/model/store-migration.ts';
 import type { LendingChange } from '../../domain/nodes/lending-change.ts';
+import type { Command, Reversible } from '../../lib/command-text.ts';
 import type { DoctorReport } from '../../observability/doctor/model/diagnose.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 
@@ -78,6 +79,16 @@ interface CommandsModule {
   verifyExecutable(path: string, expected: ExpectedSignature): Promise<SignedFields>;
   hashOfFile(path: string): Promise<string>;
   /** Returns the part of a path that other users cannot traverse, if there is one. */
+  restrictsSandboxes(): boolean;
+  readonly UndoScript: new (
+    path: string,
+  ) => {
+    lines(): Promise<readonly string[]>;
+    record(command: Command): Promise<void>;
+    apply(change: Reversible): Promise<void>;
+    undo(line: string): Promise<void>;
+    forget(line: string): Promise<void>;
+  };
   readConsent(home: string): Promise<FirewallConsent | null>;
   writeConsent(consent: FirewallConsent): Promise<void>;
   findPrivateDirectory(path: string): string | undefined;

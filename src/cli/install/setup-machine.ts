@@ -17,15 +17,10 @@ import {
   nixosModule,
   packageManagers,
 } from '../../cluster/install/model/packages.ts';
+import { appArmorFiles, bubblewrapCopy, profilePath } from '../../lib/apparmor-profile.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { isLoopback } from '../../lib/ip-address.ts';
-import {
-  appArmorFiles,
-  bubblewrapCopy,
-  profilePath,
-  restrictsSandboxes,
-} from '../../lib/system/apparmor.ts';
 import {
   describeFailure,
   findProgram,
@@ -36,7 +31,7 @@ import {
 import { type Config, configuredReach, textOf } from '../../platform/config/model/config.ts';
 import { inboundPorts } from '../../platform/config/model/inbound-ports.ts';
 import type { Cli } from '../cli.ts';
-import { runUndo, setupRecord } from './setup-record.ts';
+import { openSetupRecord, runUndo } from './setup-record.ts';
 
 /** One step of the plan. Planning changes nothing, and every step can be repeated. */
 export interface Change {
@@ -124,8 +119,9 @@ export async function packageChanges(
   ];
 }
 
-export function appArmorChanges(): readonly Change[] {
-  if (!restrictsSandboxes()) return [];
+export async function appArmorChanges(cli: Cli): Promise<readonly Change[]> {
+  if (!(await cli.daemonCode.commands()).restrictsSandboxes()) return [];
+  const setupRecord = await openSetupRecord(cli);
   const outdated = Object.entries(appArmorFiles)
     .map(([path, text]) => [path, `# Written by \`muster setup\`.\n${text}`] as const)
     .filter(([path, text]) => !existsSync(path) || readFileSync(path, 'utf8') !== text);
@@ -150,6 +146,7 @@ export async function firewallChanges(cli: Cli, config: Config): Promise<readonl
   const consent = await proposeConsent(cli.home, config);
   if (consent === undefined) return [];
   const { firewall, networks, ports } = consent;
+  const setupRecord = await openSetupRecord(cli);
   const wanted = new Set<string>();
   const changes = networks.map((network): Change => {
     const rules = rulesFor[firewall](network, ports);
@@ -208,7 +205,7 @@ async function consentChanges(cli: Cli, consent: FirewallConsent): Promise<reado
       description: `let the node open a port in ${firewall} while a service publishes it, only to ${subnets}`,
       needsRestart,
       async apply() {
-        await setupRecord.record(withdrawConsent);
+        await (await openSetupRecord(cli)).record(withdrawConsent);
         await commands.writeConsent(consent);
       },
     },
@@ -239,10 +236,11 @@ stop() {
 }
 
 /** Installs and starts the service. The node must not be running. */
-export async function installOpenRc(home: string, command: readonly string[]): Promise<void> {
+export async function installOpenRc(cli: Cli, command: readonly string[]): Promise<void> {
+  const setupRecord = await openSetupRecord(cli);
   const path = '/etc/init.d/muster';
   await setupRecord.record(['rm', '-f', path]);
-  await writeFile(path, openRcScript(command, home), { mode: 0o755 });
+  await writeFile(path, openRcScript(command, cli.home), { mode: 0o755 });
   await setupRecord.apply({
     apply: ['rc-update', 'add', 'muster', 'default'],
     undo: ['rc-update', 'del', 'muster', 'default'],

@@ -76,7 +76,7 @@ export async function setup(
     ...(isInPackage
       ? []
       : [...(await packageRepairs(cli)), ...(await packageChanges(cli, { hasVirtualIp }))]),
-    ...appArmorChanges(),
+    ...(await appArmorChanges(cli)),
     ...(await firewallChanges(cli, config)),
   ];
   const node: Change[] = [];
@@ -176,7 +176,7 @@ async function startChange(
         await up();
         await down(cli, [], { killTasks: true });
       }
-      if (hasOpenRc) await installOpenRc(cli.home, command);
+      if (hasOpenRc) await installOpenRc(cli, command);
       else await (hasSystemd ? installService(cli, [], { command }) : up());
       const hasChanged = earlier.some((change) => change.needsRestart?.());
       if (isActive && (hasChanged || (await isServiceOutdated()))) await restartService(cli);

@@ -24,7 +24,7 @@ import { down, leave, type Membership, readLocalMembership } from '../daemon/up-
 import { requireConfirmation } from '../prompt.ts';
 import { adoptionLeftovers } from './adoption-record.ts';
 import { setupPath } from './setup-program.ts';
-import { runUndo, setupRecord } from './setup-record.ts';
+import { openSetupRecord, runUndo } from './setup-record.ts';
 import { type Removal, serviceRemovals } from './system-service.ts';
 import { removeUpgradeTemporaries } from './upgrade.ts';
 
@@ -58,7 +58,8 @@ export async function uninstall(
   const program = await inspectInstallation(await executableOf(cli));
   const service = await serviceRemovals(cli);
   // The changes belong to the machine's system node, and only root can read their record.
-  const undos = service.length > 0 || cli.home === rootHome ? await setupRecord.lines() : [];
+  const undos =
+    service.length > 0 || cli.home === rootHome ? await (await openSetupRecord(cli)).lines() : [];
   const removals = [
     // Stop the node first, so that nothing has been removed yet if stopping fails.
     ...nodeRemovals(cli, node, { data, force }),

@@ -328,7 +328,7 @@ class LineProcess {
     this.#child.unref();
   }
 
-  /** Kills the process and resolves when it has exited. */
+  /** Kills the process and resolves when it has exited. Never rejects. */
   async stop(): Promise<void> {
     this.#child.kill('SIGKILL');
     await this.#gone;
