@@ -92,10 +92,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
   const work: { readonly id: string; readonly policy_warnings?: readonly string[] } = array
     ? await deps
         .arrayOperations()
-        .endpoints.submit(
-          { ...array.fields, spec: { ...spec, fresh_sandbox: true }, idempotency_key: job.key },
-          call,
-        )
+        .endpoints.submit({ ...array.fields, spec, idempotency_key: job.key }, call)
     : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
   const warnings = [...(work.policy_warnings ?? []), ...lockWarnings];
   for (const source of origin.shareWriters.exclusiveSources(origin, { mounts }))
