@@ -119,6 +119,7 @@ class V2Group implements AttemptGroup {
   readonly exposedDirectory: string;
   readonly joinFiles: readonly string[];
   readonly #clock: Clock;
+  #hasMemoryLimit: boolean | undefined;
 
   constructor(directory: string, clock: Clock, canFreeze: boolean) {
     this.name = basename(directory);
@@ -146,8 +147,11 @@ class V2Group implements AttemptGroup {
 
   usage(): GroupUsage {
     const cpu = readControl(this.directory, 'cpu.stat');
-    const current = readControl(this.directory, 'memory.current');
-    const peak = readControl(this.directory, 'memory.peak');
+    // Without a limit, these counters grow with the page cache, and say nothing about the memory needed.
+    this.#hasMemoryLimit ??= readControl(this.directory, 'memory.max')?.trim() !== 'max';
+    const [current, peak] = this.#hasMemoryLimit
+      ? ['memory.current', 'memory.peak'].map((file) => readControl(this.directory, file))
+      : [];
     const memory = readControl(this.directory, 'memory.events');
     const pids = readControl(this.directory, 'pids.events');
     return {
