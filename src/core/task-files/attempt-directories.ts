@@ -457,6 +457,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
       this.#launchedAt.delete(directory);
       return this.#items?.remove(directory);
     }
+    // An item needs space for its directory.
+    if (this.#items?.get(directory)) await this.reclaimSpace();
     this.ensure(directory);
     await this.#retire(key, keep);
     // The attempt may have filled the disk. Free space now, so that the next task is not rejected.
