@@ -1,4 +1,4 @@
-/** Keeps an executable of a clone's sources, so that the `muster` script need not compile them for each command. */
+/** Keeps an executable of a clone's sources, so that they are not compiled for each command. */
 import { existsSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { buildStamp, cacheDirectory, startBuild } from './background-build.js';

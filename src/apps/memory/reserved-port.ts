@@ -21,7 +21,7 @@ export async function portFor({ host, port }: MemoryListenAddress): Promise<numb
   throw toMusterError(Object.assign(new Error('taken'), { code: 'EADDRINUSE', port }));
 }
 
-/** Returns undefined if only the server can bind the address, such as a port below 1024. Rejects like `portFor`. */
+/** Returns undefined if only the server can bind the address, as with a low port. Rejects like `portFor`. */
 export async function reservePort(address: MemoryListenAddress): Promise<ReservedPort | undefined> {
   const { host } = address;
   if (process.platform !== 'linux' || isIP(host) === 0) return undefined;

@@ -204,8 +204,8 @@ export class Identities implements IdentitySource {
   }
 
   /**
-   * Returns the login on which a first password depends. A login that an invitation has just issued stands for
-   * the user's login that invited it, if any, so that a new user's password outlives their first device.
+   * Returns the login on which a first password depends. A new login stands for the user's login that
+   * invited it, if any, so that a new user's password outlives their first device.
    */
   passwordLoginOf(maker: Creator | null, wallNow: number): string | undefined {
     const key = maker?.kind === 'key' ? this.#keys.byId(maker.id) : undefined;

@@ -75,9 +75,9 @@ export function ticketOf(key: ApiKeyRecord): ApiKeyRecord {
 }
 
 /**
- * Recovers the characters of a memory ticket's secret from the proof in a node ticket. As in SCRAM (RFC 5802),
- * the proof is `secret XOR SHA-256(SHA-256(secret) + node id)`, so that neither the node nor a reader of the
- * store can derive a ticket for another node.
+ * Recovers the characters of a memory ticket's secret from the proof in a node ticket. As in SCRAM
+ * (RFC 5802), the proof is `secret XOR SHA-256(SHA-256(secret) + node id)`, so that neither the node nor a
+ * reader of the store can derive a ticket for another node.
  */
 export function unmaskTicket(
   sha256: Sha256,
