@@ -129,7 +129,7 @@ async function mayAccess(uid: number, path: string, access: 'read' | 'write'): P
 export async function restrictModes(home: string): Promise<void> {
   for await (const { path } of ownEntries(home)) {
     if (workloadTrees.test(path)) continue;
-    const isPublic = /^(muster\.toml|attempts(\/[^/]+)?)$/.test(path);
+    const isPublic = /^(muster\.toml|node\.json|attempts(\/[^/]+)?)$/.test(path);
     const { mode } = await lstat(join(home, path));
     await chmod(join(home, path), mode & (isPublic ? 0o755 : 0o700));
   }

@@ -95,7 +95,7 @@ describe('the owner', () => {
 
   test('recovers her access as root on the controller', async () => {
     await annaOnNas.run('muster logout');
-    await annaOnNas.fail('muster ps');
+    assert.match(await annaOnNas.fail('muster ps'), /not signed in/);
     await annaOnNas.run(lineIn(await annaOnNas.run('sudo muster users invite anna')));
     assert.match(await annaOnNas.run('muster whoami'), /anna \(admin\)/);
   });
