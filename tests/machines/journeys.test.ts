@@ -168,4 +168,14 @@ describe('a lender', () => {
     assert.match(await annaOnNas.fail('muster run --on pc --mount /srv:/s -- true'), /share/);
     assert.match(await annaOnNas.fail('muster lend set --node pc --cpus 8'), /lent/);
   });
+
+  test('joins again after the machine was removed', async () => {
+    const carl = shellOf('carl', pc);
+    const line = lineIn(
+      await annaOnNas.run('muster nodes remove pc --yes; muster nodes invite pc --lent'),
+    );
+    const [, repair] = /again after: (.*)/.exec(await carl.fail(line)) ?? [];
+    await carl.run(`${repair} --yes && ${line}`);
+    await annaOnNas.run('muster run --on pc -- hostname');
+  });
 });

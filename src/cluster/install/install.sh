@@ -146,7 +146,13 @@ if [ "$kind" = lent ]; then set -- "$@" --lent; fi
 # sudo clears the environment and logs its arguments, so the secrets go through standard input.
 # shellcheck disable=SC2016
 printf '%s\n' "$code" "${https_proxy:-${HTTPS_PROXY:-}}" |
-  $sudo sh -c 'read -r MUSTER_JOIN; read -r proxy; export MUSTER_JOIN ${proxy:+"HTTPS_PROXY=$proxy"}; exec "$@"' sh "$muster" "$@"
+  $sudo sh -c 'read -r MUSTER_JOIN; read -r proxy; export MUSTER_JOIN ${proxy:+"HTTPS_PROXY=$proxy"}; exec "$@"' sh "$muster" "$@" || {
+  status=$?
+  if [ "$is_system" ] && [ -e /var/lib/muster/node.json ]; then
+    echo "muster: if this machine was removed from its cluster, paste the line again after: ${sudo:+sudo }muster leave --force" >&2
+  fi
+  exit $status
+}
 
 status=0
 if [ "$user" != - ]; then MUSTER_JOIN=$code "$muster" login </dev/null || status=$?; fi

@@ -314,6 +314,7 @@ export async function assertNotJoined(
   if (!node.roles.includes('controller') && !isValidAt(validityOf(pem), wallNow)) return;
   throw new MusterError('CONFLICT', `this node is already a member of cluster ${cluster.name}`, {
     details: `as ${node.name}`,
-    suggestion: 'start the node with `muster up`, or use a different MUSTER_HOME for the new node',
+    suggestion:
+      'start the node with `muster up`; to join again, then run `muster leave --force`; or use a different MUSTER_HOME for a new node',
   });
 }
