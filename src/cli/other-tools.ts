@@ -29,7 +29,8 @@ export const equivalentCommands = table(`
   sinfo: muster nodes
   srun: muster run
   salloc: muster run -it
-  sbatch: muster run --detach, or sbatch itself after muster slurm install
+  sbatch: muster run --detach, or sbatch itself after muster slurm install ~/.local/bin
+  passwd: muster users passwd
   scp rsync: muster cp
 `);
 
@@ -54,6 +55,7 @@ export const equivalentFlags = table(`
   -C --constraint --partition --nodelist --exclude: --on SELECTOR
   --dependency: --after TASK:ok
   --begin: --at
+  --halt: --fail-fast
   --requeue: --retries
   --mail-type --mail-user: --notify
   --export: --env

@@ -113,6 +113,7 @@ describe('a colleague', () => {
       ['Confirm password:', password],
     );
     assert.match(output, /the password is set/);
+    await ben.type('muster logout; muster login ben@10.45.0.2', ['Password of ben', password]);
     assert.match(await ben.run('muster whoami'), /ben \(submitter\)/);
   });
 

@@ -36,14 +36,15 @@ const localNodeOf = (cli: Cli) => findLocalNode(cli.env, process.getuid?.());
 
 export async function login(
   cli: Cli,
-  [server]: Arguments,
-  { user }: { readonly user?: string },
+  [target]: Arguments,
+  options: { readonly user?: string },
 ): Promise<void> {
+  const [, user = options.user, server = target] = /^([\w.-]+)@(.+)/.exec(target ?? '') ?? [];
   const invitation = cli.env['MUSTER_JOIN'];
   if (invitation && (server ?? user) === undefined) return await loginByInvitation(cli, invitation);
   if (server !== undefined && user === undefined) return await saveKey(cli, server);
-  const node = server === undefined ? localNodeOf(cli) : null;
-  if (node === null) {
+  const node = localNodeOf(cli);
+  if (node === null || (server !== undefined && !node.controllers.includes(serverOrigin(server)))) {
     throw new MusterError(
       'INVALID_ARGUMENT',
       'a password works only for the cluster of a node on this machine',
@@ -186,7 +187,7 @@ export async function logout(cli: Cli, [given]: Arguments): Promise<void> {
   forgetLogin(cli, name);
   await cli.note(
     isRevoked
-      ? `signed out of ${name}`
+      ? `signed out of ${name}; any open invitations from this login have ended`
       : `removed the saved key for ${name}; if it is still valid, an admin can revoke it: muster keys remove`,
   );
 }

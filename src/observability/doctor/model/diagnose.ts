@@ -246,10 +246,10 @@ function diagnoseLinux({ machine, selfTest, inboundPorts }: MachineInput): reado
 function identityFinding({ message, details, suggestion, isForbidden }: IdentityProblem): Finding {
   if (!isForbidden) return issue('blocker', 'identity', message, suggestion, [details]);
   const summary = 'the data directory belongs to another user, so some checks were skipped';
-  return issue('warning', 'identity', summary, 'run muster doctor as the daemon user');
+  return issue('warning', 'identity', summary, 'run: sudo muster doctor');
 }
 
-function daemonFinding({ isDaemonRunning, isDaemonSlow }: MachineFacts): Finding {
+function daemonFinding({ isDaemonRunning, isDaemonSlow, isRoot }: MachineFacts): Finding {
   if (isDaemonSlow) {
     const summary = 'the node is running but has not responded, so some checks were skipped';
     return issue(
@@ -260,7 +260,10 @@ function daemonFinding({ isDaemonRunning, isDaemonSlow }: MachineFacts): Finding
     );
   }
   if (isDaemonRunning) return ok('daemon', 'the node is running');
-  return issue('warning', 'daemon', 'the node is not running', 'start it: muster up');
+  const start = isRoot
+    ? 'sudo systemctl start muster, or without its unit: sudo muster up'
+    : 'muster up';
+  return issue('warning', 'daemon', 'the node is not running', `start it: ${start}`);
 }
 
 function homeFinding({ home, homeProblem, diskFreeBytes }: MachineFacts): Finding {
