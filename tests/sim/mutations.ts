@@ -301,7 +301,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'events during output upload change the result of an exited attempt',
     file: executor,
-    from: "if (tracked && mayRun(tracked)) tracked.phase = 'exited';",
+    from: "tracked.phase = 'exited';",
     to: 'void tracked;',
   },
   {

@@ -33,8 +33,17 @@ export async function setAttemptPaused(
   if (directory === undefined) throw new Error('the cgroup of the container was not found');
   setFrozen(directory, isPaused);
   attempt.frozenGroup = isPaused ? directory : undefined;
-  if (isSandboxed(attempt.facts.record.isolationLevel)) return;
-  // Without a sandbox, a program can move to another cgroup, as a snap does.
+  if (!isSandboxed(attempt.facts.record.isolationLevel))
+    await setStraysPaused(runtime, attempt, directory, isPaused);
+}
+
+/** Without a sandbox, a program can move to another cgroup, as a snap does. */
+async function setStraysPaused(
+  runtime: Runtime,
+  attempt: Attempt,
+  directory: string,
+  isPaused: boolean,
+): Promise<void> {
   for (const { pid } of await runtime.processes(attempt)) {
     if (attempt.hasEnded) return;
     // A process that was stopped while it joined the group must continue too.

@@ -98,10 +98,10 @@ test('an attempt that cannot be paused is stopped', () => {
   const worker = running();
   worker.lend('in use', 'pause');
   worker.done();
-  const failure = { type: 'pause_failed', taskId: 't', attempt: 1, reason: 'denied' } as const;
-  worker.handle(failure);
+  const pauseFailed = { type: 'pause_failed', taskId: 't', attempt: 1, reason: 'denied' } as const;
+  worker.handle(pauseFailed);
   assert.deepEqual(worker.done(), ['SIGTERM t/1', 'resume t/1']);
-  worker.handle(failure);
+  worker.handle(pauseFailed);
   assert.deepEqual(worker.done(), []);
 });
 
