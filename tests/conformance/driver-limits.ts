@@ -211,9 +211,13 @@ export function limitTests(subject: DriverSubject, level: IsolationLevel): void 
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
     if (world.capabilities?.limits === 'rlimit') return t.skip('needs cgroups');
-    const script = 'import time\nt=time.time()\nwhile time.time()-t<1: pass';
-    const { exit } = await world.run(['python3', '-c', script], { ...atLevel, cpus: 0.2 });
+    // Only the loop counts, because a slow machine can need as much CPU time to start Python.
+    const script = `from time import *
+start, cpu = time(), process_time()
+while time() - start < 1: pass
+print((process_time() - cpu) / (time() - start))`;
+    const { exit, stdout } = await world.run(['python3', '-c', script], { ...atLevel, cpus: 0.2 });
     assert.equal(exit.exitCode, 0);
-    assert.ok((exit.usage.cpu_ms ?? 0) < 500, `${exit.usage.cpu_ms} ms of CPU in 1 s`);
+    assert.ok(Number.parseFloat(stdout) < 0.5, `${stdout} CPUs`);
   });
 }
