@@ -11,7 +11,7 @@ describe('the conformance suite on cgroup v2', () => {
   after(() => guest.remove());
 
   // These two tests run only on the host: the guest has one processor, and no database servers.
-  const options = `--concurrent --max-concurrency=4 -t '^(?!.*(reserves whole CPUs|runs PostgreSQL))'`;
+  const options = `--concurrent --max-concurrency=2 -t '^(?!.*(reserves whole CPUs|runs PostgreSQL))'`;
   for (const name of ['driver-exec', 'driver-oci'])
     test(name, () => runTests(guest, `tests/conformance/${name}.test.ts`, options));
 });
