@@ -149,7 +149,7 @@ describe('multi-node jobs', () => {
     const env = { MUSTER_API_KEY: key.trim() };
     assert.match(
       (await two.muster(['run', '--nodes', '2', '--', 'true'], { env })).stderr,
-      /host network requires the operator role.*muster users role USER operator.*worker\.host_network = "everyone"/,
+      /host network requires the operator role.*muster users role USER operator.*worker\.host_network = "everyone"/s,
     );
   });
 });
