@@ -41,12 +41,12 @@ export function controllersModule(
     ...context,
     ...deps,
     names,
-    onLeaderChanged(previous, isRequested) {
+    onLeaderChanged({ previousName, at }, isNewFailover) {
       const { id, name } = context.node();
-      const subject = { node: name, nodeId: id, taskId: null, at: context.clock.wallNow() };
-      const cause = `${name} took over from ${previous.name}`;
+      const subject = { node: name, nodeId: id, taskId: null, at };
+      const cause = `${name} took over from ${previousName}`;
       events.record([{ kind: 'cluster', what: 'leader_changed', cause, ...subject }]);
-      if (!isRequested) onFailover(cause);
+      if (isNewFailover) onFailover(cause);
     },
   });
   const module: ControllerModule = {

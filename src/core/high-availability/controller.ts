@@ -47,11 +47,19 @@ export interface ControllersDeps {
   /** This controller's current addresses. */
   address(): ControllerAddress;
   broadcastClusterInfo(): void;
-  /** @param isRequested Whether the change was a transfer that an admin requested. */
-  onLeaderChanged(
-    previous: { readonly id: string; readonly name: string },
-    isRequested: boolean,
-  ): void;
+  /**
+   * Called in each term of a controller that has taken over, because events end with their term.
+   * @param isNewFailover Whether this term began with a takeover that no admin requested.
+   */
+  onLeaderChanged(takeover: Takeover, isNewFailover: boolean): void;
+}
+
+/** The last change of leader. */
+interface Takeover {
+  readonly leaderId: string;
+  readonly previousName: string;
+  /** Wall-clock time in ms. */
+  readonly at: number;
 }
 
 /** The controllers of the cluster. The store holds the set, and nodes keep a copy of it. */
@@ -236,19 +244,26 @@ export class Controllers {
   }
 
   async #recordLeader(): Promise<void> {
-    const { store, address, onLeaderChanged } = this.#deps;
+    const { store, clock, address, onLeaderChanged } = this.#deps;
     if (this.#stored.revision === 0 && this.#stored.generation === 0) return;
     const { node_id: own } = address();
     const [first] = this.#stored.controllers;
-    const recorded = await store.document(leaderDocument.collection, leaderDocument.id);
+    // Only this method writes the document.
+    const recorded = (await store.document(leaderDocument.collection, leaderDocument.id)) as
+      | Takeover
+      | undefined;
     // Until a leader is recorded, the cluster's original controller is the leader.
-    const previous = typeof recorded === 'string' ? recorded : (first?.node_id ?? own);
+    const previous = recorded?.leaderId ?? first?.node_id ?? own;
     const successor = await store.document(successorDocument.collection, successorDocument.id);
     if (successor !== undefined)
       await store.commit([{ kind: 'document.delete', ...successorDocument }]);
-    if (previous === own) return;
-    await store.commit([{ kind: 'document.put', ...leaderDocument, body: own }]);
-    onLeaderChanged({ id: previous, name: this.#nameOf(previous) }, successor === own);
+    if (previous === own) {
+      if (recorded) onLeaderChanged(recorded, false);
+      return;
+    }
+    const takeover = { leaderId: own, previousName: this.#nameOf(previous), at: clock.wallNow() };
+    await store.commit([{ kind: 'document.put', ...leaderDocument, body: takeover }]);
+    onLeaderChanged(takeover, successor !== own);
   }
 
   /** Stores the controllers' new addresses, so that nodes find them without LAN discovery. */
