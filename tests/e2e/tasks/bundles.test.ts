@@ -212,6 +212,8 @@ describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason(
       worker.machine.execute('sh', ['-c', 'fallocate -l 2G "$0"; cat /dev/zero >>"$0"', filler]),
     );
     await worker.machine.expect('rm', filler);
+    // Otherwise the power cut below can bring the file back.
+    await worker.machine.expect('sync', '--file-system', worker.home);
     assert.equal(done, 2 * count);
     assert.ok(repeated.length <= 2, `at most one for each slot: ${repeated.join()}`);
   });
