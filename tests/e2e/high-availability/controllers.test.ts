@@ -218,13 +218,15 @@ describe('three controllers', () => {
     clients.duringFault();
     const startMs = performance.now();
     await leader.powerOff();
-    const successor = await untilLeader(worker, except(leader));
+    const elected = await untilLeader(worker, except(leader));
     context.diagnostic(`failover took ${Math.round(performance.now() - startMs)} ms`);
-    assert.equal(await successor.expect(...echoSecret), 'second\n');
+    assert.equal(await elected.expect(...echoSecret), 'second\n');
     await until('the takeover is an event', async () =>
       /took over from/.test(await worker.expect('events', '--kind', 'cluster')),
     );
     await clients.check();
+    // On a busy machine, the returning clients can cost the new leader its first, short lease.
+    const successor = await untilLeader(worker, except(leader));
     const lookUp = [join(import.meta.dirname, '../support/look-up.ts'), 'home.local'];
     const { stdout: owners } = await worker.machine.execute(process.execPath, lookUp);
     assert.equal(owners.trim(), bed.lan.addressOf(successor.machine));
