@@ -57,6 +57,20 @@ test('the next daemon finds attempts that were not retired', async () => {
   assert.deepEqual(found, [{ assignment: assignment('a'), directory, pauses, isInSetup: false }]);
 });
 
+test('a bundled attempt is known to be unstarted until its launch or a reboot', async () => {
+  const first = await started();
+  const create = (id: string) => first.create({ ...assignment(id), bundle: 'launched.1' });
+  await first.endWait(await create('launched'));
+  await writeFile(join(await create('rebooted'), 'waiting'), 'an earlier boot id');
+  const waiting = await create('waiting');
+  const found = await (await started()).unfinished();
+  assert.equal(found.length, 3);
+  assert.deepEqual(
+    found.filter(({ isUnstarted }) => isUnstarted).map(({ directory }) => directory),
+    [waiting],
+  );
+});
+
 test('progress is the last complete line of the progress file, and hostile content is harmless', async () => {
   const directories = new FileAttemptDirectories({ root, clock });
   await mkdir(join(root, 'active', 'a.1', 'work'), { recursive: true });

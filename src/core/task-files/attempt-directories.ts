@@ -35,6 +35,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { printable } from '../../lib/printable.ts';
 import { Slots } from '../../lib/slots.ts';
 import { startConfinedHelper } from '../../lib/system/confined-process.ts';
+import { readBootId } from '../../lib/system/process-table.ts';
 import type { Ending } from '../scheduler/attempt-result.ts';
 import { AccountDirectories } from './account-directories.ts';
 import { type AttemptStorage, confinedStorage, type DirectoryHandle } from './attempt-storage.ts';
@@ -61,6 +62,8 @@ const trashMs = 1000;
 
 /** Marks an attempt whose process is the setup command. The file exists only until the directory is reset. */
 const setupMarkName = 'before-setup';
+/** Marks a bundled attempt until its launch. It holds the boot id, as a power cut can undo a deletion. */
+const waitMarkName = 'waiting';
 /** Limit on the JSON files in an attempt's directory. */
 const recordBytesMax = 64 << 20;
 /** How long the report of an exit waits for the working directory to change its owner. */
@@ -105,6 +108,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
   /** When each attempt of this process was launched, by directory. */
   readonly #launchedAt = new Map<string, number>();
   readonly #snapshotSlots = new Slots(taskLimits.snapshotsMax);
+  /** Undefined if the system has no boot ids. */
+  #bootId: string | undefined;
   #isWritable = true;
   #moveCount = 0;
   /** Cancels the timer that empties the trash. Null if no emptying is scheduled. */
@@ -147,6 +152,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // Make the trash private. A discarded working directory is still owned by its uid, which a
     // later attempt may reuse.
     await root.chmod('trash', 0o700);
+    const bootId = await readBootId();
+    if (bootId !== '-') this.#bootId = bootId;
     await this.#items?.recover();
     await this.accounts.start();
     await this.#ended.start();
@@ -214,6 +221,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
       if (root.stat(name)) await this.#reset(directory);
       await root.makeDirectory(`${name}/work`, 0o700);
       await root.writeFile(`${name}/assignment.json`, JSON.stringify(assignment), 0o600);
+      if (assignment.bundle !== undefined && this.#bootId !== undefined)
+        await root.writeFile(`${name}/${waitMarkName}`, this.#bootId, 0o600);
       if (startsWithFiles(spec)) await this.accounts.lend(directory, account);
       if (endsWithFiles(spec)) this.#withOutputs.set(directory, account);
       return directory;
@@ -252,7 +261,16 @@ export class FileAttemptDirectories implements AttemptDirectories {
         const pauses = await readPauses(root, `active/${name}`);
         const isInSetup = root.stat(`active/${name}/${setupMarkName}`) !== undefined;
         const ending = await readEnding(root, `active/${name}`);
-        found.push({ assignment, directory, pauses, isInSetup, ...(ending && { ending }) });
+        const mark = await root.read(`active/${name}/${waitMarkName}`, blockBytes);
+        const isUnstarted = mark !== undefined && String(mark.bytes) === this.#bootId;
+        found.push({
+          assignment,
+          directory,
+          pauses,
+          isInSetup,
+          ...(ending && { ending }),
+          ...(isUnstarted && { isUnstarted }),
+        });
       } else await this.#retireDamaged(name);
     }
     return found;
@@ -345,6 +363,13 @@ export class FileAttemptDirectories implements AttemptDirectories {
   /** Call this before a launch. */
   async recallWork(directory: string): Promise<void> {
     if (this.accounts.isLent(directory)) await this.accounts.recall(directory);
+  }
+
+  /** Call this before the launch of a bundled attempt. See `UnfinishedAttempt.isUnstarted`. */
+  async endWait(directory: string): Promise<void> {
+    if (this.#bootId === undefined || this.#items?.get(directory)) return;
+    using attempt = this.#open(directory);
+    if (attempt.stat(waitMarkName)) await attempt.remove(waitMarkName);
   }
 
   /** Creates the directory if `create` has put that off. */

@@ -12,7 +12,7 @@ import type { FileAttemptDirectories } from './attempt-directories.ts';
 export function workDirectoriesStep(
   directories: Pick<
     FileAttemptDirectories,
-    'ensure' | 'recallWork' | 'recordLaunch' | 'lendOutputs'
+    'ensure' | 'endWait' | 'recallWork' | 'recordLaunch' | 'lendOutputs'
   >,
 ): LaunchStep {
   return {
@@ -33,6 +33,7 @@ export function workDirectoriesStep(
       const isRemote = Object.values(mountOptions).some(({ remote }) => remote);
       if (isolationLevel !== 'sandbox' || launch.project || isRemote) directories.ensure(directory);
       await directories.recallWork(directory);
+      if (launch.bundle !== undefined) await directories.endWait(directory);
       const recordLaunch = () => directories.recordLaunch(directory);
       recordLaunch();
       await next(inputs ? { ...launch, onInputsPlaced: recordLaunch } : launch);
