@@ -73,14 +73,16 @@ function noteOf(label: string, at: number, text: string): Entry {
 }
 
 /** Newest first. */
-function runsOf(source: LogSource, task: TaskView): Run[] {
+export function runsOf(source: LogSource, task: TaskView): Run[] {
   const { attempts = [], attempt: current, state, created_at: createdAt } = task;
   const runs: Run[] = attempts.flatMap(({ attempt, ended_at: endedAt, ...end }) => {
     if (endedAt === null) return [];
     const endsAt = Date.parse(endedAt);
     const reason = end.reason ?? end.signal ?? `exit code ${end.exit_code}`;
     const note = noteOf(source.label, endsAt, `attempt ${attempt} on ${end.node} ended: ${reason}`);
-    const notes = end.state === 'completed' && state === 'completed' ? [] : [note];
+    const wasGivenBack = end.state === 'returned' && end.started_at === null;
+    const notes =
+      wasGivenBack || (end.state === 'completed' && state === 'completed') ? [] : [note];
     return { ...source, attempt, startsAt: Date.parse(end.assigned_at), endsAt, notes };
   });
   if (current > (runs.at(-1)?.attempt ?? 0))
