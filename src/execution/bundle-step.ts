@@ -104,6 +104,10 @@ export function bundleStep(clock: Clock): LaunchStep {
       if (bundle !== undefined && state === 'running') queue.adopt(bundle, nameOf(key));
       return state;
     },
+    giveBack(next, key) {
+      queue.giveBack(nameOf(key));
+      return next(key);
+    },
     signal(next, key, signal) {
       queue.giveBack(nameOf(key));
       unsignalled.delete(nameOf(key));

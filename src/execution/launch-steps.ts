@@ -1,7 +1,7 @@
 /** Launch steps, with which features extend the launches of every runtime. */
 import type { Driver } from './ports.ts';
 
-type Intercepted = 'start' | 'stop' | 'launch' | 'adopt' | 'signal';
+type Intercepted = 'start' | 'stop' | 'launch' | 'adopt' | 'signal' | 'giveBack';
 
 /**
  * The counterpart of an attempt hook for work that needs the driver's privileges. Each method is middleware
@@ -10,9 +10,9 @@ type Intercepted = 'start' | 'stop' | 'launch' | 'adopt' | 'signal';
  */
 export type LaunchStep = {
   readonly [Name in Intercepted]?: (
-    next: Driver[Name],
-    ...args: Parameters<Driver[Name]>
-  ) => ReturnType<Driver[Name]>;
+    next: Required<Driver>[Name],
+    ...args: Parameters<Required<Driver>[Name]>
+  ) => ReturnType<Required<Driver>[Name]>;
 };
 
 /** Returns a driver that passes each call through the steps, in list order. */
@@ -38,6 +38,10 @@ export function withLaunchSteps(driver: Driver, steps: readonly LaunchStep[]): D
     signal: chain(
       steps.map((step) => step.signal),
       (...args) => driver.signal(...args),
+    ),
+    giveBack: chain(
+      steps.map((step) => step.giveBack),
+      async (...args) => await driver.giveBack?.(...args),
     ),
     stdin: (...args) => driver.stdin(...args),
     setPaused: (...args) => driver.setPaused(...args),

@@ -469,6 +469,8 @@ export interface Driver {
     key: AttemptKey,
     signal: 'SIGTERM' | 'SIGKILL' | 'SIGINT' | 'SIGHUP' | 'SIGUSR1' | 'SIGUSR2',
   ): Promise<void>;
+  /** Like `signal` for an attempt that waits in its bundle, and otherwise a no-op. Needs `bundleStep`. */
+  giveBack?(key: AttemptKey): Promise<void>;
   /** Pauses or resumes all processes of the attempt, or rejects. A no-op if it has ended. */
   setPaused(key: AttemptKey, isPaused: boolean): Promise<void>;
   /** Sets the lease of a leased attempt to expire `remainingMs` from now. */

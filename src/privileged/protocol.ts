@@ -242,10 +242,13 @@ export const privilegedOperations = {
     'running' | 'unknown'
   >(),
   'driver.stdin': operationWithBody(fields({ key })).returns<void>(),
+  /** Also gives back an attempt that waits in its bundle. Without `signal`, that is the only effect. */
   'driver.signal': operation(
     fields({
       key,
-      signal: Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']),
+      ...optional({
+        signal: Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']),
+      }),
     }),
   ).returns<void>(),
   'driver.setPaused': operation(fields({ key, isPaused: Flag })).returns<void>(),

@@ -153,6 +153,8 @@ export class Daemon {
         return this.#launch(command.assignment);
       case 'signal':
         return this.#signal(command);
+      case 'give_back':
+        return this.#bundles.giveBack(keyOf(command));
       case 'renew':
         return this.#renew(command);
       case 'retire':

@@ -172,6 +172,10 @@ export class RemoteDriver implements WorkerDriver {
     return this.#connection.call('driver.signal', { key: keyOf(key), signal });
   }
 
+  giveBack(key: AttemptKey): Promise<void> {
+    return this.#connection.call('driver.signal', { key: keyOf(key) });
+  }
+
   setPaused(key: AttemptKey, isPaused: boolean): Promise<void> {
     return this.#connection.call('driver.setPaused', { key: keyOf(key), isPaused });
   }

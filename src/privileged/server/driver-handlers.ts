@@ -68,7 +68,8 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       body.on('error', () => {}).pipe(stdin);
       stdin.on('error', () => {}).once('close', () => body.destroy());
     },
-    'driver.signal': ({ key, signal }) => driver.signal(key, signal),
+    'driver.signal': ({ key, signal }) =>
+      signal === undefined ? driver.giveBack?.(key) : driver.signal(key, signal),
     'driver.setPaused': ({ key, isPaused }) => driver.setPaused(key, isPaused),
     'driver.renewLease': ({ key, remainingMs }) => driver.renewLease(key, remainingMs),
     'driver.usage': ({ key }) => driver.usage(key),

@@ -114,6 +114,21 @@ test('an attempt that starts while lending is closed is paused immediately', () 
   assert.deepEqual(worker.done(), ['started t/1 at 5', 'pause t/1'].toSorted());
 });
 
+test('when lending closes, a bundle is given back without a signal to its running attempt', () => {
+  for (const whenClosed of ['pause', 'finish'] as const) {
+    const worker = new TestWorker();
+    for (const id of ['t', 'u']) {
+      const record = { ...newRecord(id), attempt: 1, bundle: 't.1' };
+      const draft = assignDraft(record, { leaseMs: 30_000, account: 'ada', gpus: [] });
+      worker.handle({ type: 'message', message: message(draft) });
+    }
+    worker.lend(null, whenClosed);
+    assert.deepEqual(worker.done(), ['launch t/1', 'launch u/1']);
+    worker.lend('in use', whenClosed);
+    assert.deepEqual(worker.done(), ['give_back t/1', 'give_back u/1']);
+  }
+});
+
 test('an adopted paused task stays paused while lending is closed', () => {
   const worker = new TestWorker();
   worker.lend('in use', 'pause');

@@ -212,6 +212,11 @@ export class Executor {
     );
   }
 
+  /** Whether the node has stopped accepting attempts, so that none may enter the queue of a bundle. */
+  get isClosed(): boolean {
+    return this.#lending.closedReason !== null;
+  }
+
   /** Number of attempts that have not ended. */
   get activeCount(): number {
     let count = 0;
@@ -612,6 +617,10 @@ export class Executor {
     if (closedReason !== null && (whenClosed === 'return' || (isService && this.#shouldPause))) {
       return this.#end(nowMs, tracked, 'returned', closedReason, 'SIGTERM');
     }
+    const { taskId, attempt, bundle } = tracked.assignment;
+    // Starts are reported late, so SIGTERM could hit an attempt that should be paused or should finish.
+    if (this.isClosed && bundle !== undefined && tracked.phase === 'starting')
+      this.#commands.push({ type: 'give_back', taskId, attempt });
     if (!this.#shouldPause && fence === null) return this.#resume(nowMs, tracked);
     if (!this.#shouldPause && fence === 'unconfirmed') return;
     if (tracked.phase === 'running') this.#pause(nowMs, tracked);
@@ -1082,6 +1091,8 @@ export type ExecutorCommand =
       readonly attempt: number;
       readonly ending: Ending;
     }
+  /** Give back the attempt if it still waits in its bundle. */
+  | { readonly type: 'give_back'; readonly taskId: string; readonly attempt: number }
   /** Pause or resume the attempt's processes. */
   | {
       readonly type: 'pause' | 'resume';

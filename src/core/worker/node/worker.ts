@@ -424,6 +424,8 @@ export class Worker {
         if (directory) this.#deps.directories.saveEnding(directory, command.ending).catch(report);
         return;
       }
+      case 'give_back':
+        return void driver.giveBack?.(command).catch(report);
       case 'renew':
         return void driver.renewLease(command, command.remainingMs).catch(report);
       case 'pause':
@@ -578,6 +580,7 @@ export class Worker {
         leaseLeftMs: () => this.#executor?.leaseLeftMs(clock.now(), assignment) ?? 0,
       });
       throwIfAborted(abort);
+      if (assignment.bundle && attempt.isUnlaunched && this.#executor?.isClosed) throw givenBack();
       // A setup command's directory is being observed, so its files cannot move into a shared sandbox.
       const { series: _, ...unshared } = settings;
       await driver.launch(attempt.onInitExit ? unshared : settings);
