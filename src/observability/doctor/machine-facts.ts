@@ -5,7 +5,12 @@ import { access, open, readFile, statfs } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { arch, networkInterfaces, platform, release } from 'node:os';
 import { readConsent } from '../../cluster/install/firewall-consent.ts';
-import { localNetwork } from '../../cluster/install/model/firewall.ts';
+import {
+  type FirewallConsent,
+  localNetwork,
+  missingRules,
+  openedPortsPath,
+} from '../../cluster/install/model/firewall.ts';
 import { hasTaskUids } from '../../cluster/install/model/uid-map.ts';
 import type { ServerFacts } from '../../cluster/membership/gossip/model/doctor-query.ts';
 import { MachineGpus } from '../../core/nodes/inventory/probes/machine-gpus.ts';
@@ -21,6 +26,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { findProgram, runProgram } from '../../lib/system/programs.ts';
+import { UndoScript } from '../../lib/system/undo-script.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import { portTable } from '../../platform/config/model/inbound-ports.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
@@ -34,6 +40,8 @@ const namespaceSettings = [
   ['user.max_user_namespaces', '0', '15000'],
 ] as const;
 const commandTimeoutMs = 2000;
+/** ufw and firewall-cmd are Python programs, which start slowly on a small machine. */
+const firewallTimeoutMs = 10_000;
 
 /** Collects the host information that the current user can read. Never rejects. */
 export async function readMachineFacts(
@@ -81,7 +89,26 @@ async function findFirewallConsent(home: string) {
     addresses.flatMap(({ cidr }) => localNetwork(name, cidr ?? '') ?? []),
   );
   const approved = new Set(consent.networks.map(({ subnet }) => subnet));
-  return { ...consent, newSubnets: [...new Set(current).difference(approved)] };
+  return {
+    ...consent,
+    newSubnets: [...new Set(current).difference(approved)],
+    missingRules: await findMissingRules(consent).catch(() => null),
+  };
+}
+
+async function findMissingRules(consent: FirewallConsent): Promise<readonly string[] | null> {
+  // For another user, firewall-cmd may prompt for a password.
+  if (process.getuid?.() !== 0) return null;
+  const opened = await new UndoScript(openedPortsPath).lines();
+  const options = { timeoutMs: firewallTimeoutMs };
+  const zones = new Set(consent.networks.map(({ zone }) => zone));
+  const lists =
+    consent.firewall === 'ufw'
+      ? [runProgram('ufw', ['show', 'added'], options)]
+      : [...zones].map((zone) =>
+          runProgram('firewall-cmd', [`--zone=${zone}`, '--list-rich-rules'], options),
+        );
+  return missingRules(consent, opened, (await Promise.all(lists)).join('\n'));
 }
 
 async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFacts['microvm']> {

@@ -1,7 +1,8 @@
 /** Tests of the firewall rules for published ports. tests/machines applies them to ufw and firewalld. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { publishingRules, replacesOwnersRule } from './firewall.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { missingRules, publishingRules, replacesOwnersRule } from './firewall.ts';
 
 const consent = {
   home: '/var/lib/muster',
@@ -43,3 +44,33 @@ test('a rule of the owner for the same traffic is recognised', () => {
     [true, true, false, false],
   );
 });
+
+const listings = {
+  ufw: [
+    "ufw allow from 10.0.0.0/24 to 10.0.0.2 port 53 proto udp comment 'Muster'",
+    "ufw allow from 10.0.0.0/24 to any port 443,7443 proto tcp comment 'Muster'",
+  ],
+  firewalld: [
+    'destination address="10.0.0.2" port port="53" protocol="udp"',
+    'port port="443" protocol="tcp"',
+    'port port="7443" protocol="tcp"',
+  ].map((text) => `rule priority="7443" family="ipv4" source address="10.0.0.0/24" ${text} accept`),
+};
+
+for (const firewall of ['ufw', 'firewalld'] as const) {
+  test(`rules that were deleted from ${firewall} are reported as missing`, () => {
+    const networks = [{ subnet: '10.0.0.0/24', zone: 'public' }];
+    const approved = { ...consent, firewall, networks, ports: ['7443/tcp', '443/tcp'] };
+    const rules = publishingRules(approved, [{ address: '10.0.0.2', port: 53, protocol: 'udp' }]);
+    const opened = rules.map(({ undo }) => shellWords(undo));
+    const missingFrom = (lines: string[]) => missingRules(approved, opened, lines.join('\n'));
+    assert.deepEqual(missingFrom(listings[firewall]), []);
+    assert.deepEqual(missingFrom(listings[firewall].slice(1)), [
+      '53/udp from 10.0.0.0/24 to 10.0.0.2',
+    ]);
+    assert.deepEqual(missingFrom(listings[firewall].slice(0, 1)), [
+      '7443/tcp from 10.0.0.0/24',
+      '443/tcp from 10.0.0.0/24',
+    ]);
+  });
+}

@@ -153,3 +153,35 @@ function firewalldRules(
     return { apply: command('add'), undo: command('remove') };
   });
 }
+
+/** Matches the traffic of a rule, both in a command and in the firewall's list of rules. */
+const trafficPatterns = {
+  ufw: /from (\S+) to (?:any|(\S+)) port (\S+) proto (\w+)/g,
+  firewalld:
+    /source address="(\S+)"(?: destination address="(\S+)")? port port="(\S+)" protocol="(\w+)"/g,
+};
+
+/**
+ * Returns the traffic that Muster has opened but that has no rule, such as `7443/tcp from 10.0.0.0/24`.
+ * A rule of the owner for the same traffic counts, because it takes precedence.
+ * @param opened The lines of the script at `openedPortsPath`.
+ * @param listed The output of `ufw show added` or `firewall-cmd --list-rich-rules`.
+ */
+export function missingRules(
+  { firewall, networks, ports }: FirewallConsent,
+  opened: readonly string[],
+  listed: string,
+): readonly string[] {
+  // Compare single ports, because ufw reorders the ports of a rule.
+  const trafficOf = (text: string) =>
+    new Set(
+      text
+        .matchAll(trafficPatterns[firewall])
+        .flatMap(([, from, to, list = '', protocol]) =>
+          list.split(',').map((port) => `${port}/${protocol} from ${from}${to ? ` to ${to}` : ''}`),
+        ),
+    );
+  const own = networks.flatMap((network) => rulesFor[firewall](network, ports));
+  const expected = [...own.map(({ apply }) => apply.join(' ')), ...opened].join('\n');
+  return [...trafficOf(expected).difference(trafficOf(listed))];
+}

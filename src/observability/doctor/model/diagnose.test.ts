@@ -176,18 +176,24 @@ test('a slow node is reported as running, and not as a second machine with its i
   assert.match(JSON.stringify(findings), /running but has not responded/);
 });
 
-test('a firewall that the setup has opened needs attention only on a new network', () => {
+test('a firewall that the setup has opened needs attention on a new network, or if rules are missing', () => {
   const consent = {
     home: '',
     firewall: 'ufw',
     networks: [{ subnet: '10.0.0.0/24' }],
     ports: [],
   } as const;
-  const levelWith = (...newSubnets: string[]) =>
+  const findingWith = (newSubnets: string[], missingRules: string[] | null) =>
     findingFor('firewall', {
-      machine: { defaultDropChains: ['input'], firewallConsent: { ...consent, newSubnets } },
-    }).level;
-  assert.deepEqual([levelWith(), levelWith('10.0.1.0/24')], ['ok', 'note']);
+      machine: {
+        defaultDropChains: ['input'],
+        firewallConsent: { ...consent, newSubnets, missingRules },
+      },
+    });
+  assert.equal(findingWith([], []).level, 'ok');
+  assert.equal(findingWith(['10.0.1.0/24'], []).level, 'note');
+  assert.equal(findingWith([], ['7443/tcp from 10.0.0.0/24']).level, 'warning');
+  assert.match(findingWith([], null).summary, /could not be read/);
 });
 
 test('an unusable GPU is named, and the suggestion depends on the cause', () => {

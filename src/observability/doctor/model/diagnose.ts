@@ -328,15 +328,31 @@ function portsFinding({ takenPorts }: MachineFacts): Finding {
 }
 
 function firewallFinding(
-  { defaultDropChains, firewallConsent }: MachineFacts,
+  { defaultDropChains, firewallConsent, isRoot }: MachineFacts,
   ports: readonly string[],
 ): Finding {
   if (firewallConsent && defaultDropChains?.length !== 0) {
-    const { firewall, networks, newSubnets, ports: open } = firewallConsent;
+    const { firewall, networks, newSubnets, missingRules, ports: open } = firewallConsent;
+    if (missingRules?.length) {
+      const fix = 'run: sudo muster setup && sudo muster restart';
+      return issue(
+        'warning',
+        'firewall',
+        `rules of Muster are missing from ${firewall}`,
+        fix,
+        missingRules,
+      );
+    }
+    const rules = missingRules
+      ? 'no rule is missing'
+      : `the rules could not be read${isRoot ? '' : ' (requires root)'}`;
     const closed = [...newSubnets, ...ports.filter((port) => !open.includes(port))];
     const subnets = networks.map(({ subnet }) => subnet).join(', ');
     return closed.length === 0
-      ? ok('firewall', `the node may open its published ports in ${firewall} to ${subnets}`)
+      ? ok(
+          'firewall',
+          `the node may open its published ports in ${firewall} to ${subnets}; ${rules}`,
+        )
       : issue(
           'note',
           'firewall',

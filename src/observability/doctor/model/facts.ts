@@ -83,10 +83,17 @@ export interface MachineFacts {
   readonly identityProblem: IdentityProblem | null;
   /** Configured ports that are in use although the daemon is not running. */
   readonly takenPorts: readonly string[];
-  /** What `muster setup` has opened, and the private subnets that the machine has joined since. */
-  readonly firewallConsent?: (FirewallConsent & { readonly newSubnets: readonly string[] }) | null;
+  readonly firewallConsent?: FirewallFacts | null;
   /** Firewall chains that drop inbound traffic by default, or null if they cannot be read. */
   readonly defaultDropChains: readonly string[] | null;
+}
+
+/** What `muster setup` has opened, and what has changed since. */
+interface FirewallFacts extends FirewallConsent {
+  /** The private subnets that the machine has joined. */
+  readonly newSubnets: readonly string[];
+  /** The opened traffic that the firewall has no rule for, or null if its rules cannot be read. */
+  readonly missingRules: readonly string[] | null;
 }
 
 export interface IdentityProblem {
