@@ -18,6 +18,7 @@ import { pinned, pinOf } from '../../core/scheduler/placement/selector.ts';
 import type { SchedulerNode } from '../../core/scheduler/scheduler-node.ts';
 import type { DispatcherView } from '../../core/scheduler/view.ts';
 import { publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
+import { freezerFeature } from '../../execution/volumes/model/jobs.ts';
 import type { ControllerModule } from '../../platform/controller.ts';
 import { type FailurePlanView, failurePlans, type SurvivalView } from './api.ts';
 import { predict, type Workload } from './model/plan.ts';
@@ -156,6 +157,9 @@ export function failurePlanModule({
           ...{ ...cluster, name, replication },
           keepsController: [...byNode.keys(), fromId ?? ''].every((id) => outlasts(states, id)),
           obstacle: ofData ?? stuck[0] ?? null,
+          nodeWithoutFreezer: [dispatcher.node(fromId ?? ''), standby?.node].find(
+            (node) => node?.registration && !node.features.has(freezerFeature),
+          )?.name,
           data: standby
             ? {
                 node: dispatcher.node(fromId ?? '')?.name ?? 'a removed node',

@@ -23,6 +23,13 @@ test('each answer has the command for the next step', () => {
       'manual',
       'muster volumes replicate shop --failover auto',
     ],
+    [{ nodeWithoutFreezer: 'nas' }, 'manual', null],
+    [{ replication: undefined }, 'no', 'muster volumes replicate shop --to nas'],
+    [
+      { nodeWithoutFreezer: undefined },
+      'no',
+      'muster volumes replicate shop --to nas --failover auto',
+    ],
     [{ replication: { ...copy, failover: 'auto' } }, 'yes', null],
     [{ replication: { ...copy, state: 'late' } }, 'no', 'muster volumes replicate shop'],
     [{ replication: { ...copy, state: 'held' } }, 'no', null],

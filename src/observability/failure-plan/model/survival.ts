@@ -24,6 +24,8 @@ export interface SurvivalFacts {
   readonly obstacle: string | null;
   /** Null if the application has no data on its node. `standby` is a node that could take over. */
   readonly data: { readonly node: string; readonly standby: string } | null;
+  /** One of the nodes in `data` that has no cgroup freezer, which automatic failover needs on both. */
+  readonly nodeWithoutFreezer?: string | undefined;
   readonly replication?:
     | {
         readonly state: ReplicationState;
@@ -46,6 +48,7 @@ export function survivalOf(facts: SurvivalFacts): Survival {
     spareNodes.length > 0
       ? `muster controllers add ${spareNodes.join(' ')}`
       : 'muster nodes invite';
+  const canFailOver = hasRedundantControllers && facts.nodeWithoutFreezer === undefined;
   const replicate = `muster volumes replicate ${name}`;
   if (replication?.state === 'held') return no(replication.error ?? 'its copy is held', null);
   if (!facts.hasOtherWorker) return no('the cluster has no other worker', 'muster nodes invite');
@@ -53,7 +56,7 @@ export function survivalOf(facts: SurvivalFacts): Survival {
   if (data && !replication)
     return no(
       `its data is only on ${data.node}`,
-      `${replicate} --to ${data.standby}${hasRedundantControllers ? ' --failover auto' : ''}`,
+      `${replicate} --to ${data.standby}${canFailOver ? ' --failover auto' : ''}`,
     );
   if (replication && replication.state !== 'ok')
     return no(
@@ -66,9 +69,16 @@ export function survivalOf(facts: SurvivalFacts): Survival {
   const loss = `on ${data.standby}, and loses about ${roundedDuration(replication.every_ms)} of writes`;
   if (replication.failover === 'auto')
     return { survives: 'yes', reason: `it starts ${loss}`, command: null };
+  const reason = `muster volumes promote starts it ${loss}`;
+  if (facts.nodeWithoutFreezer !== undefined)
+    return {
+      survives: 'manual',
+      reason: `${reason}; automatic failover needs cgroups on ${facts.nodeWithoutFreezer}`,
+      command: null,
+    };
   return {
     survives: 'manual',
-    reason: `muster volumes promote starts it ${loss}`,
+    reason,
     command: hasRedundantControllers ? `${replicate} --failover auto` : addControllers,
   };
 }
