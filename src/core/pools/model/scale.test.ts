@@ -38,6 +38,16 @@ test('tasks are packed onto workers, and overflow to the next pool', () => {
   );
 });
 
+test('a selector with a GPU vendor scales the pool of that vendor', () => {
+  const pools = [room(9), room(9, { gpus: 1, tags: ['rocm'] }), room(9, { gpus: 1 })];
+  const wantedFor = (node: string) =>
+    workersWanted(pools, [tasks(1, { resources: { gpus: 1 }, requirements: { node } })]);
+  assert.deepEqual(wantedFor('vendor:nvidia'), [0, 0, 1]);
+  assert.deepEqual(wantedFor('vendor:amd'), [0, 1, 0]);
+  assert.deepEqual(wantedFor('vendor:intel'), [0, 0, 0]);
+  assert.deepEqual(wantedFor('os:linux'), [0, 1, 0]);
+});
+
 test('no worker is wanted for tasks that it could not run', () => {
   const unfit = [
     tasks(1, { resources: { cpus: 5 } }),

@@ -17,6 +17,8 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
       id,
       uuid: `${pool}-${id}`,
       model: '',
+      // A node with an AMD GPU has this tag, so a pool of such nodes declares it.
+      vendor: offer.tags.includes('rocm') ? 'amd' : 'nvidia',
       // With an unknown size, a task can reserve a whole GPU but not a part of its memory.
       ...(gpuBytes === null ? { is_memory_unified: true } : { memory_total_bytes: gpuBytes }),
     })),
