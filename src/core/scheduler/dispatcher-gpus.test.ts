@@ -156,6 +156,21 @@ test('an integrated GPU is assigned only on request, or if the cluster has no ot
   assert.equal(getsIntegrated('name-a'), false);
 });
 
+test('the explanation names the offline discrete GPU that keeps a task off an integrated one', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  heartbeat(cluster, [integrated]);
+  cluster.join('b', { gpus: 1 });
+  cluster.disconnect('b');
+  const { spec } = cluster.task(cluster.add(oneGpu));
+  const why = cluster.dispatcher.view.explain(cluster.at.wallMs, spec);
+  assert.equal(why.summary, 'name-b is offline');
+  assert.match(
+    JSON.stringify(why),
+    /GPU 9 is integrated, and the offline node name-b has a discrete GPU/,
+  );
+});
+
 test('after a restart, an integrated GPU waits until the other nodes have had time to register', () => {
   const cluster = new TestCluster();
   cluster.join('a');

@@ -109,7 +109,7 @@ export class NodeSet {
     this.#nodes.set(enrolled.id, node);
     node.shareServers = { [Symbol.iterator]: () => this.#servers.keys() };
     node.shareWriters = this.#shareWriters;
-    node.gpus.clusterHasDiscrete = (demand) => this.#discreteGpus.existFor(demand);
+    node.gpus.discreteAlternative = (demand) => this.#discreteGpus.describeFor(demand);
     if (!isNew) this.#discreteGpus.awaitRegistration(node);
     node.changed = () => {
       this.#updateServer(node);

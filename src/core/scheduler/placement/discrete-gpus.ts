@@ -3,6 +3,7 @@
  * selects has a discrete one for it, because most programs would silently fall back to the CPU.
  */
 import type { GpuDemand } from '../../../domain/nodes/resources.ts';
+import { printable } from '../../../lib/printable.ts';
 import type { Candidate } from './candidate.ts';
 import { parseNodeSelector } from './selector.ts';
 
@@ -13,19 +14,23 @@ export class DiscreteGpus<Node extends Candidate> {
   readonly #awaited = new Set<Node>();
   readonly #reconsider: (node: Node) => void;
 
-  /** @param reconsider Called for each node with an integrated GPU when `existFor` may have changed. */
+  /** @param reconsider Called for each node with an integrated GPU when `describeFor` may have changed. */
   constructor(reconsider: (node: Node) => void) {
     this.#reconsider = reconsider;
   }
 
-  existFor(demand: GpuDemand): boolean {
+  /** Describes a discrete GPU that keeps the task off integrated ones. Undefined if there is none. */
+  describeFor(demand: GpuDemand): string | undefined {
     const where = demand.selector === undefined ? null : parseNodeSelector(demand.selector);
-    return (
-      this.#awaited.values().some((node) => where?.missing(node, false) === undefined) ||
-      this.#discrete
-        .values()
-        .some((node) => where?.missing(node) === undefined && node.gpus.hasDiscrete(demand))
-    );
+    for (const node of this.#discrete) {
+      const gpu = where?.missing(node) === undefined && node.gpus.findDiscrete(demand);
+      if (gpu)
+        return `the ${node.online ? 'node' : 'offline node'} ${node.name} has a discrete GPU (${printable(gpu.model)})`;
+    }
+    const awaited = this.#awaited
+      .values()
+      .find((node) => where?.missing(node, false) === undefined);
+    return awaited && `the node ${awaited.name} has not reported its GPUs yet`;
   }
 
   awaitRegistration(node: Node): void {
@@ -36,7 +41,7 @@ export class DiscreteGpus<Node extends Candidate> {
   update(node: Node): void {
     this.delete(node);
     if (node.gpus.all.some(({ isIntegrated }) => isIntegrated)) this.#integrated.add(node);
-    if (!node.gpus.hasDiscrete()) return;
+    if (!node.gpus.findDiscrete()) return;
     this.#discrete.add(node);
     this.#integrated.forEach(this.#reconsider);
   }

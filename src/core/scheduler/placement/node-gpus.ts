@@ -118,8 +118,9 @@ export class NodeGpus {
   /** Human-readable reasons why other GPUs of the node are unusable. */
   #broken: readonly string[] = [];
   #discrete: readonly Gpu[] = [];
-  /** Whether any node that the task may use has a discrete GPU for it. See `DiscreteGpus`. */
-  clusterHasDiscrete = (demand: GpuDemand) => this.hasDiscrete(demand);
+  /** Describes a discrete GPU on any node that the task may use, if there is one. See `DiscreteGpus`. */
+  discreteAlternative = (demand: GpuDemand): string | undefined =>
+    this.findDiscrete(demand) && 'the node has a discrete GPU';
 
   /** Stores a new measurement. Returns true if a task that did not fit before might fit now. */
   recordMeasurement(gpus: readonly Gpu[]): boolean {
@@ -142,9 +143,12 @@ export class NodeGpus {
     return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);
   }
 
-  /** Whether the node has a discrete GPU of the requested kind and size, even a busy or broken one. */
-  hasDiscrete({ memoryBytes: neededBytes, matchesSelector }: Partial<GpuDemand> = {}): boolean {
-    return this.#discrete.some(
+  /** Returns a discrete GPU of the requested kind and size, even a busy or broken one. */
+  findDiscrete({
+    memoryBytes: neededBytes,
+    matchesSelector,
+  }: Partial<GpuDemand> = {}): Gpu | undefined {
+    return this.#discrete.find(
       ({ vendor, model, memory_total_bytes: memoryBytes = Infinity }) =>
         memoryBytes >= (neededBytes ?? 0) &&
         matchesSelector?.({ vendor, model, memoryBytes }) !== false,
@@ -152,13 +156,13 @@ export class NodeGpus {
   }
 
   #isEligible(gpu: LentGpu, demand: GpuDemand): boolean {
-    return isSuitable(gpu, demand) && !(gpu.isIntegrated && this.clusterHasDiscrete(demand));
+    return isSuitable(gpu, demand) && !(gpu.isIntegrated && this.discreteAlternative(demand));
   }
 
   #failuresOf(gpu: LentGpu, demand: GpuDemand): readonly string[] {
     if (!isSuitable(gpu, demand) || this.#isEligible(gpu, demand)) return failureOf(gpu, demand);
     return [
-      `is integrated; to use it, pass --on 'model:"${printable(gpu.model).replace(/['"].*/, '')}"'`,
+      `is integrated, and ${this.discreteAlternative(demand)}; to use the integrated GPU, pass --on 'model:"${printable(gpu.model).replace(/['"].*/, '')}"'`,
     ];
   }
 
@@ -233,7 +237,7 @@ export class NodeGpus {
    */
   without(taskIds: ReadonlySet<string>): NodeGpus {
     const next = new NodeGpus();
-    next.clusterHasDiscrete = this.clusterHasDiscrete;
+    next.discreteAlternative = this.discreteAlternative;
     for (const [taskId, reservation] of this.reservations.entries())
       if (!taskIds.has(taskId)) next.reservations.reserve(taskId, reservation);
     next.#gpus = this.#gpus.map((gpu) => {
