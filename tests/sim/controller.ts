@@ -7,6 +7,7 @@ import { policyOf } from '../../src/core/policy/testing.ts';
 import { ackDraft } from '../../src/core/scheduler/outbox.ts';
 import { createScheduler } from '../../src/core/scheduler/testing/scheduler.ts';
 import type { DispatcherView } from '../../src/core/scheduler/view.ts';
+import { Checkpoints } from '../../src/core/tasks/checkpoints/controller.ts';
 import type { GossipVerdict } from '../../src/domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../src/domain/nodes/node-record.ts';
 import type { TaskRecord } from '../../src/domain/tasks/records.ts';
@@ -18,6 +19,7 @@ import type { Clock as ClockPort } from '../../src/lib/ports/clock.ts';
 import type { LinkSession } from '../../src/platform/link/controller/links.ts';
 import type { LinkMessage } from '../../src/platform/link/model/messages.ts';
 import { commitWith } from '../../src/platform/store/controller/collection.ts';
+import { checkpointUploads } from './checkpoints.ts';
 import type { SimPolicy } from './constraints.ts';
 import type { Faults } from './faults.ts';
 import { GangSubmitter } from './gangs.ts';
@@ -40,6 +42,7 @@ interface ControllerProcess extends ReturnType<typeof createScheduler> {
   readonly connection: StoreConnection;
   readonly gangs: GangSubmitter;
   readonly services: Services;
+  readonly checkpoints: Checkpoints;
   readonly sessions: Set<Session>;
 }
 
@@ -87,6 +90,10 @@ export class Controller {
 
   get services(): Pick<Services, 'find' | 'routes' | 'markUsed'> | undefined {
     return this.#process?.services;
+  }
+
+  get checkpoints(): Checkpoints | undefined {
+    return this.#process?.checkpoints;
   }
 
   get host(): Host | undefined {
@@ -140,9 +147,19 @@ export class Controller {
       createDispatcher: (...args) => new RefereedDispatcher(world, this.#oracle, ...args),
       failed: (error) => world.abort(error),
     });
-    this.#process = { ...scheduler, host, connection, gangs, services, sessions: new Set() };
+    const checkpoints = new Checkpoints({
+      store,
+      clock,
+      dispatcher: scheduler.queue.dispatcher,
+      uploads: checkpointUploads,
+      releaseFiles: () => {},
+    });
+    const sessions = new Set<Session>();
+    this.#process = { ...scheduler, host, connection, gangs, services, checkpoints, sessions };
     this.#activatePolicy();
-    world.spawn(Promise.all([volumes.start(), services.start()]).then(scheduler.start));
+    world.spawn(
+      Promise.all([volumes.start(), services.start(), checkpoints.start()]).then(scheduler.start),
+    );
     world.settle();
   }
 

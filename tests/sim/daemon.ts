@@ -16,6 +16,7 @@ import type {
   LinkMessage,
   OutgoingMessage,
 } from '../../src/platform/link/model/messages.ts';
+import { restoreCheckpoint, saveCheckpoint } from './checkpoints.ts';
 import { Host } from './host.ts';
 import type { Directory, Machine } from './machine.ts';
 import { detectionMsMax, type Process } from './process.ts';
@@ -206,18 +207,19 @@ export class Daemon {
     this.host.after(random.integer(0, 3), () => {
       activeAttempts.directory = { assignment, process: null };
       this.machine.directories.set(keyOf(assignment), activeAttempts.directory);
-      const start = () => {
+      const start = (restoredMs = 0) => {
         const leaseMs = this.executor.leaseLeftMs(this.machine.clock.now(), assignment);
         if (leaseMs <= 0) return this.#unprepared(assignment, true);
         const failure = activeAttempts.isAborted || random.chance(unprepared);
         if (failure) this.#unprepared(assignment, !activeAttempts.isAborted && random.chance(0.5));
         else if (activeAttempts.directory) {
-          activeAttempts.directory.process = this.machine.launch(assignment, leaseMs);
+          activeAttempts.directory.process = this.machine.launch(assignment, leaseMs, restoredMs);
         }
       };
       const giveBack = () => this.#unprepared(assignment, true, true);
       this.host.after(prepareMs, () => {
-        if (assignment.bundle === undefined) start();
+        if (assignment.spec.checkpoint) restoreCheckpoint(this, assignment, start);
+        else if (assignment.bundle === undefined) start();
         else this.#bundles.enter(assignment.bundle, keyOf(assignment), { start, giveBack });
       });
     });
@@ -268,7 +270,11 @@ export class Daemon {
     const { taskId, attempt } = process.assignment;
     this.#handle({ type: 'exited', taskId, attempt });
     this.#bundles.leave(process.key);
-    this.host.after(this.#filesMs(), () => this.#ended(process));
+    this.host.after(this.#filesMs(), () => {
+      if (process.assignment.spec.checkpoint)
+        saveCheckpoint(this, process, () => this.#ended(process));
+      else this.#ended(process);
+    });
   }
 
   /** Returns a random duration for fetching inputs or storing outputs. */

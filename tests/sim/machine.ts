@@ -24,7 +24,7 @@ export interface Directory {
 export interface SimEnvironment {
   readonly world: World;
   readonly oracle: Oracle;
-  readonly controller: Pick<Controller, 'accept'>;
+  readonly controller: Pick<Controller, 'accept'> & Partial<Pick<Controller, 'checkpoints'>>;
   readonly timing: Timing;
   faults: Faults;
 }
@@ -135,9 +135,9 @@ export class Machine {
   /**
    * Starts a process as the driver would. From then on, the process is independent of the daemon.
    */
-  launch(assignment: Assignment, leaseMs: number): Process {
+  launch(assignment: Assignment, leaseMs: number, restoredMs: number): Process {
     this.environment.oracle.launches(this, keyOf(assignment));
-    const process = new Process(this.environment.world, this, assignment, leaseMs);
+    const process = new Process(this.environment.world, this, assignment, leaseMs, restoredMs);
     this.#processes.add(process);
     return process;
   }

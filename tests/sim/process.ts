@@ -54,6 +54,8 @@ export const killMsMax = 2000;
 export class Process {
   readonly assignment: Assignment;
   readonly machine: Machine;
+  /** The work of earlier attempts that the process has read from its checkpoint. */
+  readonly restoredMs: number;
   readonly #world: World;
   readonly #behaviour: Behaviour;
   startedMs = -1;
@@ -69,10 +71,17 @@ export class Process {
   #waitingSignals: Signal[] = [];
 
   /** @param leaseMs Remaining lease time, or Infinity if the process needs no lease. */
-  constructor(world: World, machine: Machine, assignment: Assignment, leaseMs: number) {
+  constructor(
+    world: World,
+    machine: Machine,
+    assignment: Assignment,
+    leaseMs: number,
+    restoredMs: number,
+  ) {
     this.#world = world;
     this.machine = machine;
     this.assignment = assignment;
+    this.restoredMs = restoredMs;
     this.#behaviour = behaviourOf(assignment.spec.command);
     this.#leaseUntilMs = Number.isFinite(leaseMs) ? machine.clock.now() + leaseMs : null;
     machine.kernel.after(world.random.integer(1, 20), () => this.#start());
@@ -149,7 +158,7 @@ export class Process {
     this.startedMs = this.#world.nowMs;
     this.#world.note(this.machine.id, `process ${this.key} starts`);
     this.machine.processStarted(this);
-    this.machine.kernel.after(this.#behaviour.runMs, () => {
+    this.machine.kernel.after(this.#behaviour.runMs - this.restoredMs, () => {
       this.#end({
         exitCode: this.#behaviour.exitCode,
         runMs: this.#ranMs(),

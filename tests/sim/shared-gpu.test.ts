@@ -17,6 +17,8 @@ import { World } from './world.ts';
 const idleSeconds = 60;
 /** Allows for the grace period, a restart of the controller and the start of a process. */
 const handOverSeconds = 60;
+/** Longer than all pauses of the service together, so that every round preempts the same task. */
+const trainingSeconds = 2100;
 const workload = {
   command: commandOf({ runMs: 1e10, exitCode: 0, onTerm: 'exits' }),
   resources: { gpus: 1 },
@@ -50,7 +52,7 @@ function startCluster(seed: number) {
   return { random: world.random, store, controller, run };
 }
 
-test('a waking service preempts training, which continues whenever the service sleeps', () => {
+test('a waking service preempts training, which resumes from its checkpoint when the service sleeps', () => {
   for (const seed of seedsOr([1, 2, 3], 100)) {
     const { random, store, controller, run } = startCluster(seed);
     controller.saveService(
@@ -64,11 +66,21 @@ test('a waking service preempts training, which continues whenever the service s
     );
     run(5);
     // The second task waits long enough to reserve the node.
-    const spec = { ...workload, name: 'train', preemptible: true, priority: 'high' } as const;
+    const spec = {
+      ...workload,
+      name: 'train',
+      preemptible: true,
+      priority: 'high',
+      command: commandOf({ runMs: trainingSeconds * 1000, exitCode: 0, onTerm: 'exits' }),
+      checkpoint: { path: 'ckpt' },
+    } as const;
     controller.submit(['t1', 't2'].map((id) => ({ id, spec })));
 
     const rounds = 5;
+    const savedSeconds = () =>
+      (controller.checkpoints?.find('t1')?.files[0]?.size_bytes ?? 0) / 1000;
     for (let round = 0; round < rounds; round++) {
+      const resumedSeconds = savedSeconds();
       const pauseSeconds = random.integer(200, 400);
       const trainedSeconds = run(pauseSeconds).filter((name) => name === 'train').length;
       assert.ok(
@@ -83,8 +95,15 @@ test('a waking service preempts training, which continues whenever the service s
         controller.crash();
         controller.start();
       }
+      // The samples of `run` are one second apart.
+      assert.ok(
+        savedSeconds() >= resumedSeconds + trainedSeconds - 1,
+        `seed ${seed}: the preemption in round ${round} has lost work`,
+      );
     }
     const { state, attempt, retries } = store.tasks.get('t1') ?? {};
     assert.deepEqual([state, attempt, retries], ['queued', rounds, 0], `seed ${seed}`);
+    run(idleSeconds + handOverSeconds + Math.ceil(trainingSeconds - savedSeconds()));
+    assert.equal(store.tasks.get('t1')?.state, 'completed', `seed ${seed}`);
   }
 });
