@@ -38,6 +38,7 @@ async function startWorker(
 ) {
   const calls: string[] = [];
   const warnings: unknown[] = [];
+  const logged: string[] = [];
   const sent: OutgoingMessage[] = [];
   const launches: Launch[] = [];
   const retired: RetainedParts[] = [];
@@ -99,7 +100,7 @@ async function startWorker(
     hooks: [hook('a'), hook('b')],
     log: {
       debug: ignore,
-      info: ignore,
+      info: (text) => void logged.push(text),
       warn: (_text, fields) => void warnings.push(fields),
       error: (text, fields) => assert.fail(`${text}: ${JSON.stringify(fields)}`),
     },
@@ -127,7 +128,7 @@ async function startWorker(
     await settle();
   };
   return {
-    ...{ worker, warnings, launches, retired },
+    ...{ worker, warnings, logged, launches, retired },
     /** Returns the calls since the last time. */
     calls: () => calls.splice(0),
     assign: (spec: Partial<TaskSpec> = {}) =>
@@ -261,6 +262,17 @@ for (const cause of ['the command exits', 'the worker stops']) {
     assert.deepEqual(states(), [true]);
   });
 }
+
+test('a worker that stops logs that tasks keep running, if it has any', async (t) => {
+  for (const hasTask of [true, false]) {
+    const rig = await startWorker(t);
+    await rig.assign();
+    rig.start();
+    if (!hasTask) await rig.exit();
+    await rig.worker.stop();
+    assert.equal(rig.logged.join().includes('tasks keep running'), hasTask);
+  }
+});
 
 test('a hook decides when an attempt serves requests, and can fail it', async (t) => {
   let attempt: StartedAttempt | undefined;
