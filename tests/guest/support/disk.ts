@@ -17,7 +17,10 @@ const packages = [
   ...['bubblewrap', 'busybox', 'iproute2', 'python3', 'runc', 'slirp4netns', 'tini'],
 ];
 /** The kernel, and programs that only the conformance suite uses. */
-const currentPackages = ['user-mode-linux', 'bindfs', 'openssl', 'perl-base', 'tini-static'];
+const currentPackages = [
+  'user-mode-linux',
+  ...['bindfs', 'bsdutils', 'openssl', 'perl-base', 'tini-static'],
+];
 
 /** The packages are only unpacked, which takes a third of the time of an installation. */
 function filesOf(suite: Suite): Promise<string> {
