@@ -169,7 +169,7 @@ const systemText = `# Written by \`muster daemon install\`, which also replaces 
 [Unit]
 Description=Muster node
 Wants=network-online.target
-After=network-online.target remote-fs.target dbus.service docker.service containerd.service
+After=network-online.target remote-fs.target dbus.service firewalld.service ufw.service docker.service containerd.service
 RequiresMountsFor="/var/lib/muster"
 # Retry indefinitely: the network address may become available later.
 StartLimitIntervalSec=0

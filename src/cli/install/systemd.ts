@@ -283,7 +283,7 @@ const droppedCapabilities =
 
 /** Units stop in the reverse of their start order, so these are still available while workloads stop. */
 const neededByWorkloads =
-  'network-online.target remote-fs.target dbus.service docker.service containerd.service';
+  'network-online.target remote-fs.target dbus.service firewalld.service ufw.service docker.service containerd.service';
 
 /** systemd's default PATH, plus the directory of nvidia-smi on WSL. */
 const servicePath = `${systemPath}:/usr/lib/wsl/lib`;
