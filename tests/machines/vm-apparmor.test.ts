@@ -77,6 +77,23 @@ describe(kind.description, () => {
     await until(`grep -rqs --include=saved 'docker-default (enforce)' ${owner.home}/attempts`);
   });
 
+  test('restic backs up the volume of a running container, and restores its owners and modes', async () => {
+    const writer =
+      'cd /data; echo precious >new; busybox chown 999:70 new; busybox chmod 600 new; busybox mv new rows';
+    const id = await owner.run(
+      `muster run --quiet --detach --image ${image} --volume db:/data -- sh -c '${writer}; exec busybox sleep 9999'`,
+    );
+    const rows = (volume: string) => `${owner.home}/attempts/volumes/${volume}/files/rows`;
+    const inspect = (volume: string) =>
+      owner.run(`stat -c '%u:%g %a' ${rows(volume)}; cat ${rows(volume)}`);
+    await owner.run('echo correct-horse | muster secrets set RESTIC_PASSWORD');
+    await until(`test -e ${rows('db')}`);
+    await owner.run('muster volumes backup db --to box');
+    await owner.run(`muster tasks cancel ${id}`);
+    await owner.run('muster volumes restore db --into copy');
+    assert.equal(await inspect('copy'), await inspect('db'));
+  });
+
   test('a published port is open to the LAN until its service is removed', async () => {
     await owner.run(`muster deploy web --image ${image} --publish 8080:80 -- httpd -f -h /etc`);
     await until(`grep -q 'dport 8080 -s 10.45.0.0/24' /etc/ufw/user.rules`);
