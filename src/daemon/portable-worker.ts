@@ -64,7 +64,7 @@ export function portableAdapters(
       inspect: unavailable('a host path'),
       find: unavailable('a mount'),
     },
-    volumeJobs: { run: unavailable('a volume'), setGuards: async () => {} },
+    volumeJobs: { run: unavailable('a volume') },
     consoleRedirect: undefined,
   };
 }

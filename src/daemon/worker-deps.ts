@@ -9,7 +9,6 @@ import { serviceKeysIn } from '../apps/gateway/service-keys.ts';
 import { reservePort } from '../apps/memory/reserved-port.ts';
 import { replicaFilesIn } from '../apps/recovery/replica-files.ts';
 import { stateFileIn } from '../apps/recovery/state-file.ts';
-import { writerLeaseAdapters } from '../apps/volumes/lease-adapters.ts';
 import { workerArchives } from '../core/high-availability/backups/archive-directory.ts';
 import { isTermux } from '../core/nodes/inventory/model/platform-detection.ts';
 import { HostProbe } from '../core/nodes/inventory/probes/host-probe.ts';
@@ -114,7 +113,6 @@ export async function createWorkerDeps(
     serviceKeys: serviceKeysIn(join(home, 'services')),
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
-    ...writerLeaseAdapters(home, context.membership().cluster.id),
     stateFile: stateFileIn(home, context.membership().cluster.id),
     archives: workerArchives(home, context.membership().cluster.id, context.config),
     watcher: createWatcherAdapters(home, clock),

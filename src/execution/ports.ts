@@ -18,7 +18,7 @@ import type { GpuBind } from './gpu/model.ts';
 import type { SmallInput } from './model/small-files.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
-import type { VolumeJob, WriterGuard } from './volumes/model/jobs.ts';
+import type { VolumeJob } from './volumes/model/jobs.ts';
 
 /** An attempt's identity on its node. */
 export interface AttemptKey {
@@ -583,9 +583,4 @@ export interface VolumeJobs {
    *   location must then contain no symbolic link.
    */
   run(job: VolumeJob, input: Readable, share?: string): Promise<Readable>;
-  /**
-   * Sets when the writers of each lease are stopped, even if Muster is dead or hangs by then. They continue
-   * when the lease is renewed, or is no longer listed.
-   */
-  setGuards(guards: readonly WriterGuard[]): Promise<void>;
 }

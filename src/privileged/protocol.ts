@@ -38,7 +38,7 @@ import type {
   Launch,
 } from '../execution/ports.ts';
 import type { PtyExit } from '../execution/pty/ports.ts';
-import { VolumeJob, WriterGuard } from '../execution/volumes/model/jobs.ts';
+import { VolumeJob } from '../execution/volumes/model/jobs.ts';
 import type { LogFields, LogLevel } from '../lib/ports/log.ts';
 import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
 import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
@@ -266,9 +266,6 @@ export const privilegedOperations = {
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
   /** `VolumeJobs.run`. The privileged process finds the repository's share itself. */
   'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
-  'driver.setWriterGuards': operation(
-    fields({ guards: Type.Array(WriterGuard, { maxItems: 10_000 }) }),
-  ).returns<void>(),
   'driver.testStorage': operation(Nothing).returns<StorageTest[]>(),
   'driver.containerLevel': operation(fields({ id: Name })).returns<IsolationLevel | null>(),
   'driver.pruneContainers': operation(fields({ kept: Type.Array(Name) })).returns<boolean>(),

@@ -227,7 +227,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a superseded attempt gets no grace period',
     file: executor,
-    from: "isExclusive(tracked) || isFenced ? 'SIGKILL' : requested",
+    from: "isExclusive(tracked) ? 'SIGKILL' : requested",
     to: "'SIGKILL'",
   },
   // Registration

@@ -58,6 +58,13 @@ export const serviceLimits = {
   replicationRoundsMax: 3,
   /** Host directories that a service remembers as created, over all nodes. The oldest are forgotten. */
   createdPathsMax: 2000,
+  /**
+   * How long a shutdown waits for applications with automatic failover to move. Those that have not moved
+   * stay on the node.
+   */
+  handOverMsMax: 120_000,
+  /** Size of the Compose files, specs and secrets in a backup. A larger backup is rejected. */
+  backupManifestBytesMax: 32 << 20,
   /** Replications in the cluster. Further ones are rejected. */
   replicationsMax: 100,
   /** Snapshots that are kept of a volume, unless `--keep` is set. */

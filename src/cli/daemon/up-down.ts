@@ -362,22 +362,14 @@ async function isRunning({ pid, startTicks }: DaemonProcess): Promise<boolean> {
 export function leftRunning({
   tasks_left_running: left,
   exclusive_tasks: exclusive = 0,
-  replicated_tasks: replicated = 0,
 }: ShutdownView): readonly string[] {
   if (left === 0) return [];
   const subject = left === 1 ? '1 task keeps' : `${left} tasks keep`;
   const summary = `${subject} running; reattach with: ${commandName()} up`;
-  const unless = `unless the node is back within ${defaultTiming.leaseMs / 1000} s`;
-  const clause = (count: number, kind: string, outcome: string, exception = '') =>
-    count === 0
-      ? []
-      : [
-          `${count} ${kind} ${count === 1 ? 'task is' : 'tasks are'} ${outcome} ${unless}${exception}`,
-        ];
+  if (exclusive === 0) return [summary];
   return [
     summary,
-    ...clause(exclusive, 'exclusive', 'stopped and rescheduled', ' (Slurm jobs: 5 min by default)'),
-    ...clause(replicated, 'replicated', 'paused'),
+    `${exclusive} exclusive ${exclusive === 1 ? 'task is' : 'tasks are'} stopped and rescheduled unless the node is back within ${defaultTiming.leaseMs / 1000} s (Slurm jobs: 5 min by default)`,
   ];
 }
 

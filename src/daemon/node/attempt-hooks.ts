@@ -47,7 +47,6 @@ export interface HookDeps
   readonly sharesPrivateImages: boolean;
   readonly machineMode: { isLent(): boolean };
   readonly frozen?: FrozenAttempts;
-  readonly writerLeasesHook?: AttemptHook;
   nodeName(): string;
 }
 
@@ -73,7 +72,6 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     // because saving it deletes replaced files, which an output may equal.
     checkpointHook(deps),
     undeclaredFilesHook(),
-    ...(deps.writerLeasesHook ? [deps.writerLeasesHook] : []),
     // Last, because it signs the outcome.
     receiptHook(deps),
   ];

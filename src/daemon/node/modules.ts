@@ -131,7 +131,6 @@ export function createNodeModules(
       const adapters = await deps.workerDeps();
       worker = createWorkerModules(context, adapters, {
         controllers,
-        gossip: gossip.gossip,
         nodeModules: () => list,
         leave,
       });

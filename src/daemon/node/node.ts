@@ -89,15 +89,20 @@ export class Node implements Host {
     // found.
     await this.started();
     if (stopTasks && this.worker) {
-      // The announcement comes first, so that the controller does not place the tasks here again.
-      this.worker.controlLink.link.announceShutdown();
+      const { departure, controlLink, tasks } = this.worker;
       // Respond at once, because grace periods can exceed the timeout of a request.
-      void this.worker.tasks.worker
-        .stopAll()
+      void departure
+        .handOver()
+        .then(() => {
+          // The announcement comes first, so that the controller does not place the tasks here again.
+          controlLink.link.announceShutdown();
+          return tasks.worker.stopAll();
+        })
         .then(() => this.shutdown({ killTasks, stopTasks: false }))
         .catch((error: unknown) => this.#context.log.error(...uncaughtErrorLogEntry(error)));
       return { tasks_left_running: 0 };
     }
+    await this.worker?.departure.announce();
     if (killTasks) await this.modules.worker.endWorkloads?.();
     return this.#stopSoon(() => this.#deps.stopDaemon());
   }
@@ -115,14 +120,12 @@ export class Node implements Host {
 
   #stopSoon(stop: () => void): ShutdownView {
     const { activeCount = 0, exclusiveCount = 0 } = this.worker?.tasks.worker ?? {};
-    const writerCount = this.worker?.writerLeases.writerCount() ?? 0;
     // Defer the stop, so that the response is sent first. The API server waits for the response
     // before it closes.
     setImmediate(stop);
     return {
       tasks_left_running: activeCount,
       exclusive_tasks: exclusiveCount,
-      ...(writerCount > 0 && { replicated_tasks: writerCount }),
     };
   }
 

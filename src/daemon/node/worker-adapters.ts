@@ -6,7 +6,6 @@ import type { RegionFiles } from '../../apps/memory/ports.ts';
 import type { StateFileAdapters } from '../../apps/recovery/node-module.ts';
 import type { ShareAdapters } from '../../apps/shares/node-module.ts';
 import type { VolumeAdapters } from '../../apps/volumes/node-module.ts';
-import type { WriterLeaseAdapters } from '../../apps/volumes/ports.ts';
 import type { ArchiveAdapters } from '../../core/high-availability/backups/node-module.ts';
 import type { InventoryAdapters } from '../../core/nodes/inventory/node-module.ts';
 import type { LendingAdapters } from '../../core/nodes/lending/node-module.ts';
@@ -36,7 +35,6 @@ export interface NodeWorkerDeps
     LinkAdapters,
     StateFileAdapters,
     ShareAdapters,
-    WriterLeaseAdapters,
     VolumeAdapters,
     SleepModuleAdapters,
     WorkerModuleAdapters,

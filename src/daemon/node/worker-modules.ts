@@ -4,9 +4,8 @@ import { gatewayModule } from '../../apps/gateway/node-module.ts';
 import { memoryModule } from '../../apps/memory/node-module.ts';
 import { recoveryModule } from '../../apps/recovery/node-module.ts';
 import { sharesModule } from '../../apps/shares/node-module.ts';
-import { writerLeasesModule } from '../../apps/volumes/node/writer-leases.ts';
+import { departureModule } from '../../apps/volumes/node/departure.ts';
 import { volumeJobsModule } from '../../apps/volumes/node-module.ts';
-import type { Gossip } from '../../cluster/membership/gossip/node/gossip.ts';
 import { backupsModule } from '../../core/high-availability/backups/node-module.ts';
 import { inventoryModule, probesModule } from '../../core/nodes/inventory/node-module.ts';
 import { lendingModule } from '../../core/nodes/lending/node-module.ts';
@@ -16,7 +15,6 @@ import type { Providers } from '../../core/pools/ports.ts';
 import { sleepModule } from '../../core/sleep/node-module.ts';
 import { terminalsModule } from '../../core/terminals/node-module.ts';
 import { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
-import type { Worker } from '../../core/worker/node/worker.ts';
 import { tasksModule } from '../../core/worker/node-module.ts';
 import { statusModule } from '../../core/worker/registration/node-module.ts';
 import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
@@ -36,7 +34,6 @@ import type { NodeWorkerDeps } from './worker-adapters.ts';
 export type WorkerAdapters = NodeWorkerDeps & { readonly providers: Providers };
 
 interface WorkerModulesDeps {
-  readonly gossip: Gossip;
   /** The current addresses of the controllers, in the order in which to try them. */
   controllers(): readonly ControllerAddress[];
   /**
@@ -58,7 +55,7 @@ export type WorkerModules = ReturnType<typeof createWorkerModules>;
 export function createWorkerModules(
   context: NodeContext,
   adapters: WorkerAdapters,
-  { gossip, controllers, nodeModules, leave }: WorkerModulesDeps,
+  { controllers, nodeModules, leave }: WorkerModulesDeps,
 ) {
   const controlLink = linkModule(context, adapters, {
     protocol: linkProtocol,
@@ -69,15 +66,12 @@ export function createWorkerModules(
       register: () => ({
         ...status.register(),
         ...ephemeral.registration(),
-        ...writerLeases.registration(),
+        ...departure.registration(),
         ...recovery.registration(),
       }),
       heartbeat: status.heartbeat,
       message: (message) => worker.message(message),
-      lease(sentMs) {
-        worker.lease(sentMs);
-        writerLeases.acknowledged(sentMs);
-      },
+      lease: (sentMs) => worker.lease(sentMs),
     }),
   });
   const { link } = controlLink;
@@ -94,15 +88,8 @@ export function createWorkerModules(
     },
   });
   const frozen = new FrozenAttempts();
-  const writerLeases = writerLeasesModule(context, adapters, {
-    gossip,
-    link,
-    frozen,
-    worker: (): Worker => tasks.worker,
-  });
   const hooks = attemptHooks({
     ...adapters,
-    writerLeasesHook: writerLeases.hook,
     frozen,
     clock: context.clock,
     log: context.log,
@@ -147,6 +134,7 @@ export function createWorkerModules(
   });
 
   const recovery = recoveryModule(context, adapters, { link });
+  const departure = departureModule(context, { link });
   const ephemeral = ephemeralModule(context, { link, worker, leave });
 
   // Modules start in this order and stop in reverse.
@@ -154,8 +142,6 @@ export function createWorkerModules(
     controllerClient,
     probes: probesModule(adapters),
     lending,
-    // `writerLeases` starts before `tasks`, which would otherwise resume the writers that are paused.
-    writerLeases,
     tasks,
     drivers: driversModule(context, adapters, { client }),
     volumeJobs: volumeJobsModule(context, adapters, {
@@ -178,6 +164,8 @@ export function createWorkerModules(
     status,
     // `controlLink` starts after the modules whose state it reports when it registers with the controller.
     controlLink,
+    // `departure` stops before `controlLink`, over which it announces the stop.
+    departure,
     // `sleep` stops before `controlLink`, so that it cannot start the link again.
     sleep: sleepModule(context, adapters, {
       link,

@@ -27,11 +27,9 @@ import {
   keepAliveMs,
   snapshotPaths,
   type VolumeJob,
-  type WriterGuard,
 } from './model/jobs.ts';
 import restoreScript from './restore.sh' with { type: 'text' };
 import type { VolumeDirectories } from './volumes.ts';
-import { setGuards } from './writer-guards.ts';
 
 export interface VolumeJobsDeps {
   readonly volumes: VolumeDirectories;
@@ -121,10 +119,6 @@ export class SandboxedVolumeJobs implements VolumeJobs {
         if (!frames.destroyed) frames.end(last);
       });
     return frames;
-  }
-
-  setGuards(guards: readonly WriterGuard[]): Promise<void> {
-    return setGuards(this.#deps, guards);
   }
 
   async #runCounted(job: VolumeJob, streams: JobStreams, share: string | undefined): Promise<void> {

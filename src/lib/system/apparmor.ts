@@ -29,7 +29,7 @@ export function findBubblewrap(path?: string): string | undefined {
  * Returns a command that runs a shell outside the unit's profile, because the profiles of Docker and Podman
  * accept signals only from a process without one.
  */
-export function unconfinedShell(...args: string[]): [program: string, args: string[]] {
+function unconfinedShell(...args: string[]): [program: string, args: string[]] {
   return hasNodeProfile()
     ? ['aa-exec', ['--profile=unconfined', '--', 'sh', ...args]]
     : ['sh', args];

@@ -40,7 +40,6 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     },
     volumeJobs: {
       run: async (job, body) => (await connection.call('driver.runVolumeJob', { job, body })).body,
-      setGuards: (guards) => connection.call('driver.setWriterGuards', { guards }),
     },
     shareExports: { serve: (request) => connection.call('shares.serve', request) },
     sharedDirectories: {

@@ -79,7 +79,6 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.setProjectRoutes': (routes) => workloads.setProjectRoutes(routes),
     'driver.ownerOf': ({ pid }) => driver.ownerOf(pid),
     'driver.removeVolume': ({ name }) => housekeeping.removeVolume(name),
-    'driver.setWriterGuards': ({ guards }) => workloads.volumeJobs.setGuards(guards),
     async 'driver.runVolumeJob'({ job, body }) {
       const rules = await readLendingRules(home, config);
       const resolved = await withResolvedPaths(job, (mount) =>

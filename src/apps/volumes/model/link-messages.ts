@@ -7,7 +7,6 @@ import { Sha256, VolumeName } from '../../../domain/tasks/spec.ts';
 import { VolumeJob } from '../../../execution/volumes/model/jobs.ts';
 import { optional, Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
-import { WriterLease } from './writer-leases.ts';
 
 /** The messages by type. */
 export const volumeMessages = defineMessages({
@@ -46,20 +45,12 @@ export const volumeMessages = defineMessages({
     response: Type.Object({ is_ready: Type.Boolean() }),
   },
 
-  /** Lists the leases of which the node is the source or a witness. The `ack` follows their save. */
-  writer_leases: {
-    data: { leases: Type.Array(WriterLease) },
-    response: Type.Object({}),
-    isResentOnRegister: true,
-  },
-
-  /** Requests when a witness last renewed a lease. */
-  writer_lease_check: {
-    data: { id: Id },
-    response: Type.Object({
-      /** The time since the last renewal. Null if that renewal has no end. */
-      age_ms: Type.Union([Type.Number({ minimum: 0 }), Type.Null()]),
-    }),
+  /** From a node: its daemon is about to stop, so its absence will not be a failure. */
+  node_departure: {
+    /** The machine shuts down, so applications with automatic failover should move first. */
+    data: { hands_over: Type.Boolean() },
+    /** The node repeats the request until no application is left to move. */
+    response: Type.Object({ is_done: Type.Boolean() }),
   },
 
   /** Lists every `container_id` whose files the node must keep. It deletes those of all others. */

@@ -26,13 +26,6 @@ export const Shutdown = namedObject('Shutdown', {
       description: 'number of those tasks that stop if their lease expires before the node returns',
     }),
   ),
-  replicated_tasks: Type.Optional(
-    Type.Integer({
-      minimum: 0,
-      description:
-        'number of those tasks that pause if their writer lease expires before the node returns',
-    }),
-  ),
 });
 export type ShutdownView = Wire<typeof Shutdown>;
 

@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { failure } from '../../scheduler/testing/cluster.ts';
 import { TestWorker } from '../testing.ts';
-import type { Fence } from './fence.ts';
 import { offlineMsMin } from './local-restart.ts';
 
 const hourMs = 3600_000;
@@ -98,23 +97,4 @@ test('a replica is restarted only while the owner lends enough of the node', () 
   assert.equal(launchesWithin(worker, 60_000), 0);
   worker.lend(null);
   assert.equal(launchesWithin(worker, 60_000), 1);
-});
-
-test('a fence pauses a replica, prevents its restart, and leaves a superseded one no grace period', () => {
-  const worker = offline();
-  const fence = (state: Fence) => {
-    worker.handle({ type: 'fences', fenceOf: () => state });
-    return worker.done().join();
-  };
-  assert.equal(fence('unconfirmed'), '');
-  assert.equal(fence('expired'), 'pause t/1');
-  assert.equal(fence('unconfirmed'), '');
-  assert.equal(fence(null), 'resume t/1');
-  fence('unconfirmed');
-  worker.fail('t');
-  assert.equal(launchesWithin(worker, 60_000), 0);
-  fence(null);
-  assert.equal(launchesWithin(worker, 60_000), 1);
-  worker.start('t');
-  assert.match(fence('superseded'), /SIGKILL/);
 });

@@ -59,7 +59,6 @@ import {
 } from '../../scheduler/placement/gpu-reservations.ts';
 import { consentRefusal } from '../../scheduler/placement/isolation-gap.ts';
 import { networkRefusal, roleRefusal } from '../../scheduler/placement/node-policy.ts';
-import { type FenceOf, fenceReason } from './fence.ts';
 import {
   blockedRetryMs,
   canRestartLocally,
@@ -68,7 +67,7 @@ import {
 } from './local-restart.ts';
 import { nextToStop, staysDuringReboot } from './stop-order.ts';
 
-export const shutdownReason = 'the node is shutting down';
+const shutdownReason = 'the node is shutting down';
 
 type Phase = 'starting' | 'running' | 'exited' | 'ended';
 
@@ -154,7 +153,6 @@ export class Executor {
   #offlineSinceMs = Number.POSITIVE_INFINITY;
   #commands: ExecutorCommand[] = [];
   #isStoppingAll = false;
-  #fenceOf: FenceOf = () => null;
 
   constructor(lending: Lending, timing: Timing = defaultTiming) {
     this.#lending = lending;
@@ -306,10 +304,6 @@ export class Executor {
         return;
       case 'stop_all':
         return this.#stopAll(nowMs, input.isOrdered);
-      case 'fences':
-        this.#fenceOf = input.fenceOf;
-        for (const tracked of this.#tracked.values()) this.#applyLending(nowMs, tracked);
-        return;
       case 'lent':
         return this.#onLendingChanged(nowMs, input.lent);
       case 'tick':
@@ -554,7 +548,6 @@ export class Executor {
     if (closedReason !== null) return closedReason;
     if (this.#lending.isLent && usesHost(spec)) return lentRule;
     if (isolationLevels.size === 0) return 'the node offers no isolation level';
-    if (Number.isFinite(this.#offlineSinceMs) && this.#fenceOf(spec) !== null) return fenceReason;
     const isReserved = this.#bundles.has(assignment.bundle ?? '');
     const total = isReserved ? noResources : addResources(this.#reserved, resources);
     if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
@@ -606,8 +599,6 @@ export class Executor {
    */
   #applyLending(nowMs: number, tracked: TrackedAttempt): void {
     const { closedReason, whenClosed } = this.#lending;
-    const fence = this.#fenceOf(tracked.assignment.spec);
-    if (fence === 'superseded') return this.#abandon(nowMs, tracked, 'SIGKILL');
     if (tracked.ending || !mayRun(tracked)) return;
     if (this.#lending.isLent && usesHost(tracked.assignment.spec))
       return this.#end(nowMs, tracked, 'returned', lentRule, 'SIGTERM');
@@ -621,8 +612,7 @@ export class Executor {
     // Starts are reported late, so SIGTERM could hit an attempt that should be paused or should finish.
     if (this.isClosed && bundle !== undefined && tracked.phase === 'starting')
       this.#commands.push({ type: 'give_back', taskId, attempt });
-    if (!this.#shouldPause && fence === null) return this.#resume(nowMs, tracked);
-    if (!this.#shouldPause && fence === 'unconfirmed') return;
+    if (!this.#shouldPause) return this.#resume(nowMs, tracked);
     if (tracked.phase === 'running') this.#pause(nowMs, tracked);
   }
 
@@ -643,8 +633,7 @@ export class Executor {
   #pauseFailed(nowMs: number, input: Extract<ExecutorInput, { type: 'pause_failed' }>): void {
     const tracked = this.#current(input);
     if (tracked?.phase !== 'running' || tracked.ending) return;
-    const isFenced = this.#fenceOf(tracked.assignment.spec) !== null;
-    this.#end(nowMs, tracked, 'returned', input.reason, isFenced ? 'SIGKILL' : 'SIGTERM');
+    this.#end(nowMs, tracked, 'returned', input.reason, 'SIGTERM');
   }
 
   /** Resumes a paused attempt. Time spent paused does not count towards its timeout. */
@@ -701,9 +690,7 @@ export class Executor {
     // that `#applyLending` resumes it. If it should stay paused, record it as running, so that
     // `#applyLending` pauses it again: the previous daemon may have died before it finished pausing
     // it.
-    if (input.isPaused && !tracked.ending && this.#fenceOf(tracked.assignment.spec) !== null)
-      this.#pause(nowMs, tracked);
-    else if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
+    if (input.isPaused && !this.#shouldPause) tracked.timeoutLeftMs = leftMs;
     // The attempt's supervisor process was given the lease deadline at launch. The lease may have
     // been renewed since then, so send it the current deadline.
     this.#renewOne(nowMs, tracked);
@@ -845,15 +832,14 @@ export class Executor {
 
   /**
    * Stops an attempt that the controller has superseded, without reporting a result. An `exclusive`
-   * or fenced attempt gets no grace period, because its successor may already be running.
+   * attempt gets no grace period, because its successor may already be running.
    */
   #abandon(nowMs: number, tracked: TrackedAttempt, requested: Signal): void {
     tracked.stale = true;
     this.#keepStopped(tracked);
     tracked.acceptAtMs = Number.POSITIVE_INFINITY;
     if (tracked.phase === 'ended') return this.#retire(nowMs, tracked);
-    const isFenced = this.#fenceOf(tracked.assignment.spec) !== null;
-    const signal = isExclusive(tracked) || isFenced ? 'SIGKILL' : requested;
+    const signal = isExclusive(tracked) ? 'SIGKILL' : requested;
     // Many programs treat a second SIGTERM as a request to skip their cleanup.
     if (!mayRun(tracked) || (tracked.ending && signal !== 'SIGKILL')) return;
     this.#end(nowMs, tracked, 'lost', 'replaced by a newer attempt', signal);
@@ -945,7 +931,7 @@ function replicaStatus(tracked: TrackedAttempt): LocalReplicaStatus {
       assignment,
       restarts,
       state: isUp ? phase : 'stopping',
-      reason: ending?.reason ?? (tracked.timeoutLeftMs === null ? null : `paused: ${fenceReason}`),
+      reason: ending?.reason ?? null,
     };
   }
   const reason = restartBlocker ?? result.result.reason ?? describeExit(result.result);
@@ -1065,7 +1051,6 @@ export type ExecutorInput =
   /** Stops the next attempts before the machine shuts down. Repeat it until `awaited` is null. */
   | { readonly type: 'stop_all'; readonly isOrdered: boolean }
   | { readonly type: 'lent'; readonly lent: CurrentLending }
-  | { readonly type: 'fences'; readonly fenceOf: FenceOf }
   | { readonly type: 'tick' };
 
 /** Commands for the worker. Those for one attempt must be executed in order. */

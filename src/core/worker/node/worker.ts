@@ -37,7 +37,6 @@ import type {
   UnfinishedAttempt,
 } from '../../task-files/ports/attempt-directories.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
-import type { FenceOf } from '../model/fence.ts';
 import {
   canRestartLocally,
   fetchedValues,
@@ -127,7 +126,6 @@ export class Worker {
   #lastActivityAt: number | null = null;
   #isStopped = true;
   #isHandingBack = false;
-  #fenceOf: FenceOf = () => null;
   /** See `setIdleServices`. */
   #idleServices: ReadonlyMap<string, readonly string[]> = new Map();
   /** Aborted by `stop`. */
@@ -160,7 +158,6 @@ export class Worker {
     for (const note of this.#capabilities.notes)
       log.warn('driver capabilities are limited', { note });
     this.#executor = new Executor(this.#deps.lend(this.#capabilities));
-    this.setFences(this.#fenceOf);
     await this.#saved.load();
     for (const unfinished of await directories.unfinished()) {
       await this.#logErrors(unfinished.assignment, this.#adopt(unfinished));
@@ -361,12 +358,6 @@ export class Worker {
   /** Applies a change in the resources that the owner lends. */
   updateLending(lent: CurrentLending): void {
     if (!this.#isHandingBack) this.#handle({ type: 'lent', lent });
-  }
-
-  /** May be called before `start`. */
-  setFences(fenceOf: FenceOf): void {
-    this.#fenceOf = fenceOf;
-    this.#handle({ type: 'fences', fenceOf });
   }
 
   lease(sentMs: number): void {

@@ -1,7 +1,7 @@
 /** The jobs that a node runs on the files of its volumes, and the format of their output. */
 import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import type { MusterError } from '../../../lib/errors.ts';
-import { optional, type Static, Type, type Wire } from '../../../lib/schema.ts';
+import { optional, type Static, Type } from '../../../lib/schema.ts';
 import { DataVersions } from './data-versions.ts';
 
 const closed = { additionalProperties: false } as const;
@@ -118,24 +118,6 @@ export const VolumeJob = Type.Union([
 ]);
 export type VolumeJob = Static<typeof VolumeJob>;
 export type CopyJob = Extract<VolumeJob, { id: string }>;
-
-/** A writer lease for a guard to enforce. Without `renewal`, the guard keeps its deadline and its writers. */
-export const WriterGuard = Type.Object(
-  {
-    id: Name,
-    renewal: Type.Optional(
-      Type.Object(
-        {
-          remainingMs: Type.Number({ minimum: 0, maximum: 2 ** 40 }),
-          attempts: Type.Array(Type.Object({ taskId: Name, attempt: Type.Integer() }, closed)),
-        },
-        closed,
-      ),
-    ),
-  },
-  closed,
-);
-export type WriterGuard = Wire<typeof WriterGuard>;
 
 /** The feature of a node that runs `find`, `rename` and each `CopyJob`. */
 export const copiesFeature = 'volume_copies';

@@ -91,8 +91,8 @@ export const coreMessages = defineMessages({
       service_state: Type.Optional(
         Type.Object({ generation: Type.Number(), sequence: Type.Number() }),
       ),
-      /** The number of writer leases that the node has saved. Absent if it does not support them. */
-      writer_leases: Type.Optional(SafeCount),
+      /** The daemon has sent `node_departure`, and is about to stop. */
+      is_departing: Type.Optional(Type.Boolean()),
       /** Absent if the node runs no gateway. */
       gateway_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
     },

@@ -62,7 +62,7 @@ interface GossipDeps {
 /** This node's membership in the cluster's gossip pool. */
 export class Gossip {
   /** By the name of a query, the function that returns the response to its payload, if there is one. */
-  readonly responders = new Map<string, (payload: Uint8Array) => Uint8Array | undefined>();
+  readonly #responders = new Map<string, (payload: Uint8Array) => Uint8Array | undefined>();
   readonly #context: ClusterContext;
   #keyRing: KeyRing | null = null;
   #isStarted = false;
@@ -73,7 +73,7 @@ export class Gossip {
     const { clock, log, localAddresses } = context;
     this.#context = context;
     // The response to `muster doctor` states how the requester's beacons arrive here.
-    this.responders.set(doctorQuery, (payload) => {
+    this.#responders.set(doctorQuery, (payload) => {
       const requester = parseDoctorQuery(payload);
       const channel = requester === undefined ? undefined : callbacks.beaconChannelOf(requester);
       return channel === undefined ? undefined : encodeDoctorResponse(channel);
@@ -203,7 +203,7 @@ export class Gossip {
   }
 
   #respond(query: IncomingQuery): void {
-    const response = this.responders.get(query.name)?.(query.payload);
+    const response = this.#responders.get(query.name)?.(query.payload);
     try {
       if (response) this.serf?.respond(query, response);
     } catch {

@@ -1,0 +1,46 @@
+/** Node module that announces a deliberate stop, so that it causes no failover from an outdated copy. */
+import { serviceLimits } from '../../services/limits.ts';
+
+const pollMs = 500;
+/** A controller that does not respond must not delay the stop for long. */
+const responseMsMax = 3000;
+
+export function departureModule(
+  { clock, log }: NodeContext,
+  { link }: { readonly link: Pick<LinkClient, 'request'> },
+) {
+  let isDeparting = false;
+  let isRecorded = false;
+
+  /** Resolves with whether there is nothing to wait for. Never rejects. */
+  async function send(handsOver: boolean): Promise<boolean> {
+    isDeparting = true;
+    const late = Promise.withResolvers<undefined>();
+    const cancel = clock.after(responseMsMax, () => late.resolve(undefined));
+    const request = Promise.try(() => link.request('node_departure', { hands_over: handsOver }));
+    const response = await Promise.race([request.catch(() => undefined), late.promise]);
+    cancel();
+    isRecorded ||= response !== undefined;
+    return response?.is_done ?? true;
+  }
+
+  async function announce(): Promise<void> {
+    if (!isRecorded) await send(false);
+  }
+
+  const module: NodeModule = { stop: announce };
+  return {
+    ...module,
+    registration: (): { is_departing?: boolean } => (isDeparting ? { is_departing: true } : {}),
+    announce,
+    /** Announces a shutdown, and waits until the applications with automatic failover have left. */
+    async handOver(): Promise<void> {
+      const deadlineMs = clock.now() + serviceLimits.handOverMsMax;
+      while (!(await send(true))) {
+        if (clock.now() > deadlineMs)
+          return log.warn('shutting down before the final copy is complete');
+        await new Promise<void>((resolve) => clock.after(pollMs, resolve));
+      }
+    },
+  };
+}
