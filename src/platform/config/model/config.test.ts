@@ -5,6 +5,7 @@ import { beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
 import { profiles } from '../../../domain/cluster/gossip-profile.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type ConfigSources, listOf, loadConfig, textOf } from './config.ts';
+import { settings } from './settings.ts';
 import { timingOf } from './timing.ts';
 
 function load(sources: Partial<ConfigSources> & { toml?: string }) {
@@ -121,4 +122,13 @@ test('the gossip and beacon profiles override the node profile', () => {
   assert.equal(normal.beacons, beaconTimings.metered);
   assert.equal(normal.gossip.gossipIntervalMs, profiles.wan.gossipIntervalMs);
   assert.equal(normal.heartbeatMs, 5000);
+});
+
+test('the examples in the descriptions of lists are valid, including a registry with a port', () => {
+  const examples = settings.flatMap(({ key, kind, description }) => {
+    const [, example] = /such as `([^`]+)`/.exec(description) ?? [];
+    return kind === 'list' && example ? { key, example } : [];
+  });
+  assert.ok(examples.some(({ example }) => example.includes(':')));
+  for (const { key, example } of examples) load({ toml: `${key} = ["${example}"]` });
 });

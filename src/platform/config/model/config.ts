@@ -220,9 +220,9 @@ const validators: Readonly<Record<Extract<Setting['kind'], string>, Validator>> 
       ? null
       : 'it must be 16, 24 or 32 bytes in base64; generate one with: serf keygen',
   list: (text) =>
-    text === '' || /^[A-Za-z0-9._,-]{1,2048}$/.test(text)
+    text === '' || /^[A-Za-z0-9._:,-]{1,2048}$/.test(text)
       ? null
-      : 'its items must be letters, digits, dots, dashes and underscores',
+      : 'its items must be letters, digits, dots, colons, dashes and underscores',
   'secret-url': (text) =>
     isUrl(text, ['http:', 'https:']) ? null : 'it must be an http:// or https:// URL',
   'mail-server': (text) => mailServerProblem(text),
