@@ -13,6 +13,7 @@ import { type Repeater, repeat } from '../../lib/repeat.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
+import { isPostgresUrl } from '../../platform/store/model.ts';
 import { announcedLeader, newerLeaders } from './model/leader-tag.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
 import { noLeaderError } from './model/no-leader.ts';
@@ -86,7 +87,10 @@ export function leaderModule(context: NodeContext, deps: LeaderDeps) {
     const unreachable = membership().controllers.filter(
       ({ node_id: id }) => id !== identity.nodeId && gossip.findControllerAddress(id) === undefined,
     );
-    return noLeaderError(unreachable.map(({ name, node_id: id }) => name ?? id));
+    return noLeaderError(
+      unreachable.map(({ name, node_id: id }) => name ?? id),
+      isPostgresUrl(context.config.store.text ?? ''),
+    );
   }
 
   const module: NodeModule = {
