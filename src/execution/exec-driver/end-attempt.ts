@@ -68,7 +68,9 @@ export async function endAttempt(
     await clear(deps, attempt, end).finally(() => (end.report ? stdin?.close() : stdin?.abandon()));
     if (!end.hasSuccessor) await detachSandbox(deps, attempt);
     await unmountWork(attempt.facts.directory);
-    const { pipes } = attempt.facts.record;
+    const { pipes, writable, isService } = attempt.facts.record;
+    if (writable && !isService && end.report?.status === 0)
+      attempt.killReason ??= await deps.volumes.flush(writable);
     // The output can be finalised only now that all writers have exited.
     // If the runner has gone on to another attempt, an earlier daemon has already done that.
     const hasKeptPipes =

@@ -9,6 +9,7 @@ import { ContainerLayers } from '../exec-driver/container-layers.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
 import { CacheClaims } from './cache-claims.ts';
+import { MountFlusher } from './flush-mounts.ts';
 
 /**
  * The directory of all volumes. It is inside the attempts directory, so that runners can access it.
@@ -59,6 +60,7 @@ export class VolumeDirectories {
   readonly #attemptsDirectory: string;
   /** Volume name → the attempts that are using it → whether its files were given to that attempt. */
   readonly #users = new Map<string, Map<string, boolean>>();
+  readonly #flusher = new MountFlusher();
   readonly #filling = new Set<string>();
   readonly #locks = new Map<string, Promise<void>>();
 
@@ -113,14 +115,18 @@ export class VolumeDirectories {
     return this.#users.get(name)?.get(attempt) === true;
   }
 
+  exists(name: string): boolean {
+    using volume = Directory.find(join(this.path, name));
+    return volume !== undefined && (hasFiles(volume) || isHalfReplaced(volume));
+  }
+
   /**
    * Throws NOT_FOUND if one of the volumes is missing. A database would initialise an empty directory
    * and appear healthy, which hides the loss of its data.
    */
   assertExist(names: readonly string[] = []): void {
     for (const name of names) {
-      using volume = Directory.find(join(this.path, name));
-      if (volume && (hasFiles(volume) || isHalfReplaced(volume))) continue;
+      if (this.exists(name)) continue;
       const path = this.filesOf(name);
       // Put the advice in `details`, because the task's status does not show a suggestion.
       throw new MusterError('NOT_FOUND', `the volume ${name} is missing on its node`, {
@@ -268,6 +274,12 @@ export class VolumeDirectories {
       // world-writable file.
       return stats.isFile() || stats.isDirectory() ? { mode: isExecutable ? 0o777 : 0o666 } : {};
     });
+  }
+
+  /** See `MountFlusher.flush`. Caches are not flushed, because a task must work without them. */
+  flush(writable: readonly string[] = []): Promise<string | undefined> {
+    const caches = join(this.path, cachePrefix);
+    return this.#flusher.flush(writable.filter((path) => !path.startsWith(caches)));
   }
 
   /** Releases the volumes and mounts of the attempt in this directory. Its processes must have exited. */

@@ -395,6 +395,8 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const removed = this.#removeWithRetry(record);
     if (state !== null) await removed;
     await removeSecrets(record.secretsDirectory);
+    if (!record.isService && state?.ExitCode === 0)
+      attempt.killReason ??= await this.#options.volumes.flush(record.writable);
     await this.#options.volumes.close(record.volumes ?? [], directory);
     // Give all work files to root, whichever user the container ran as. This is safe because no
     // other user had files in this directory.

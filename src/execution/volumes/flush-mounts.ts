@@ -1,0 +1,40 @@
+/** Flushes the writable mounts of a task, so that a power cut cannot empty the results of a completed one. */
+
+import { succeeds } from '../../lib/errors.ts';
+import { runProgram } from '../../lib/system/programs.ts';
+
+const flushMsMax = 10 * 60_000;
+
+const syncFileSystems = (paths: readonly string[]) =>
+  runProgram('sync', ['-f', ...paths], { timeoutMs: flushMsMax });
+
+/** Tasks with the same mounts that end during a flush share the next one. */
+export class MountFlusher {
+  readonly #sync: (paths: readonly string[]) => Promise<unknown>;
+  readonly #flushes = new Map<
+    string,
+    { hasStarted: boolean; readonly ended: Promise<string | undefined> }
+  >();
+
+  constructor(sync: (paths: readonly string[]) => Promise<unknown> = syncFileSystems) {
+    this.#sync = sync;
+  }
+
+  /** Resolves with why the writes may not be on disk, or with undefined if they are. */
+  async flush(paths: readonly string[]): Promise<string | undefined> {
+    if (paths.length === 0) return undefined;
+    const key = paths.join('\0');
+    const earlier = this.#flushes.get(key);
+    if (earlier && !earlier.hasStarted) return await earlier.ended;
+    const run = async (): Promise<string | undefined> => {
+      await earlier?.ended;
+      next.hasStarted = true;
+      const isFlushed = await succeeds(this.#sync(paths));
+      if (this.#flushes.get(key) === next) this.#flushes.delete(key);
+      return isFlushed ? undefined : 'its writes to a volume or mount could not be flushed to disk';
+    };
+    const next = { hasStarted: false, ended: run() };
+    this.#flushes.set(key, next);
+    return await next.ended;
+  }
+}
