@@ -10,8 +10,7 @@ import {
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import type { DriverLoad } from '../ports.ts';
-import type { Attempt } from './attempt.ts';
-import { supervisorPid } from './attempt.ts';
+import { type Attempt, supervisorPid } from './attempt.ts';
 import type { DiskUsageMonitor } from './disk-usage.ts';
 import { markLogs } from './output/mark-logs.ts';
 import { largestLogBytes } from './output/oldest-output.ts';
@@ -86,7 +85,7 @@ export class AttemptWatch {
     const failed = (error: unknown) => this.#deps.failed(error);
     void this.#deps.disk.measure(mature).catch(failed);
     try {
-      // A volume snapshot that began before a pause thaws the same cgroup when it ends.
+      // The guard of a volume snapshot may have read its list just before `keepFrozen` changed it.
       for (const { frozenGroup } of attempts.values())
         if (frozenGroup) setFrozen(frozenGroup, true);
       const isSampled = this.#polls % pollsPerSlowSample === 0;

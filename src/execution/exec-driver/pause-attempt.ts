@@ -6,6 +6,7 @@ import { cgroupOf } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import type { Runtime } from '../runtimes/runtime.ts';
+import { keepFrozen } from '../volumes/freezer.ts';
 import type { Attempt } from './attempt.ts';
 
 /** Pausing with signals takes several rounds, because processes can fork while others are being stopped. */
@@ -31,6 +32,7 @@ export async function setAttemptPaused(
   const directory = await (runtime.ownCgroup?.(attempt, 'wait') ?? freezer);
   if (attempt.hasEnded) return;
   if (directory === undefined) throw new Error('the cgroup of the container was not found');
+  if (isPaused) keepFrozen(directory);
   setFrozen(directory, isPaused);
   attempt.frozenGroup = isPaused ? directory : undefined;
   if (!isSandboxed(attempt.facts.record.isolationLevel))

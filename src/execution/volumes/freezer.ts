@@ -23,6 +23,21 @@ export interface Writer {
   readonly pids: readonly number[];
 }
 
+/** The list files of the freezes in progress. */
+const activeLists = new Set<string>();
+
+/** Keeps the end of a snapshot from thawing a cgroup that has been paused meanwhile. */
+export function keepFrozen(group: string): void {
+  for (const listFile of activeLists) {
+    const lines = unlessFailed(() => fs.readFileSync(listFile, 'utf8'))?.split('\n') ?? [];
+    if (!lines.includes(group)) continue;
+    fs.writeFileSync(`${listFile}.new`, lines.filter((line) => line !== group).join('\n'), {
+      mode: 0o600,
+    });
+    fs.renameSync(`${listFile}.new`, listFile);
+  }
+}
+
 /** Runs `work` while the writers are frozen. Rejects with TIMEOUT if they had to be thawed before its end. */
 export async function whileFrozen(
   writers: readonly Writer[],
@@ -39,6 +54,7 @@ export async function whileFrozen(
   fs.writeFileSync(listFile, '', { mode: 0o600 });
   const release = await startGuard(listFile, limitMs);
   const cancel = clock.after(limitMs, () => expired.abort(tooLong));
+  activeLists.add(listFile);
   try {
     const others: Writer[] = [];
     const groups: string[] = [];
@@ -72,6 +88,7 @@ export async function whileFrozen(
   } finally {
     cancel();
     await release();
+    activeLists.delete(listFile);
     await thawListed(listFile);
   }
 }
